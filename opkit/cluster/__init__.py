@@ -13,7 +13,7 @@ and the protocol over a real server (over a simulated one, it is in `opkit.simul
     remote        the protocol over HTTP: reads, writes, lists, watches
     connection    authenticated requests: when to log in again, and what to try again
     sessions      connections, one for each of the credentials in use
-    aiohttp_session  the same by aiohttp, for proxies and for the sessions of login handlers
+    transport     HTTP requests with aiohttp: TLS, proxies and timeouts
     fence         whether a write may leave this process
     answers       refusals and broken connections, in opkit's words
     decoding      from bytes to values

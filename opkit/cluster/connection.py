@@ -25,7 +25,8 @@ from opkit.cluster.credentials.renewal import Keeper
 from opkit.cluster.decoding import decode
 from opkit.cluster.fence import Fence
 from opkit.cluster.permissions import explained
-from opkit.cluster.sessions import Answer, LiveCredentials, Session, Sessions
+from opkit.cluster.sessions import LiveCredentials, Session, Sessions
+from opkit.cluster.transport import Response
 from opkit.errors import ApiError, CredentialsError, Unreachable
 
 OnAttempt = Callable[[str, str, str, float | None], None]
@@ -169,14 +170,14 @@ class Connection:
         accept: str | None = None,
         backoffs: Sequence[float] | None = None,
         total: float | None = None,
-        silence: float | None = None,
-    ) -> Answer:
+        read_timeout: float | None = None,
+    ) -> Response:
         """
-        Send one request; its answer, to be read to its end or left. Raises `ApiError`.
+        Send one request; return the response, which the caller must close. Raises `ApiError`.
 
         With other credentials if the server refuses those that it was sent with, and again after each of the
         `backoffs` if the server can't answer at this time. What it has refused for good is sent once. The answer has
-        to be over within `total` seconds, and may never pause for longer than `silence` seconds.
+        to be over within `total` seconds, and may never pause for longer than `read_timeout` seconds.
         """
         target = f"{path}?{_query(tuple(params.items()))}" if params else path
         body = None if payload is None else _encode(payload).encode()
@@ -190,7 +191,7 @@ class Connection:
                 await self._freshen()
             used = self._used
             try:
-                answer = await self._send(method, target, body, headers, total, silence)
+                response = await self._send(method, target, body, headers, total, read_timeout)
             except ApiError as error:
                 # A new login doesn't use up a retry: the server is there, it just wants other credentials.
                 if error.status == 401 and logins < _LOGINS_OF_A_REQUEST and await self._log_in_again(used):
@@ -206,25 +207,27 @@ class Connection:
                 continue
             if logins:
                 self._keeper.helped(used)
-            return answer
+            return response
 
     def _note_refusal(self, error: ApiError, path: str) -> None:
         """A request has failed for good: for whoever knows more of the server."""
 
     async def _send(
         self, method: str, target: str, body: bytes | None, headers: Mapping[str, str], total: float | None,
-        silence: float | None,
-    ) -> Answer:  # fmt: skip
+        read_timeout: float | None,
+    ) -> Response:  # fmt: skip
         """Send it once, or once with each of the credentials until the server takes one of them."""
         error: ApiError | None = None
         for session in self._sessions.current:
             started, code = self._loop.time(), "<error>"
             try:
-                answer = await session.client.send(method, target, body, headers=headers, total=total, silence=silence)
-                code = str(answer.status)
-                if answer.status < 300:
-                    return answer
-                error = await _refused(answer)
+                response = await session.transport.send(
+                    method, target, body, headers=headers, total=total, read_timeout=read_timeout
+                )
+                code = str(response.status)
+                if response.status < 300:
+                    return response
+                error = await _refused(response)
             except ApiError as unsent:
                 code = str(unsent.status)
                 raise
@@ -245,14 +248,14 @@ class Connection:
 
     async def json(self, method: str, path: str, **options: Any) -> Raw:
         """Send one request; the decoded answer. Raises `ApiError`."""
-        answer = await self.request(method, path, **options)
+        response = await self.request(method, path, **options)
         try:
-            found: Raw = decode(await answer.read())
+            found: Raw = decode(await response.read())
             return found
         except (OSError, ValueError) as error:
             raise unreadable(error, f"{method} {path}") from error
         finally:
-            answer.leave()
+            response.close()
 
 
 @functools.lru_cache(maxsize=256)
@@ -261,15 +264,15 @@ def _query(params: tuple[tuple[str, str], ...]) -> str:
     return urllib.parse.urlencode(params)
 
 
-async def _refused(answer: Answer) -> ApiError:
+async def _refused(response: Response) -> ApiError:
     """What an answer that is none says."""
     try:
-        body = await answer.read()
+        body = await response.read()
     except OSError:
         body = b""  # the status says enough
     finally:
-        answer.leave()
-    if answer.status < 400:
-        place = answer.headers.get("location", "elsewhere").partition("?")[0]
-        return ApiError(f"the server sends its clients to {place}: use that address instead", status=answer.status)
-    return refusal(answer.status, answer.headers, body)
+        response.close()
+    if response.status < 400:
+        place = response.headers.get("location", "elsewhere").partition("?")[0]
+        return ApiError(f"the server sends its clients to {place}: use that address instead", status=response.status)
+    return refusal(response.status, response.headers, body)

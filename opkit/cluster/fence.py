@@ -22,17 +22,3 @@ _QUESTIONS = ("/apis/authentication.k8s.io/", "/apis/authorization.k8s.io/")
 def is_write(method: str, path: str = "") -> bool:
     """Whether a request of this method, to this path if that is known, can change something."""
     return method.upper() not in _READS and not any(questions in path for questions in _QUESTIONS)
-
-
-def fencing(fence: Fence | None) -> Callable[[str, str], bool] | None:
-    """For a client of `opkit.http`: asks before each write, and takes back what has not arrived."""
-    if fence is None:
-        return None
-
-    def on_ready(method: str, path: str) -> bool:
-        if not is_write(method, path):
-            return False
-        fence()
-        return True
-
-    return on_ready

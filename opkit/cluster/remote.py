@@ -22,7 +22,7 @@ from opkit.cluster.listing import ListDecoder
 from opkit.cluster.protocol import Batch, EventType, Mark, PatchType, Propagation, Topology, WatchScope
 from opkit.cluster.resource import Resource, ResourceSelector
 from opkit.cluster.scanning import scan_group, scan_groups
-from opkit.cluster.sessions import Answer
+from opkit.cluster.transport import Response
 from opkit.cluster.watch_lines import LineSplitter, WatchFailed, decode_events
 from opkit.errors import ApiError, NotFound, Unreachable
 
@@ -181,7 +181,7 @@ class RemoteCluster(Connection):
         if self._chunk_size:
             params["limit"] = str(self._chunk_size)
 
-        def ask(**more: str) -> asyncio.Task[Answer]:
+        def ask(**more: str) -> asyncio.Task[Response]:
             return asyncio.ensure_future(self.request("GET", path, params={**params, **more}, backoffs=backoffs))
 
         # Servers with a cache give all of it at once, whatever the limit; those without still make pages.
@@ -207,7 +207,7 @@ class RemoteCluster(Connection):
             coming.cancel()
             for answer in await asyncio.gather(coming, return_exceptions=True):
                 if not isinstance(answer, BaseException):
-                    answer.leave()
+                    answer.close()
 
     async def watch(
         self, scope: WatchScope, *, since: str | None = None, cached: bool = False, patience: float | None = None
@@ -244,9 +244,9 @@ class RemoteCluster(Connection):
         except OSError as error:
             raise Unreachable(f"the watch was interrupted: {words(error)}") from error
         finally:
-            answer.leave()
+            answer.close()
 
-    async def _begin_watch(self, scope: WatchScope, since: str | None, patience: float | None) -> Answer:
+    async def _begin_watch(self, scope: WatchScope, since: str | None, patience: float | None) -> Response:
         params = {
             # Without bookmarks, the last version of a quiet stream gets too old to resume from.
             **_selecting(scope), "watch": "true", "allowWatchBookmarks": "true",
@@ -256,7 +256,7 @@ class RemoteCluster(Connection):
             params["resourceVersion"] = since
         return await self.request(
             "GET", scope.resource.path(scope.namespace), params=params, backoffs=_NO_RETRIES,
-            total=self._server_timeout + _PATIENCE, silence=patience,
+            total=self._server_timeout + _PATIENCE, read_timeout=patience,
         )  # fmt: skip
 
     # What is served.
@@ -289,7 +289,9 @@ async def _let_others_work(count: int) -> None:
         await asyncio.sleep(0)
 
 
-async def _parts(answer: Answer, request: str, decode_items: Decode) -> AsyncGenerator[tuple[Sequence[Raw], Raw], None]:
+async def _parts(
+    answer: Response, request: str, decode_items: Decode
+) -> AsyncGenerator[tuple[Sequence[Raw], Raw], None]:
     """The objects of one page as they arrive, with the list's metadata, which is empty before the last of them."""
     decoder = ListDecoder(decode_items)
     try:
@@ -300,7 +302,7 @@ async def _parts(answer: Answer, request: str, decode_items: Decode) -> AsyncGen
     except (OSError, ValueError) as error:
         raise unreadable(error, request) from error
     finally:
-        answer.leave()
+        answer.close()
     yield _contents(rest, request)
 
 

@@ -12,44 +12,15 @@ import dataclasses
 import logging
 import ssl
 import urllib.parse
-from collections.abc import AsyncIterator, Mapping
-from typing import Any, Protocol
 
 from opkit.cluster.credentials.connection_info import ConnectionInfo, Infos
 from opkit.cluster.credentials.proxies import checked_proxy
 from opkit.cluster.credentials.renewal import Keeper
-from opkit.cluster.fence import Fence, fencing
+from opkit.cluster.fence import Fence
+from opkit.cluster.transport import Transport
 from opkit.errors import CredentialsError
-from opkit.http.client import HttpClient, OnReady
 
 logger = logging.getLogger("opkit.cluster")
-
-# The server writes down who has written what, and when it was not told, it is this name.
-_HEADERS = {"User-Agent": "opkit", "Accept": "application/json"}
-
-
-class Answer(Protocol):
-    """What a server says; see `opkit.http.answer`."""
-
-    status: int
-
-    @property
-    def headers(self) -> Mapping[str, str]: ...
-    async def read(self) -> bytes: ...
-    def __aiter__(self) -> AsyncIterator[bytes]: ...
-    def leave(self) -> None: ...
-
-
-class Client(Protocol):
-    """Whoever sends requests; see `opkit.http.client`."""
-
-    @property
-    def is_idle(self) -> bool: ...
-    async def send(
-        self, method: str, path: str, body: bytes | None = None, *, headers: Mapping[str, str] | None = None,
-        total: float | None = None, silence: float | None = None,
-    ) -> Answer: ...  # fmt: skip
-    async def close(self) -> None: ...
 
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
@@ -58,7 +29,7 @@ class Session:
 
     host: str
     default_namespace: str | None
-    client: Client
+    transport: Transport
 
 
 class Sessions:
@@ -66,7 +37,7 @@ class Sessions:
 
     def __init__(self, fence: Fence | None = None, connect: float | None = None) -> None:
         """A connection has to be there within `connect` seconds."""
-        self._on_ready = fencing(fence)
+        self._fence = fence
         self._connect = connect
         self.current: tuple[Session, ...] = ()
         self.retired: list[Session] = []
@@ -75,7 +46,7 @@ class Sessions:
         """Begin with these credentials. Raises `CredentialsError` if they can't be used."""
         self.current = tuple(
             Session(urllib.parse.urlsplit(info.server).netloc, info.default_namespace,
-                    _client(info, self._connect, self._on_ready))
+                    _transport(info, self._connect, self._fence))
             for info in infos
         )  # fmt: skip
 
@@ -91,42 +62,32 @@ class Sessions:
 
     async def sweep(self) -> None:
         """Close what is not in use any more."""
-        over = [session for session in self.retired if session.client.is_idle]
+        over = [session for session in self.retired if session.transport.is_idle]
         self.retired = [session for session in self.retired if session not in over]
         for session in over:
             # An author's own session may have been given twice.
             if not any(_is_same(session, other) for other in (*self.current, *self.retired)):
-                await session.client.close()
+                await session.transport.close()
 
     async def close(self) -> None:
         """Close all of them, whatever they are at."""
-        await asyncio.gather(*(session.client.close() for session in (*self.current, *self.retired)))
+        await asyncio.gather(*(session.transport.close() for session in (*self.current, *self.retired)))
         self.retired = []
 
 
 def _is_same(one: Session, other: Session) -> bool:
-    own = getattr(one.client, "session", None)
-    return own is not None and own is getattr(other.client, "session", None)
+    return one.transport.session is other.transport.session
 
 
-def _client(info: ConnectionInfo, connect: float | None, on_ready: OnReady | None) -> Client:
-    """Connections for these credentials. Raises `CredentialsError`."""
-    session: Any = getattr(info, "aiohttp_session", None)
-    if session is None and not info.proxy_url and not info.trust_env:
-        headers = {**_HEADERS, **info.as_http_headers()}
-        try:
-            return HttpClient(info.server, headers=headers, tls=_tls(info), connect=connect, on_ready=on_ready)
-        except ValueError as error:
-            raise CredentialsError(f"the credentials can't be used: {error}") from None
-    # It takes a quarter of a second to import.
-    from opkit.cluster.aiohttp_session import AiohttpSession, session_of
-
-    if session is None:
-        if info.proxy_url:
-            checked_proxy(info.proxy_url, "the proxy_url of the credentials")
-        session = session_of(info, _tls(info))
-    session.headers.setdefault("User-Agent", _HEADERS["User-Agent"])
-    return AiohttpSession(info.server, session, connect=connect, on_ready=on_ready)
+def _transport(info: ConnectionInfo, connect: float | None, fence: Fence | None) -> Transport:
+    """Create the transport for these credentials. Raises `CredentialsError`."""
+    has_session = hasattr(info, "aiohttp_session")
+    if not has_session and info.proxy_url:
+        checked_proxy(info.proxy_url, "the proxy_url of the credentials")
+    try:
+        return Transport(info, None if has_session else _tls(info), connect_timeout=connect, fence=fence)
+    except ValueError as error:
+        raise CredentialsError(f"the credentials can't be used: {error}") from None
 
 
 def _tls(info: ConnectionInfo) -> ssl.SSLContext | None:

@@ -90,7 +90,7 @@ def test_run_loads_no_room_that_it_does_not_use(loaded_by_run):
     assert sorted(loaded_by_run & ROOMS) == []
 
 
-@pytest.mark.parametrize("library", sorted(LIBRARIES | {"aiohttp", "kopf"}))
+@pytest.mark.parametrize("library", sorted(LIBRARIES | {"kopf"}))
 def test_run_loads_no_library_that_it_does_not_use(loaded_by_run, library):
     """Each of them costs more than everything of opkit's that has to be there."""
     assert library not in loaded_by_run

@@ -1,6 +1,7 @@
 """Writes leave this process only while it may write, and arrive then or never."""
 
 import asyncio
+import socket
 from importlib import import_module
 from importlib.util import find_spec
 
@@ -8,9 +9,8 @@ import aiohttp
 import kopf
 import pytest
 
-from opkit.cluster.aiohttp_session import raise_fence, session_of
 from opkit.cluster.clients import make_client
-from opkit.cluster.fence import fencing
+from opkit.cluster.remote import RemoteCluster
 from opkit.cluster.resource import Resource
 from opkit.errors import ApiError, Forbidden, not_leading
 
@@ -73,9 +73,9 @@ def scripted(certificate=None):
     return server
 
 
-@pytest.fixture(params=["own", "aiohttp"])
+@pytest.fixture(params=["credentials", "session"])
 def by_road(request):
-    """How to log in there, for either client."""
+    """Log in through the fault proxy, with credentials or with a session."""
 
     def by_road(server, road, certificate):
         url = server.url.replace(str(server.port), str(road.port))
@@ -83,9 +83,9 @@ def by_road(request):
         info = kopf.ConnectionInfo(server=url, token="t", ca_path=ca)
 
         async def login(**_):
-            if request.param == "own":
+            if request.param == "credentials":
                 return info
-            session = session_of(info, info.as_ssl_context() if certificate else None)
+            session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=info.as_ssl_context()))
             return kopf.AiohttpSession(server=url, aiohttp_session=session)
 
         return [login]
@@ -149,20 +149,59 @@ def test_a_write_behind_others_is_not_sent_without_the_lead(run, lead):
     async def main():
         async with scripted() as server:
             server.on("GET", "/slow", stream(b"a", pause(0.2), b"b"))
-            async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=1)) as session:
-                raise_fence(session, fencing(lead.check))
-                async with session.get(f"{server.url}/slow") as slow:
-                    write = asyncio.create_task(session.post(f"{server.url}{PATH}", json=BODY))
-                    await asyncio.sleep(0.05)
-                    lead.is_held = False
-                    await slow.read()
-                with pytest.raises(Forbidden):
-                    await write
-                async with session.get(f"{server.url}{PATH}/a") as answer:
-                    assert answer.status == 200
+            session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=1))
+            info = kopf.AiohttpSession(server=server.url, aiohttp_session=session)
+            cluster = await server.cluster([lambda: info], fence=lead.check)
+            async with session.get(f"{server.url}/slow") as slow:
+                write = asyncio.create_task(cluster.create(CONFIGMAPS, BODY, "n"))
+                await asyncio.sleep(0.05)
+                lead.is_held = False
+                await slow.read()
+            with pytest.raises(Forbidden):
+                await write
+            await cluster.get(CONFIGMAPS, "a", "n")
             return [one.method for one in server.asked]
 
     assert run(main()) == ["GET", "GET"]
+
+
+@pytest.mark.parametrize("iterations", range(4))
+def test_no_byte_of_a_write_is_sent_after_leadership_ends(run, lead, iterations):
+    """aiohttp may write in a later iteration of the event loop. Even the headers of a DELETE must not be sent."""
+
+    async def main():
+        loop = asyncio.get_running_loop()
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            listener.setblocking(False)
+            info = kopf.ConnectionInfo(server=f"http://127.0.0.1:{listener.getsockname()[1]}")
+            cluster = RemoteCluster(logins=[lambda: info], fence=lead.check, retries=())
+            await cluster.open()
+            read = asyncio.create_task(cluster.get(CONFIGMAPS, "a", "n"))
+            with (await loop.sock_accept(listener))[0] as peer:
+                await loop.sock_recv(peer, 4096)
+                peer.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
+                await read
+                write = asyncio.create_task(cluster.delete(CONFIGMAPS, "a", "n"))
+                for _ in range(iterations):
+                    await asyncio.sleep(0)
+                lead.is_held = False
+                early = received(peer)
+                await asyncio.wait({write}, timeout=0.05)
+                late = received(peer)
+                write.cancel()
+                (outcome,) = await asyncio.gather(write, return_exceptions=True)
+            await cluster.close()
+        assert late == b""
+        assert early.endswith(b"}") or (early == b"" and isinstance(outcome, Forbidden))
+
+    def received(peer):
+        peer.settimeout(0.05)
+        try:
+            return peer.recv(4096)
+        except OSError:
+            return b""
+
+    run(main())
 
 
 def test_reads_pass_the_fence(run, lead):

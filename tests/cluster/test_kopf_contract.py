@@ -7,13 +7,11 @@ without them writes would pass the fence unseen.
 """
 
 import ast
-import asyncio
 import dataclasses
 import importlib
 import inspect
 from pathlib import Path
 
-import aiohttp
 import kopf
 import pytest
 from hypothesis import given
@@ -117,29 +115,3 @@ def test_patterns_of_namespaces_mean_what_they_mean_in_kopf(name, pattern):
 
     assert namespace_patterns.matches(name, pattern) == references.match_namespace(name, pattern)
     assert namespace_patterns.exact([pattern]) == set(references.select_specific_namespaces([pattern]))
-
-
-def test_requests_of_aiohttp_are_sent_by_a_method_that_knows_the_connection():
-    """Where each write asks whether it may leave, and is noted with what carries it."""
-    parameters = list(inspect.signature(aiohttp.ClientRequest.send).parameters)
-    assert parameters == ["self", "conn"] and inspect.iscoroutinefunction(aiohttp.ClientRequest.send), (
-        "aiohttp has changed: ClientRequest.send(conn)"
-    )
-
-
-def test_sessions_of_aiohttp_make_their_requests_of_a_class_that_can_be_set():
-    """Each session has its own, also one that exists already."""
-
-    class Request(aiohttp.ClientRequest):
-        pass
-
-    async def main():
-        async with aiohttp.ClientSession(request_class=Request) as session:
-            return session._request_class
-
-    assert asyncio.run(main()) is Request, "aiohttp has changed: a session's _request_class"
-
-
-def test_connections_of_aiohttp_show_their_transport():
-    """It is what has to be reset."""
-    assert isinstance(aiohttp.connector.Connection.transport, property), "aiohttp has changed: Connection.transport"

@@ -43,12 +43,12 @@ PATH = "/api/v1/pods"
 SCOPE = WatchScope(PODS)
 
 
-@pytest.fixture(params=["own", "aiohttp"])
+@pytest.fixture(params=["credentials", "session"])
 def served(request, monkeypatch):
     """
     Run `test(server, cluster)` with a scripted server; the tries of one request come without a pause.
 
-    Once with opkit's own client, and once with the session of a login handler: both must do the same.
+    Once with a session that opkit creates, and once with the session of a login handler: both must do the same.
     """
     monkeypatch.setitem(connection.Connection.request.__kwdefaults__, "backoffs", (0.0, 0.0, 0.0))
     monkeypatch.setattr(connection, "_LOGIN_PAUSE", 0.0)
@@ -57,7 +57,7 @@ def served(request, monkeypatch):
         async def main():
             async with asyncio.timeout(20), ScriptedServer() as server:
                 prepare(server)
-                if request.param == "aiohttp":
+                if request.param == "session":
                     options["logins"] = [server.login_with_a_session]
                 return await test(server, await server.cluster(**options))
 
