@@ -235,11 +235,10 @@ async def _run(
     loop = asyncio.get_running_loop()
     async with contextlib.AsyncExitStack() as stack:
         stack.enter_context(signals.heard(loop))
+        # Importing kopf can take seconds, which the watchdog and the probes would report as a blocked loop.
+        importlib.import_module("opkit.cluster.remote")
         # Around everything, the startup handlers too: they can block the loop as well as any.
         stack.enter_context(Watchdog(loop, patience=signals.patience, give_up=signals.give_up))
-        # From a cold disk this takes seconds. Signals are heard by now, and no probe is answered yet: it would find the
-        # loop late.
-        importlib.import_module("opkit.cluster.remote")
         if server is not None:
             # Before the operator logs in, which reads the kubeconfig that this writes.
             await stack.enter_async_context(server)

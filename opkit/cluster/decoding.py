@@ -1,5 +1,5 @@
 """
-Decoding: from the bytes of an answer, or of a line of a watch, to values.
+Decoding: from the bytes of a response to values. kopf decodes watch events.
 
 Takes bytes, gives what they stand for, or raises `ValueError`. With the extra `orjson` it takes that library, which
 needs half the time and shares the keys of all objects; what it refuses, such as half of a surrogate pair, is left

@@ -1,5 +1,5 @@
 """
-Managed fields: left out while objects are decoded.
+Managed fields: left out while lists are decoded.
 
 Who has set which field of an object is often half of its text, and hardly anybody looks at it. Takes the text of
 objects; gives them as the decoder does, but for `metadata.managedFields`. Whatever else is called so stays.
@@ -22,20 +22,6 @@ _ODD = (ValueError, LookupError, TypeError, AttributeError)
 # These lists hold no others. A bracket in a string, at which one would be cut too early, leaves no JSON behind: from
 # there on, all that was in quotes is outside of them.
 _END = b"]"
-
-
-def decode_event(line: bytes) -> Any:
-    """An event of a watch, from its line. Raises `ValueError` if it is no JSON."""
-    # An object has the list before all that is its own, so the first one is looked for.
-    before, found, after = line.partition(_LIST)
-    if found:
-        try:
-            event = decode(before + _CUT + after.partition(_END)[2])
-            if _drop(event["object"]):
-                return event
-        except _ODD:
-            pass
-    return decode(line)
 
 
 def decode_items(text: bytes) -> Any:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import dataclasses
 import enum
-from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from typing import Literal, Protocol
 
 from opkit.cluster.body import Raw
@@ -60,12 +60,6 @@ class WatchScope:
     shards: str | None = None
     """The part of the objects that the server is asked for, as a `shardSelector`. Servers that don't know it send all
     of them, and say nothing of that."""
-    concerns: Callable[[str], bool] | None = dataclasses.field(default=None, compare=False, repr=False)
-    """
-    Tells of a UID whether objects matter that have it, as their own or as that of an owner.
-
-    Of a watch, objects in whose text no UID matters may be left out.
-    """
 
     def __str__(self) -> str:
         where = f" in {self.namespace}" if self.namespace is not None else ""

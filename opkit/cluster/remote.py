@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any
 
-from opkit.cluster import managed_fields
-from opkit.cluster.answers import unreadable, words
+from opkit.cluster import kopf_adapter, managed_fields
+from opkit.cluster.answers import unreadable
 from opkit.cluster.body import Raw
 from opkit.cluster.connection import RETRIES, Connection
 from opkit.cluster.decoding import Decode, decode
@@ -23,8 +24,7 @@ from opkit.cluster.protocol import Batch, EventType, Mark, PatchType, Propagatio
 from opkit.cluster.resource import Resource, ResourceSelector
 from opkit.cluster.scanning import scan_group, scan_groups
 from opkit.cluster.transport import Response
-from opkit.cluster.watch_lines import LineSplitter, WatchFailed, decode_events
-from opkit.errors import ApiError, NotFound, Unreachable
+from opkit.errors import ApiError, NotFound
 
 _NO_RETRIES: tuple[float, ...] = ()
 
@@ -49,8 +49,8 @@ class RemoteCluster(Connection):
     An API server behind a URL. To be made in the loop that it works in; `close` ends it.
 
     `chunk_size` is the number of objects in a page of a list, `server_timeout` the seconds after which the server is
-    asked to end a watch. What a watch shows has no managed fields if these are not kept. The other arguments are those
-    of the connection.
+    asked to end a watch. Without `keep_managed_fields`, the list before a watch may omit `managedFields`. The other
+    arguments are those of the connection.
     """
 
     def __init__(
@@ -62,7 +62,6 @@ class RemoteCluster(Connection):
         **connection: Any,
     ) -> None:
         super().__init__(**connection)
-        self._decode_event = decode if keep_managed_fields else managed_fields.decode_event
         self._decode_items = decode if keep_managed_fields else managed_fields.decode_items
         self._chunk_size = chunk_size
         self._server_timeout = server_timeout
@@ -181,8 +180,10 @@ class RemoteCluster(Connection):
         if self._chunk_size:
             params["limit"] = str(self._chunk_size)
 
+        send = functools.partial(self.request, backoffs=backoffs)
+
         def ask(**more: str) -> asyncio.Task[Response]:
-            return asyncio.ensure_future(self.request("GET", path, params={**params, **more}, backoffs=backoffs))
+            return asyncio.ensure_future(kopf_adapter.list_page(send, path, {**params, **more}))
 
         # Servers with a cache give all of it at once, whatever the limit; those without still make pages.
         coming = ask(resourceVersion="0") if cached else ask()
@@ -231,33 +232,12 @@ class RemoteCluster(Connection):
             since = own.get("resourceVersion")
             shown = {"shardInfo": own["shardInfo"]} if "shardInfo" in own else {}
             yield [(EventType.BOOKMARK, {"metadata": {"resourceVersion": since, **shown}})]
-        answer = await self._begin_watch(scope, since, patience)
-        splitter = LineSplitter()
-        try:
-            async for piece in answer:
-                if lines := splitter.feed(piece):  # what arrives together is given together
-                    yield decode_events(lines, scope.concerns, self._decode_event)
-        except TimeoutError as error:
-            raise Unreachable("the watch was silent for too long") from error
-        except WatchFailed as failed:
-            raise ApiError.of_body(failed.status, http_status=500) from None
-        except OSError as error:
-            raise Unreachable(f"the watch was interrupted: {words(error)}") from error
-        finally:
-            answer.close()
-
-    async def _begin_watch(self, scope: WatchScope, since: str | None, patience: float | None) -> Response:
-        params = {
-            # Without bookmarks, the last version of a quiet stream gets too old to resume from.
-            **_selecting(scope), "watch": "true", "allowWatchBookmarks": "true",
-            "timeoutSeconds": str(int(self._server_timeout)),
-        }  # fmt: skip
-        if since is not None:
-            params["resourceVersion"] = since
-        return await self.request(
-            "GET", scope.resource.path(scope.namespace), params=params, backoffs=_NO_RETRIES,
-            total=self._server_timeout + _PATIENCE, read_timeout=patience,
-        )  # fmt: skip
+        send = functools.partial(
+            self.request, backoffs=_NO_RETRIES, total=self._server_timeout + _PATIENCE, read_timeout=patience
+        )
+        async with contextlib.aclosing(kopf_adapter.watch(send, scope, since, self._server_timeout)) as batches:
+            async for batch in batches:
+                yield batch
 
     # What is served.
 

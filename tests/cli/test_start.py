@@ -22,6 +22,9 @@ LIBRARIES = {
     "redis",
 }  # fmt: skip
 
+# kopf imports the client libraries if they are installed; `kubernetes` imports the last two.
+IMPORTED_BY_KOPF = {"jsonpatch", "kubernetes", "pykube", "multiprocessing", "pydantic"}
+
 # Each stands for all that is below it.
 ROOMS = {
     "opkit.apiserver", "opkit.backlog", "opkit.cli.summary", "opkit.cli.until_idle", "opkit.flow.assembly.portions",
@@ -84,13 +87,26 @@ def test_check_loads_the_plan_alone(handlers):
     assert sorted(loaded(result.stderr) & unwanted) == []
 
 
+def test_the_pytest_plugin_and_the_injector_do_not_import_kopf(handlers):
+    (handlers / "test_it.py").write_text(
+        "import sys\n"
+        "def test_it(event_injector):\n"
+        "    op = event_injector('handlers.py')\n"
+        "    op.add('configmaps', 'a')\n"
+        "    op.drain()\n"
+        "    assert 'kopf' not in sys.modules\n"
+    )
+    result = subprocess.run([sys.executable, "-m", "pytest"], cwd=handlers, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout
+
+
 def test_run_loads_no_room_that_it_does_not_use(loaded_by_run):
     """What is for elections, shared queues, doors or typed resources waits until it is asked for."""
     assert "opkit.flow.informer.stream" in loaded_by_run
     assert sorted(loaded_by_run & ROOMS) == []
 
 
-@pytest.mark.parametrize("library", sorted(LIBRARIES | {"kopf"}))
+@pytest.mark.parametrize("library", sorted(LIBRARIES - IMPORTED_BY_KOPF))
 def test_run_loads_no_library_that_it_does_not_use(loaded_by_run, library):
     """Each of them costs more than everything of opkit's that has to be there."""
     assert library not in loaded_by_run

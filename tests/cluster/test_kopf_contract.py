@@ -1,9 +1,8 @@
 """
-The private parts of kopf that opkit stands on, each by its name, and the few of aiohttp.
+Check the private parts of kopf that opkit uses.
 
-When one of these fails, the installed kopf has changed what `opkit.cluster.credentials.kopf_logins` uses: adapt that
-module, and widen kopf's version in setup.cfg only then. Those of aiohttp are used by `opkit.cluster.aiohttp_session`:
-without them writes would pass the fence unseen.
+If one of these tests fails, update `opkit.cluster.kopf_adapter` before widening kopf's version range in setup.cfg.
+test_remote.py covers the behavior of lists and watches.
 """
 
 import ast
@@ -17,18 +16,21 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from opkit.cluster import namespace_patterns
-from opkit.cluster.credentials import kopf_logins
+from opkit.cluster import kopf_adapter, namespace_patterns
 from opkit.cluster.credentials.connection_info import ConnectionInfo
 
 USED = {
-    "kopf._cogs.structs.credentials": ["KubeContext"],
+    "kopf._cogs.clients.api": ["request"],
+    "kopf._cogs.clients.auth": ["APIContext", "vault_var"],
+    "kopf._cogs.clients.watching": ["watch_objs"],
+    "kopf._cogs.structs.credentials": ["KubeContext", "Vault"],
+    "kopf._cogs.structs.references": ["NamespaceName"],
     "kopf._cogs.structs.ephemera": ["AnyMemo", "Memo"],
     "kopf._core.actions.lifecycles": ["all_at_once"],
     "kopf._core.engines.activities": ["run_activity", "ActivityError"],
     "kopf._core.engines.indexing": ["OperatorIndexers"],
     "kopf._core.intents.causes": ["Activity"],
-    "kopf._core.intents.registries": ["OperatorRegistry", "SmartOperatorRegistry"],
+    "kopf._core.intents.registries": ["SmartOperatorRegistry"],
 }  # fmt: skip
 
 
@@ -48,7 +50,7 @@ def test_kopf_has(module, name):
 
 def test_this_contract_names_all_that_is_imported():
     """Each private name of kopf that is used stands in the table above."""
-    tree = ast.parse(Path(kopf_logins.__file__).read_text())
+    tree = ast.parse(Path(kopf_adapter.__file__).read_text())
     aliases = {
         alias.asname or alias.name: f"{node.module}.{alias.name}"
         for node in ast.walk(tree)
@@ -70,6 +72,9 @@ def test_this_contract_names_all_that_is_imported():
 @pytest.mark.parametrize(
     "path, wanted",
     [
+        ("kopf._cogs.clients.api.request", {"method", "url", "settings", "context", "logger"}),
+        ("kopf._cogs.clients.watching.watch_objs",
+         {"settings", "resource", "namespace", "since", "operator_pause_waiter"}),
         ("kopf._core.engines.activities.run_activity",
          {"lifecycle", "registry", "settings", "activity", "indices", "memo"}),
     ],

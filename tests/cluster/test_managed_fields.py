@@ -1,4 +1,4 @@
-"""Managed fields: they are left out of events and lists, and nothing else is."""
+"""Managed fields: they are left out of lists, and nothing else is."""
 
 import json
 
@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from opkit.cluster.managed_fields import decode_event, decode_items
+from opkit.cluster.managed_fields import decode_items
 
 # As a server writes it for a list of ports and a set of words.
 ENTRY = {
@@ -51,15 +51,12 @@ OBJECTS = [
 
 
 @pytest.mark.parametrize("raw", OBJECTS)
-def test_an_event_shows_all_but_the_managed_fields(raw):
-    event = decode_event(text({"type": "MODIFIED", "object": raw}))
-    assert event["type"] == "MODIFIED" and without(event["object"]) == without(raw)
+def test_an_object_keeps_all_but_the_managed_fields(raw):
+    assert without(decode_items(text([raw]))[0]) == without(raw)
 
 
-@pytest.mark.parametrize("raw", [OBJECTS[1], OBJECTS[2], OBJECTS[5]])
-def test_they_are_not_even_there_for_a_moment(raw):
+def test_they_are_not_even_there_for_a_moment():
     """Decoded and thrown away, they would take half of the time."""
-    assert "managedFields" not in decode_event(text({"type": "ADDED", "object": raw}))["object"]["metadata"]
     assert "managedFields" not in decode_items(text([OBJECTS[1], OBJECTS[1]]))[1]["metadata"]
 
 
@@ -72,14 +69,13 @@ def test_a_list_shows_all_but_the_managed_fields():
     "line", [b"{", b'{"managedFields":[', b'{"metadata":{"managedFields":[]}', b'"managedFields":[]']
 )
 def test_what_is_no_json_is_refused(line):
-    for decode in (decode_event, decode_items):
-        with pytest.raises(ValueError):
-            decode(line)
+    with pytest.raises(ValueError):
+        decode_items(line)
 
 
 @pytest.mark.parametrize("value", [[], {}, 0, [1], {"type": "ERROR", "object": None}, {"managedFields": []}])
 def test_what_is_no_object_is_given_as_it_is(value):
-    assert decode_event(text(value)) == value and decode_items(text(value)) == value
+    assert decode_items(text(value)) == value
 
 
 JSON = st.recursive(
@@ -98,5 +94,3 @@ def test_whatever_is_in_them_nothing_else_is_lost(parts, is_first):
     if is_first:
         bodies = [{"spec": raw.pop("spec"), **raw} for raw in bodies]
     assert list(map(without, decode_items(text(bodies)))) == list(map(without, bodies))
-    for raw in bodies:
-        assert without(decode_event(text({"type": "ADDED", "object": raw}))["object"]) == without(raw)

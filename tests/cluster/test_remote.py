@@ -16,7 +16,7 @@ import kopf
 import pytest
 import yaml
 
-from opkit.cluster import connection
+from opkit.cluster import connection, kopf_adapter
 from opkit.cluster.credentials import logins
 from opkit.cluster.protocol import Mark, WatchScope
 from opkit.cluster.remote import RemoteCluster
@@ -159,7 +159,7 @@ def test_a_list_that_is_not_read_to_its_end_leaves_nothing_behind(served):
             if not isinstance(batch, Mark):
                 break
         await batches.aclose()
-        return [task for task in asyncio.all_tasks() if "request" in repr(task.get_coro())]
+        return [task for task in asyncio.all_tasks() if "list_page" in repr(task.get_coro())]
 
     assert served(test) == []
 
@@ -278,7 +278,7 @@ def test_a_list_that_comes_at_once_is_given_in_parts(served):
 
 @pytest.mark.parametrize("is_kept", [True, False])
 def test_managed_fields_are_there_for_who_wants_them(served, is_kept):
-    """Watches leave them out while they decode; whoever asks for an object gets all of it."""
+    """The list before a watch omits them while it is decoded; a handler's list keeps them."""
     managed = [{"manager": "kubectl", "fieldsV1": {"f:spec": {}}}]
     pods = [{"metadata": {"managedFields": managed, "name": f"pod-{number}"}} for number in range(5_000)]
     change = json.dumps({"type": "MODIFIED", "object": pods[0]}, separators=(",", ":"))
@@ -293,7 +293,7 @@ def test_managed_fields_are_there_for_who_wants_them(served, is_kept):
     assert len(shown) == 5_001 and all(raw["metadata"]["managedFields"] == managed for raw in found)
     has = ["managedFields" in meta for meta in shown]
     # The last part of a list is decoded as a whole: it is short.
-    assert all(has) if is_kept else not has[0] and not has[-1] and sum(has) < 2_500
+    assert all(has) if is_kept else not has[0] and sum(has) < 2_500
 
 
 def test_others_get_their_turns_while_a_list_arrives(served):
@@ -397,15 +397,56 @@ def test_a_fragment_at_the_end_is_thrown_away(watched):
     assert names(watched(event("ADDED", "a"), event("ADDED", "b")[:30])) == [("ADDED", "a")]
 
 
-def test_many_events_in_one_chunk_are_one_batch(served):
-    """What arrives together is given together."""
+def test_many_events_in_one_chunk_arrive_in_order(watched):
+    taken = watched(b"".join(event("ADDED", str(n)) for n in range(20)))
+    assert names(taken) == [("ADDED", str(n)) for n in range(20)]
+
+
+@pytest.mark.parametrize(
+    ("resource", "namespace", "path"),
+    [
+        (PODS, None, PATH),
+        (PODS, "a?b", "/api/v1/namespaces/a?b/pods"),
+        (Resource("", "v1", "events"), "n", "/api/v1/namespaces/n/events"),
+        (Resource("e.io", "v1beta1", "webs", namespaced=False), "n", "/apis/e.io/v1beta1/webs"),
+    ],
+)
+def test_a_list_and_its_watch_have_the_same_scope(served, resource, namespace, path):
+    selectors = {
+        "labelSelector": "z in (b,a),!x.io/y",
+        "fieldSelector": "spec.url=http://a/?b&c+d%20#;",
+        "shardSelector": "shardRange(object.metadata.uid, '0x0', '0x8') || other",
+    }
 
     async def test(server, cluster):
-        server.on("GET", PATH + "?watch", stream(b"".join(event("ADDED", str(n)) for n in range(20))))
-        return [batch async for batch in cluster.watch(SCOPE, since="1")]
+        server.on("GET", path, pod_list())
+        server.on("GET", path + "?watch", stream())
+        async for _ in cluster.watch(WatchScope(resource, namespace, *selectors.values())):
+            pass
+        return [one.query for one in server.requests(path)]
 
-    batches = served(test)
-    assert sum(map(len, batches)) == 20 and len(batches) <= 2
+    watch = {"watch": "true", "allowWatchBookmarks": "true", "resourceVersion": "100", "timeoutSeconds": "300"}
+    assert served(test) == [{**selectors, "limit": "500"}, {**selectors, **watch}]
+
+
+def test_lists_and_watch_events_pass_through_kopf(served, mocker):
+    requests = mocker.spy(kopf_adapter.api, "request")
+    watch_objs = kopf_adapter.watching.watch_objs
+
+    async def renaming(**arguments):
+        async for one in watch_objs(**arguments):
+            one["object"]["metadata"]["name"] += "-through-kopf"
+            yield one
+
+    mocker.patch.object(kopf_adapter.watching, "watch_objs", renaming)
+
+    async def test(server, cluster):
+        server.on("GET", PATH, pod_list("a", token="t"), pod_list("b"))
+        server.on("GET", PATH + "?watch", stream(event("ADDED", "c")))
+        return await take(cluster)
+
+    assert names(served(test))[-1] == ("ADDED", "c-through-kopf")
+    assert requests.call_count == 3
 
 
 @pytest.mark.parametrize("blank", [b"\n", b"\n\n", b"  \n", b"\r\n"], ids=repr)
@@ -414,7 +455,9 @@ def test_blank_lines_mean_nothing(watched, blank):
     assert names(watched(event("ADDED", "a"), blank, event("ADDED", "b"))) == [("ADDED", "a"), ("ADDED", "b")]
 
 
-@pytest.mark.parametrize("line", [b"<html>\n", b"[]\n", b"1\n", b'{"type": "ADDED"}\n', b"\xff\xfe\n"], ids=repr)
+@pytest.mark.parametrize(
+    "line", [b"<html>\n", b"[]\n", b"1\n", b"null\n", b'{"type": "ADDED"}\n', b"\xff\xfe\n"], ids=repr
+)
 def test_a_line_that_is_no_event_is_a_cut(watched, line):
     """Somebody in between has damaged the stream."""
     assert isinstance(watched(line)[-1], Unreachable)

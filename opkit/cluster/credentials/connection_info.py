@@ -2,7 +2,7 @@
 Connection info: all that it takes to reach a server and to be somebody there.
 
 The fields and methods are those of `kopf.ConnectionInfo`, which authors' login handlers return: either can stand for
-the other. Only this one can be had without importing kopf.
+the other. Unlike kopf's, this one keeps secrets out of its repr.
 """
 
 from __future__ import annotations

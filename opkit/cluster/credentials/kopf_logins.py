@@ -1,9 +1,4 @@
-"""
-Login handlers, called as kopf calls them, and kopf's own ways to log in.
-
-The only module that imports kopf's private parts, and it is imported only by operators that need it.
-tests/cluster/test_kopf_contract.py names what is missing when a new kopf changes one of them.
-"""
+"""Read credentials from login handlers, or from kopf's built-in logins."""
 
 from __future__ import annotations
 
@@ -15,11 +10,8 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import kopf
-from kopf._cogs.structs import credentials, ephemera
-from kopf._core.actions import lifecycles
-from kopf._core.engines import activities, indexing
-from kopf._core.intents import causes, registries
 
+from opkit.cluster import kopf_adapter
 from opkit.cluster.credentials.connection_info import Infos
 from opkit.cluster.credentials.known_arguments import taking_only_known
 from opkit.cluster.credentials.renewal import Reading
@@ -34,33 +26,21 @@ def ask_handlers(
 
     Waits for the loop, so that it is to be called in another thread. Raises `CredentialsError`.
     """
-    asking = activities.run_activity(
-        lifecycle=lifecycles.all_at_once, settings=settings or kopf.OperatorSettings(),
-        registry=_registry(functions) if functions else registries.SmartOperatorRegistry(),
-        activity=causes.Activity.AUTHENTICATION, indices=indexing.OperatorIndexers().indices,
-        memo=ephemera.AnyMemo(ephemera.Memo()),
-    )  # fmt: skip
+    asking = kopf_adapter.authenticate(_registry(functions) if functions else None, settings)
     try:
-        results = asyncio.run_coroutine_threadsafe(asking, loop).result()
+        found = asyncio.run_coroutine_threadsafe(asking, loop).result()
     except RuntimeError:  # the loop is closed
         asking.close()
         raise CredentialsError("can't log in: the operator has stopped") from None
     except concurrent.futures.CancelledError:
         raise CredentialsError("the login was cancelled: the operator is stopping") from None
-    except activities.ActivityError as error:
-        if isinstance(error.__cause__, CredentialsError):
-            raise error.__cause__ from None
-        raise CredentialsError(f"no usable credentials for a cluster were found: {error.__cause__ or error}") from error
-    found: list[Any] = list(results.values())
-    if not all(isinstance(info, credentials.KubeContext) for info in found):
-        raise CredentialsError("a login handler has to return kopf.ConnectionInfo or kopf.AiohttpSession, or None")
     infos = sorted(found, key=lambda info: -info.priority)
     ends = [info.expiration for info in infos if info.expiration is not None]
     return Reading(_plain(infos), expiration=min(ends, key=_in_utc, default=None))
 
 
-def _registry(functions: Sequence[Callable[..., Any]]) -> registries.OperatorRegistry:
-    registry = registries.OperatorRegistry()
+def _registry(functions: Sequence[Callable[..., Any]]) -> kopf.OperatorRegistry:
+    registry = kopf.OperatorRegistry()
     for number, function in enumerate(functions):
         name = getattr(function, "__name__", "login")
         login = kopf.on.login(registry=registry, id=f"{name}-{number}", errors=kopf.ErrorsMode.PERMANENT)

@@ -2,8 +2,8 @@
 Logins: where the credentials come from.
 
 A kubeconfig that is named comes first; then the author's login handlers; then, as in kopf, a pod's service account
-before a kubeconfig that happens to be there; then all of kopf's own ways. Those come last because they load a client
-library, if one is installed, just to read a file. Takes the choice; gives a function that reads the credentials.
+before a kubeconfig that happens to be there; then all of kopf's own ways. Takes the choice; gives a function that
+reads the credentials.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from typing import Any
 
 from opkit.cluster.credentials import kubeconfig as kubeconfigs
 from opkit.cluster.credentials.connection_info import ConnectionInfo, Infos
+from opkit.cluster.credentials.kopf_logins import ask_handlers
 from opkit.cluster.credentials.proxies import proxy_of_environment
 from opkit.cluster.credentials.renewal import Reading
 from opkit.errors import CredentialsError
@@ -63,9 +64,6 @@ def login(
 
 
 def _by_handlers(functions: Sequence[Callable[..., Any]], settings: Any, loop: asyncio.AbstractEventLoop) -> Login:
-    # Half a second of imports, for those who need it.
-    from opkit.cluster.credentials.kopf_logins import ask_handlers
-
     return Login(lambda: ask_handlers(functions, settings, loop), is_blocking=False)
 
 

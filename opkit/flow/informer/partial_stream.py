@@ -98,11 +98,7 @@ class PartialStream(Stream):
         self._sent = None if self._is_refused else portion.selector
         if not portion.wanted:
             fields = f"{fields},{_NOBODY}" if fields else _NOBODY
-        concerns = self._may_concern if portion.by_uid and not portion.is_whole else None
-        return dataclasses.replace(self.scope, field_selector=fields, shards=self._sent, concerns=concerns)
-
-    def _may_concern(self, uid: str) -> bool:
-        return self.portion.may_keep(uid) or uid in self._store
+        return dataclasses.replace(self.scope, field_selector=fields, shards=self._sent)
 
     # What comes.
 

@@ -1,8 +1,7 @@
 """
 The portion: what a replica keeps of the objects of one resource, if it does not keep those of the others.
 
-Takes the slots that are wanted; says of an object whether it is to be kept, and of a UID whether an object can matter
-that has it. Never decides who has what.
+Takes the slots that are wanted; says of an object whether it is to be kept. Never decides who has what.
 """
 
 from __future__ import annotations
@@ -56,10 +55,6 @@ class Portion:
 
     def _slot_of(self, uid: str) -> int:
         return _slot_of_uid(uid, self._count)
-
-    def may_keep(self, uid: str) -> bool:
-        """Whether objects can be kept that have this UID, or an owner with it. To be asked only if that decides."""
-        return self._slot_of(uid) in self.wanted
 
     @property
     def selector(self) -> str | None:
