@@ -327,7 +327,11 @@ class Settings(Group):
 
     @property
     def kopf(self) -> Any:
-        """kopf's own settings object, for what opkit does not name. Imports kopf when first asked for."""
+        """
+        Return kopf's settings object, importing kopf on first use.
+
+        `networking.request_timeout`, `connect_timeout` and `trust_env` apply. Other changes log a warning at startup.
+        """
         existing = self.__dict__.get("_kopf")
         if existing is None:
             import kopf

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import functools
 import json
+import logging
 import threading
 import urllib.parse
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -28,6 +29,8 @@ from opkit.cluster.permissions import explained
 from opkit.cluster.sessions import LiveCredentials, Session, Sessions
 from opkit.cluster.transport import Response
 from opkit.errors import ApiError, CredentialsError, Unreachable
+
+logger = logging.getLogger("opkit.cluster")
 
 OnAttempt = Callable[[str, str, str, float | None], None]
 """Is told of an attempt: host, method, status code or `<error>`, and the seconds until the answer (watches: `None`)."""
@@ -73,10 +76,10 @@ class Connection:
         connect: float | None = None if networking is None else networking.connect_timeout
         self._on_attempt = on_attempt
         self._loop = asyncio.get_running_loop()
+        self._trust_env = networking is not None and networking.trust_env
         self._login = login(
-            list(logins), settings, self._loop, path=kubeconfig, context=context,
-            trust_env=networking is not None and networking.trust_env,
-        )  # fmt: skip
+            list(logins), settings, self._loop, path=kubeconfig, context=context, trust_env=self._trust_env
+        )
         self._keeper: Keeper[Infos] = Keeper(self._login.read, first_pause=_LOGIN_PAUSE)
         self._logging_in = asyncio.Lock()
         self._used: Infos = ()
@@ -96,6 +99,12 @@ class Connection:
             )
         self._sessions.open(infos)
         self._used = infos
+        is_from_handlers = not self._login.is_blocking
+        if self._trust_env and is_from_handlers and not self._sessions.current[0].transport.session.trust_env:
+            logger.warning(
+                "settings.kopf.networking.trust_env has no effect on the credentials of a login handler: "
+                "pass trust_env=True to its kopf.ConnectionInfo or aiohttp session."
+            )
 
     async def close(self) -> None:
         self._is_closed = True

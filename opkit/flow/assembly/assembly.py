@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any
 
 from opkit.choices import LeaderElectionMode, Role
 from opkit.clock import Clock
+from opkit.cluster.kopf_settings import ignored_settings
 from opkit.cluster.protocol import Cluster
 from opkit.errors import RegistrationError, StartupError
 from opkit.flow.assembly.activities import call_probes, shut_down, start_up
@@ -145,6 +146,8 @@ class Assembly:
         if self.settings.queue.role is Role.WORK:
             self.settings.leader_election.mode = LeaderElectionMode.NONE  # else one worker would work, and no watcher
         self.settings.freeze()
+        for warning in ignored_settings(self.settings.touched_kopf):
+            logger.warning("%s", warning)
         if self.settings.leader_election.mode is not LeaderElectionMode.NONE:
             self._lead.is_elected = True
             self._lead.lose()  # until it is gained

@@ -1,0 +1,84 @@
+"""Report changes to `settings.kopf` that have no effect, and what to use instead."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+# `Connection` reads these.
+_APPLIED = frozenset({"networking.request_timeout", "networking.connect_timeout", "networking.trust_env"})
+
+_NONE = "opkit has no counterpart"
+
+# The entry of a field overrides the entry of its group.
+_ADVICE = {
+    "admission": f"{_NONE}, because it serves no webhooks",
+    "background": f"{_NONE}, because it has no daemons",
+    "execution": "use settings.parallel.threads",
+    "execution.default_backoff": "use settings.retry",
+    "networking.enforce_retry_after": f"{_NONE}, and always honors Retry-After",
+    "networking.error_backoffs": "use settings.retry for handlers and settings.watch.reconnect_backoff for watches",
+    "peering": "use settings.leader_election",
+    "persistence": f"{_NONE}, because it stores no handler state in objects",
+    "persistence.finalizer": "use name= on @opkit.finalizer",
+    "posting": "use settings.events and the handler argument `event`",
+    "posting.reporting_component": "use settings.name",
+    "process.ultimate_exiting_timeout": "use settings.shutdown.grace",
+    "queueing.error_delays": "use settings.retry",
+    "queueing.exit_timeout": "use settings.shutdown.grace",
+    "queueing.worker_limit": "use settings.parallel.limit",
+    "scanning": f"{_NONE}, and discovers new CRDs and namespaces whenever RBAC allows it",
+    "watching.chunk_size": "use settings.watch.chunk_size",
+    "watching.client_timeout": "use settings.watch.server_timeout",
+    "watching.connect_timeout": "use settings.kopf.networking.connect_timeout",
+    "watching.field_selectors": "objects that it excludes are still reconciled; use field_selector= on each handler",
+    "watching.inactivity_timeout": "use settings.watch.inactivity_timeout",
+    "watching.initial_streaming": "use settings.watch.cached_first_list",
+    "watching.label_selectors": "objects that it excludes are still reconciled; use label_selector= on each handler",
+    "watching.reconnect_backoff": "use settings.watch.reconnect_backoff",
+    "watching.server_timeout": "use settings.watch.server_timeout",
+    "watching.shard_selectors": "objects that it excludes are still reconciled; use settings.leader_election.scope",
+}
+
+
+def ignored_settings(settings: Any) -> Iterator[str]:
+    """Yield a warning for each changed field of a `kopf.OperatorSettings` that opkit ignores. Accepts `None`."""
+    if settings is None:
+        return
+    defaults = type(settings)()
+    if settings.execution.max_workers is not None:
+        # Setting max_workers also resizes the executor. Report that as one change.
+        defaults.execution.executor = ThreadPoolExecutor(settings.execution.max_workers)
+    known = _fields(defaults)
+    for path, value in _fields(settings).items():
+        if path not in known:
+            yield f"settings.kopf.{path} has no effect: kopf has no such setting; check the spelling."
+        elif path not in _APPLIED and _state(value) != _state(known[path]):
+            advice = _ADVICE.get(path) or _ADVICE.get(path.partition(".")[0], _NONE)
+            yield f"settings.kopf.{path} has no effect: {advice}."
+
+
+def _fields(settings: Any) -> dict[str, Any]:
+    """Return all values by their dotted names."""
+    fields = {}
+    for name, group in vars(settings).items():
+        if hasattr(group, "__dict__"):
+            # A property such as max_workers stores its value with a leading underscore.
+            fields |= {f"{name}.{field.lstrip('_')}": value for field, value in vars(group).items()}
+        else:
+            fields[name] = group
+    return fields
+
+
+def _state(value: Any) -> object:
+    """Return a comparable form of a value. Executors and kopf's storage classes only compare by identity."""
+    if isinstance(value, ThreadPoolExecutor):
+        return type(value), value._max_workers
+    if isinstance(value, list | tuple):
+        return [_state(item) for item in value]
+    if isinstance(value, Mapping):
+        return {key: _state(item) for key, item in value.items()}
+    if type(value).__module__.startswith("kopf.") and hasattr(value, "__dict__"):
+        return type(value), _state(vars(value))
+    return value
