@@ -61,7 +61,7 @@ def ignored_settings(settings: Any) -> Iterator[str]:
 
 def _fields(settings: Any) -> dict[str, Any]:
     """Return all values by their dotted names."""
-    fields = {}
+    fields: dict[str, Any] = {}
     for name, group in vars(settings).items():
         if hasattr(group, "__dict__"):
             # A property such as max_workers stores its value with a leading underscore.
