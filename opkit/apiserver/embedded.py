@@ -10,12 +10,14 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import random
+import secrets
+import socket
 import tempfile
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
 from opkit.apiserver.manifests import after, apply, load
-from opkit.apiserver.server import ApiServer
+from opkit.apiserver.server import ApiServer, write_kubeconfig
 from opkit.apiserver.state import StateKeeper, open_store
 from opkit.clock import time_of_day
 from opkit.cluster.body import Raw
@@ -31,6 +33,24 @@ class Embedded:
     kubeconfig: Path
 
 
+@dataclasses.dataclass(frozen=True, slots=True, repr=False)
+class Reservation:
+    """Hold the port and credentials of a server that has not started yet."""
+
+    sock: socket.socket
+    token: str
+    kubeconfig: Path
+
+
+@contextlib.contextmanager
+def reserve() -> Iterator[Reservation]:
+    """Bind a loopback port and write a kubeconfig for it, so that clients can be configured before the server runs."""
+    with socket.socket() as sock, tempfile.TemporaryDirectory(prefix="opkit-") as folder:
+        sock.bind(("127.0.0.1", 0))
+        url, token = f"http://127.0.0.1:{sock.getsockname()[1]}", secrets.token_hex(16)
+        yield Reservation(sock, token, write_kubeconfig(Path(folder) / "kubeconfig", url, token))
+
+
 @contextlib.asynccontextmanager
 async def embedded_server(
     manifests: Sequence[str | Path] = (),
@@ -39,6 +59,7 @@ async def embedded_server(
     data: str | Path | None = None,
     port: int = 0,
     kubeconfig: Path | None = None,
+    reservation: Reservation | None = None,
     collect_garbage: bool = True,
     faults: FaultPlan | None = None,
 ) -> AsyncIterator[Embedded]:
@@ -47,7 +68,7 @@ async def embedded_server(
 
     `data` is a file that keeps the state between runs; `port` 0 takes a free one; without `kubeconfig` it is a
     temporary file that goes with the server. Raises `ManifestError` and `ApiError` for what can't be applied,
-    `StateError` for the file, `OSError` if the port is taken.
+    `StateError` for the file, `OSError` if the port is taken. A `reservation` replaces `port` and `kubeconfig`.
     """
     # Read before anything is started or kept: a mistake in a file must leave nothing behind.
     bodies = load(manifests)
@@ -57,7 +78,12 @@ async def embedded_server(
     async with contextlib.AsyncExitStack() as stack:
         if file is not None:
             await stack.enter_async_context(StateKeeper(store, file))
-        server = await stack.enter_async_context(ApiServer(store, port=port, faults=faults))
+        if reservation is None:
+            server = ApiServer(store, port=port, faults=faults)
+        else:
+            server = ApiServer(store, sock=reservation.sock, token=reservation.token, faults=faults)
+            kubeconfig = reservation.kubeconfig
+        await stack.enter_async_context(server)
         if kubeconfig is None:
             folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="opkit-"))
             kubeconfig = Path(folder) / "kubeconfig"

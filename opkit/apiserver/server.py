@@ -11,6 +11,7 @@ import hmac
 import logging
 import os
 import secrets
+import socket
 import stat
 from pathlib import Path
 from types import TracebackType
@@ -46,12 +47,31 @@ _HEALTH = frozenset({"healthz", "livez", "readyz"})
 _SHUTDOWN_SECONDS = 5.0
 
 
+def write_kubeconfig(path: str | os.PathLike[str], url: str, token: str) -> Path:
+    """Write a kubeconfig that only its owner can read, because it contains the token."""
+    context = {"cluster": "opkit", "user": "opkit", "namespace": "default"}
+    config = {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "current-context": "opkit",
+        "contexts": [{"name": "opkit", "context": context}],
+        "clusters": [{"name": "opkit", "cluster": {"server": f"{url}/{token}"}}],
+        "users": [{"name": "opkit", "user": {"token": token}}],
+    }
+    flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
+    with open(os.open(path, flags, stat.S_IRUSR | stat.S_IWUSR), "w") as file:
+        os.fchmod(file.fileno(), stat.S_IRUSR | stat.S_IWUSR)  # the file may have been there before
+        file.write(yaml.safe_dump(config, sort_keys=False))
+    return Path(path)
+
+
 class ApiServer:
     """
     An API server over a store, on a port of its own.
 
     `port` 0 takes a free one; `token` `None` makes a random one. `url` and `token` are valid inside of the
-    `async with` block, which starts it and stops it: the watches end cleanly first.
+    `async with` block, which starts it and stops it: the watches end cleanly first. `sock` is a bound socket to use
+    instead of `port`.
 
     The token is taken from the Authorization header, or as the first part of the path: kubectl sends no
     credentials over plain HTTP, so its kubeconfig has the token in the address of the server.
@@ -63,6 +83,7 @@ class ApiServer:
         *,
         host: str = "127.0.0.1",
         port: int = 0,
+        sock: socket.socket | None = None,
         token: str | None = None,
         faults: FaultPlan | None = None,
     ) -> None:
@@ -72,6 +93,7 @@ class ApiServer:
         self.token = token if token is not None else secrets.token_hex(16)
         self._host = host
         self._port = port
+        self._sock = sock
         self._requests = Requests(store, self.faults)
         self._runner: web.ServerRunner | None = None
 
@@ -95,7 +117,11 @@ class ApiServer:
         server = web.Server(self._handle, handler_cancellation=True, access_log=None)
         self._runner = web.ServerRunner(server, shutdown_timeout=_SHUTDOWN_SECONDS)
         await self._runner.setup()
-        site = web.TCPSite(self._runner, self._host, self._port, backlog=1024)
+        site: web.BaseSite
+        if self._sock is None:
+            site = web.TCPSite(self._runner, self._host, self._port, backlog=1024)
+        else:
+            site = web.SockSite(self._runner, self._sock, backlog=1024)
         try:
             await site.start()
         except OSError:
@@ -111,21 +137,8 @@ class ApiServer:
             self._runner = None
 
     def kubeconfig(self, path: str | os.PathLike[str]) -> Path:
-        """Write a kubeconfig for this server, readable by its owner only: the token is in it."""
-        context = {"cluster": "opkit", "user": "opkit", "namespace": "default"}
-        config = {
-            "apiVersion": "v1",
-            "kind": "Config",
-            "current-context": "opkit",
-            "contexts": [{"name": "opkit", "context": context}],
-            "clusters": [{"name": "opkit", "cluster": {"server": f"{self.url}/{self.token}"}}],
-            "users": [{"name": "opkit", "user": {"token": self.token}}],
-        }
-        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
-        with open(os.open(path, flags, stat.S_IRUSR | stat.S_IWUSR), "w") as file:
-            os.fchmod(file.fileno(), stat.S_IRUSR | stat.S_IWUSR)  # the file may have been there before
-            file.write(yaml.safe_dump(config, sort_keys=False))
-        return Path(path)
+        """Write a kubeconfig for this server."""
+        return write_kubeconfig(path, self.url, self.token)
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         notices.begin()

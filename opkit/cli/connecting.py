@@ -32,7 +32,7 @@ def chosen_cluster(kubeconfig: str | None, context: str | None) -> Iterator[None
     with contextlib.ExitStack() as stack:
         if kubeconfig is not None:
             # Absolute: what a handler starts may have another current folder.
-            stack.enter_context(kubeconfig_in_environment(Path(kubeconfig).expanduser().absolute()))
+            stack.enter_context(_environment(KUBECONFIG=str(Path(kubeconfig).expanduser().absolute())))
         try:
             files.check(path=kubeconfig, context=context)
         except CredentialsError as error:
@@ -40,15 +40,25 @@ def chosen_cluster(kubeconfig: str | None, context: str | None) -> Iterator[None
         yield
 
 
+def embedded_environment(kubeconfig: Path) -> contextlib.AbstractContextManager[None]:
+    """Point client libraries and child processes at the embedded server, and hide a pod's cluster from them."""
+    return _environment(KUBECONFIG=str(kubeconfig), KUBERNETES_SERVICE_HOST=None, KUBERNETES_SERVICE_PORT=None)
+
+
 @contextlib.contextmanager
-def kubeconfig_in_environment(path: Path) -> Iterator[None]:
-    """Name this file in KUBECONFIG for the time of the block."""
-    before = os.environ.get("KUBECONFIG")
-    os.environ["KUBECONFIG"] = str(path)
+def _environment(**variables: str | None) -> Iterator[None]:
+    """Set environment variables for the duration of the block. `None` unsets one."""
+
+    def update(values: dict[str, str | None]) -> None:
+        for name, value in values.items():
+            if value is None:
+                os.environ.pop(name, None)
+            else:
+                os.environ[name] = value
+
+    before = {name: os.environ.get(name) for name in variables}
+    update(variables)
     try:
         yield
     finally:
-        if before is None:
-            os.environ.pop("KUBECONFIG", None)
-        else:
-            os.environ["KUBECONFIG"] = before
+        update(before)

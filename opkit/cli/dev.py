@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from opkit.cli.connecting import chosen_cluster, kubeconfig_in_environment
+from opkit.cli.connecting import chosen_cluster, embedded_environment
 from opkit.cli.dev_page import free_address, has_viewer, opened
 from opkit.cli.failure import told_plainly
 from opkit.cli.run import run
@@ -93,7 +93,7 @@ async def _embedded(
     async with embedded_server(data=data) as embedded:
         contents = Contents(embedded.server.store, manifests)
         install: Install = contents.renew
-        with kubeconfig_in_environment(embedded.kubeconfig):
+        with embedded_environment(embedded.kubeconfig):
             _say(f"The embedded API server is running. To use it: export KUBECONFIG={embedded.kubeconfig}")
             return await _run(Versions(command, places, others=contents.files, install=install, say=_say), page)
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import importlib
+import logging
 import os
 import socket
 import sys
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from opkit.choices import ReconcileStrategy
-from opkit.cli.connecting import chosen_cluster, kubeconfig_in_environment
+from opkit.cli.connecting import chosen_cluster, embedded_environment
 from opkit.cli.doors import Doors, One, door_options, opened
 from opkit.cli.election import ElectionOptions, election_options
 from opkit.cli.failure import told_plainly
@@ -36,7 +37,10 @@ from opkit.state.local_socket import offered
 from opkit.watchdog import Watchdog
 
 if TYPE_CHECKING:
+    from opkit.apiserver.embedded import Reservation
     from opkit.cli.until_idle import IdleWatch
+
+logger = logging.getLogger("opkit.run")
 
 # Seconds for tasks that are cancelled at the very end.
 _LAST_WORDS = 1.0
@@ -82,7 +86,7 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Serve all namespaces.")
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
-@click.option("--embedded", is_flag=True, help="Start an API server in this process, and connect to it.")
+@click.option("--embedded", is_flag=True, help="Start an API server in this process, and connect only to it.")
 @click.option("--apply", "applied", multiple=True, help="A file or folder with manifests for the embedded server.")
 @click.option("--data", type=click.Path(dir_okay=False), help="A file that keeps the embedded server's state.")
 @click.option("--until-idle", is_flag=True, help="Exit with a summary once everything is reconciled.")
@@ -139,9 +143,16 @@ def run(
     if processes is not None and sys.platform == "win32":
         raise click.UsageError("--processes does not work on Windows")
     member, version = this_one(), this_version()
+    # A child process uses its parent's server.
+    reservation = _reserve_embedded() if embedded and member is None and version is None else None
+    if embedded:
+        # An explicit kubeconfig takes precedence over login handlers and a pod's service account.
+        kubeconfig = os.environ["KUBECONFIG"]
     if member is None and processes is not None and processes > 1:
-        plan = load(paths, modules).compile() if embedded else None  # for its definitions: the handlers run elsewhere
-        return _share(processes, doors, _embedded(applied, data, plan) if plan else contextlib.nullcontext())
+        if reservation is None:
+            return _share(processes, doors, contextlib.nullcontext())
+        plan = load(paths, modules).compile()  # for its CRDs: the handlers run in the child processes
+        return _share(processes, doors, _embedded(reservation, applied, data, plan))
     link = member.open_link() if member is not None else None
     # From here on mistakes are in files; until here in the command itself, which exits with 2.
     settings = Settings() if member is None else member.settings()
@@ -161,6 +172,8 @@ def run(
         observers=[summary] if summary else [], kubeconfig=kubeconfig, context=context, give_up=leave_to_others,
         whereabouts=member.whereabouts if member is not None else Whereabouts.here(port=doors.port("--trigger")),
     )  # fmt: skip
+    if embedded and operator.plan.logins:
+        logger.info("Login handlers are skipped: the operator connects only to the embedded API server.")
     listeners = doors.listeners(One(operator))
     idle = None
     if summary is not None:
@@ -174,8 +187,7 @@ def run(
         # Before any code of the author's can fork.
         stack.enter_context(children_hear_their_own_signals())
         runner = stack.enter_context(asyncio.Runner(loop_factory=_loop_factory()))
-        is_alone = member is None and version is None  # their parents have the server
-        server = _embedded(applied, data, operator.plan) if embedded and is_alone else None
+        server = _embedded(reservation, applied, data, operator.plan) if reservation else None
         shown = offered(operator) if link is None else _answering(link, operator)
         signals = Signals(operator, is_told=member is not None)
         status = 1
@@ -186,6 +198,7 @@ def run(
         # Before the runner closes: it would wait for them without a limit.
         unstoppable = runner.run(_cancel_tasks())
         if stuck := [f"{what} is still running in a thread" for what in operator.stuck()] + unstoppable:
+            click.get_current_context().close()  # removes the embedded server's kubeconfig
             # They would be waited for for ever: threads by the interpreter, tasks by the runner.
             leave_behind(stuck, status)
     return status
@@ -240,7 +253,6 @@ async def _run(
         # Around everything, the startup handlers too: they can block the loop as well as any.
         stack.enter_context(Watchdog(loop, patience=signals.patience, give_up=signals.give_up))
         if server is not None:
-            # Before the operator logs in, which reads the kubeconfig that this writes.
             await stack.enter_async_context(server)
         # Open before the operator starts and until it has stopped: probes are answered, and last counts shown.
         await stack.enter_async_context(doors)
@@ -268,14 +280,31 @@ async def _cancel_tasks() -> list[str]:
     return [f"the task {task.get_name()} refuses to be cancelled" for task in pending]
 
 
+def _reserve_embedded() -> Reservation:
+    """
+    Point the environment at the future embedded server until the command ends.
+
+    This must precede loading the handlers and kopf: the `kubernetes` client reads KUBECONFIG when it is imported.
+    """
+    from opkit.apiserver.embedded import reserve
+
+    command = click.get_current_context()
+    reservation = command.with_resource(reserve())
+    command.with_resource(embedded_environment(reservation.kubeconfig))
+    return reservation
+
+
 @contextlib.asynccontextmanager
-async def _embedded(applied: tuple[str, ...], data: str | None, plan: Plan) -> AsyncIterator[None]:
+async def _embedded(
+    reservation: Reservation, applied: tuple[str, ...], data: str | None, plan: Plan
+) -> AsyncIterator[None]:
     """An API server in this process, which the operator connects to over HTTP as to any other."""
     # Loaded here: an operator on a real cluster needs no server.
     from opkit.apiserver.embedded import embedded_server
 
-    async with embedded_server(applied, data=data, definitions=plan.definitions) as embedded:
-        with kubeconfig_in_environment(embedded.kubeconfig):
+    async with embedded_server(applied, data=data, definitions=plan.definitions, reservation=reservation) as embedded:
+        # Again, because a handler module may have changed the environment when it was imported.
+        with embedded_environment(embedded.kubeconfig):
             click.echo(
                 f"The embedded API server is running. To use it: export KUBECONFIG={embedded.kubeconfig}", err=True
             )
