@@ -257,7 +257,14 @@ def _settings() -> Iterator[str]:
     yield """## Settings
 
 Pass `opkit.Settings` to the operator, or change the `settings` argument in startup handlers; after those it is frozen.
-All times are in seconds. `settings.kopf` is kopf's own settings object, for everything that opkit does not cover."""
+All times are in seconds. `settings.kopf` is kopf's own settings object. Three of its fields apply:
+
+- `networking.request_timeout` limits each request other than a watch (default: 300).
+- `networking.connect_timeout` limits opening a connection (default: 30).
+- `networking.trust_env` enables `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` (default: off). A login handler has to set
+  `trust_env` on the credentials that it returns.
+
+Changing any other field has no effect. A warning at startup names the field and opkit's counterpart."""
     defaults = opkit.Settings()
     fields = dataclasses.fields(defaults)
     groups = [field for field in fields if dataclasses.is_dataclass(getattr(defaults, field.name))]

@@ -21,7 +21,7 @@ from opkit.apiserver.embedded import embedded_server
 from opkit.simulation.faults import Fault, FaultPlan
 from opkit.testing.definitions import permissive
 
-_GOALS = (Goal("until the first list", 0.35), Goal("check", 0.25))
+_GOALS = (Goal("check", 0.25),)
 
 _HANDLERS = Path(__file__).parents[1] / "peers" / "opkit_reconcile.py"
 

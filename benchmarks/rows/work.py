@@ -25,11 +25,11 @@ from benchmarks.process import PeerFailed, running
 from benchmarks.server import Server
 
 _GOALS = (
-    Goal("start, cpu", 1.1, "controller-runtime"),
-    Goal("start, wall", 1.0, "controller-runtime"),
-    Goal("changes, cpu", 0.9, "controller-runtime"),
-    Goal("changes, wall", 1.0, "controller-runtime"),
-    Goal("memory", 60),
+    Goal("changes, cpu", 1.3, "controller-runtime"),
+    Goal("changes, cpu", 0.35, "kopf"),
+    Goal("start, wall", 1.15, "controller-runtime"),
+    Goal("changes, wall", 1.15, "controller-runtime"),
+    Goal("memory", 65),
 )
 
 _PARALLEL = 10

@@ -244,6 +244,7 @@ def shutdown(*, registry: Registry | None = None) -> Callable[[F], F]:
 @forgiving
 def login(*, registry: Registry | None = None) -> Callable[[F], F]:
     """The function returns credentials, as in kopf. It replaces the built-in ways to log in.
+    It is not called with `--kubeconfig`, `--context` or `--embedded`, or by `opkit dev` without `--cluster`.
 
     - `registry`: the registry to declare it in.
     """

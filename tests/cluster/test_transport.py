@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gzip
 import socket
+import time
 import traceback
 
 import kopf
@@ -127,6 +128,28 @@ def test_a_read_survives_a_pooled_connection_that_the_server_closes():
         return await get(connection), await get(connection)
 
     assert run(test, response(), [CLOSE], response()) == ({}, {})
+
+
+def test_a_connection_that_expired_while_the_loop_was_blocked_is_not_reused(monkeypatch):
+    async def test(connection, server):
+        await get(connection)
+        monkeypatch.setattr("aiohttp.connector.monotonic", lambda: time.monotonic() + 16)
+        await connection.json("POST", "/", payload={})
+        return len(server.connections)
+
+    assert run(test, response(), response()) == 2
+
+
+def test_an_unresponsive_address_does_not_block_the_others(monkeypatch):
+    async def test(connection, server):
+        addresses = [full.getsockname(), ("127.0.0.1", int(server.host.partition(":")[2]))]
+        records = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", address) for address in addresses]
+        monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: records)
+        return await get(connection)
+
+    # With a full backlog, a listener neither accepts nor refuses connections.
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.create_connection(full.getsockname()):
+        assert run(test, response(), server="http://api.invalid") == {}
 
 
 @pytest.mark.parametrize("limit", ["total", "read_timeout"])
