@@ -13,7 +13,6 @@ The way of an object through the house, one line per room:
     connections    what it is connected to, and who decides whether it works
     lease          who works, if there are several replicas
     cluster        what all of them see of an API server
-    http           what carries its requests
     simulation     the same, in memory and without time
     apiserver      the simulation behind HTTP
     loading        handlers from files, folders and modules

@@ -20,6 +20,7 @@ and the protocol over a real server (over a simulated one, it is in `opkit.simul
     managed_fields  the same of objects, without the record of who has set what
     listing       from the bytes of a list to its objects, while they arrive
     kopf_adapter  watches, lists and login handlers through kopf's private API
+    kopf_logins   credentials from login handlers and from kopf's built-in logins
     kopf_settings  warnings about fields of `settings.kopf` that have no effect
     scanning      the resources of one API group
     discovery     what is served of what is asked for, while it changes

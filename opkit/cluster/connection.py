@@ -25,6 +25,7 @@ from opkit.cluster.credentials.logins import login
 from opkit.cluster.credentials.renewal import Keeper
 from opkit.cluster.decoding import decode
 from opkit.cluster.fence import Fence
+from opkit.cluster.kopf_logins import ask_handlers
 from opkit.cluster.permissions import explained
 from opkit.cluster.sessions import LiveCredentials, Session, Sessions
 from opkit.cluster.transport import Response
@@ -77,8 +78,13 @@ class Connection:
         self._on_attempt = on_attempt
         self._loop = asyncio.get_running_loop()
         self._trust_env = networking is not None and networking.trust_env
+        handlers = list(logins)
         self._login = login(
-            list(logins), settings, self._loop, path=kubeconfig, context=context, trust_env=self._trust_env
+            functools.partial(ask_handlers, handlers, settings, self._loop),
+            has_handlers=bool(handlers),
+            path=kubeconfig,
+            context=context,
+            trust_env=self._trust_env,
         )
         self._keeper: Keeper[Infos] = Keeper(self._login.read, first_pause=_LOGIN_PAUSE)
         self._logging_in = asyncio.Lock()

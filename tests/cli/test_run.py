@@ -534,7 +534,8 @@ def test_whatever_hangs_the_process_ends(folder, what):
     if "opkit.reconcile" not in code:
         code += "@opkit.reconcile('v1', 'namespaces')\nasync def go(): ...\n"
     (folder / "handlers.py").write_text(code)
-    with started(folder, "run", "handlers.py", "--embedded") as process:
+    options = [] if what == "login" else ["--embedded"]  # --embedded skips login handlers
+    with started(folder, "run", "handlers.py", *options) as process:
         wait_for(folder, "in\n")
         process.send_signal(signal.SIGTERM)
         assert process.wait(30) == 0

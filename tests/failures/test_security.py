@@ -260,7 +260,7 @@ def test_every_listening_socket_of_the_package_is_known():
         r"TCPSite\(|_server\(host|create_(unix_)?server\(|UnixSite\(|SockSite\(|^import socket", re.MULTILINE
     )
     found = {path.relative_to(PACKAGE).as_posix() for path in PACKAGE.rglob("*.py") if opening.search(path.read_text())}
-    doors = {"apiserver/server.py", "doors/listeners.py"}
+    doors = {"apiserver/embedded.py", "apiserver/server.py", "doors/listeners.py"}
     local = {"state/local_socket.py", "state/sockets.py"}  # Unix sockets in a folder of the same user
     probes = {"testing/ports.py", "cli/dev_page.py"}  # looks for free ports on loopback
     clients = {"cli/asking.py"}
@@ -268,7 +268,7 @@ def test_every_listening_socket_of_the_package_is_known():
     pairs = {"cli/signal_thread.py", *(f"processes/{name}.py" for name in ("answers", "child", "link", "member"))}
     pairs |= {"development/successor.py", "development/versions.py"}
     # Names and options of sockets.
-    names = {"cli/run.py", "http/connection.py", "http/dialing.py", "lease/whereabouts.py"}
+    names = {"cli/run.py", "cluster/transport.py", "lease/whereabouts.py"}
     assert found == doors | local | probes | clients | pairs | names
 
 

@@ -2,7 +2,6 @@
 Credentials: where they come from, and when they are asked for again.
 
     logins             the way to log in that there is
-    kopf_logins        login handlers and kopf's built-in logins
     kubeconfig         kubeconfig files, merged and read as kubectl does
     kubeconfig_fields  the fields of one file, with their types
     plugin             credentials from the program that a kubeconfig names

@@ -8,17 +8,15 @@ reads the credentials.
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import dataclasses
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from opkit.cluster.credentials import kubeconfig as kubeconfigs
 from opkit.cluster.credentials.connection_info import ConnectionInfo, Infos
-from opkit.cluster.credentials.kopf_logins import ask_handlers
 from opkit.cluster.credentials.proxies import proxy_of_environment
 from opkit.cluster.credentials.renewal import Reading
 from opkit.errors import CredentialsError
@@ -39,17 +37,21 @@ class Login:
 
 
 def login(
-    functions: Sequence[Callable[..., Any]], settings: Any, loop: asyncio.AbstractEventLoop, *,
-    path: str | Path | None, context: str | None, trust_env: bool,
-) -> Login:  # fmt: skip
+    from_kopf: Callable[[], Reading[Infos]],
+    *,
+    has_handlers: bool,
+    path: str | Path | None,
+    context: str | None,
+    trust_env: bool,
+) -> Login:
     """
-    The way to log in that there is. `functions` are login handlers, `settings` is what they are given, or `None`.
+    Choose the source of credentials. `from_kopf` calls the login handlers, or kopf's built-in logins if there are none.
 
     Raises `CredentialsError` for a kubeconfig that can't be used in this way.
     """
     is_named = path is not None or context is not None
-    if functions and not is_named:
-        return _by_handlers(functions, settings, loop)
+    if has_handlers and not is_named:
+        return Login(from_kopf, is_blocking=False)
     if not is_named and (SERVICE_ACCOUNT / "token").exists():
         return Login(lambda: read_service_account(trust_env))
     if is_named or kubeconfigs.exists():
@@ -60,11 +62,7 @@ def login(
                 "the user of this kubeconfig logs in with an auth-provider, which only works with the current context "
                 "of KUBECONFIG: use a credential plugin (exec) instead"
             )
-    return _by_handlers((), settings, loop)
-
-
-def _by_handlers(functions: Sequence[Callable[..., Any]], settings: Any, loop: asyncio.AbstractEventLoop) -> Login:
-    return Login(lambda: ask_handlers(functions, settings, loop), is_blocking=False)
+    return Login(from_kopf, is_blocking=False)
 
 
 def read_service_account(trust_env: bool = False) -> Reading[Infos]:
