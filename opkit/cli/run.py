@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import importlib
 import logging
 import os
 import socket
@@ -29,6 +28,7 @@ from opkit.development.successor import this_version
 from opkit.errors import ApiError, CredentialsError
 from opkit.lease.whereabouts import Whereabouts
 from opkit.loading import load
+from opkit.loading.isolation import import_library
 from opkit.operator import Operator
 from opkit.plan.plan import Plan
 from opkit.processes.membership import this_one
@@ -172,6 +172,11 @@ def run(
         observers=[summary] if summary else [], kubeconfig=kubeconfig, context=context, give_up=leave_to_others,
         whereabouts=member.whereabouts if member is not None else Whereabouts.here(port=doors.port("--trigger")),
     )  # fmt: skip
+    if embedded and os.environ.get("KUBECONFIG") != kubeconfig:
+        logger.warning(
+            "A handler module changed KUBECONFIG, so clients that it creates may connect to another cluster; "
+            "use os.environ.setdefault instead."
+        )
     if embedded and operator.plan.logins:
         logger.info("Login handlers are skipped: the operator connects only to the embedded API server.")
     listeners = doors.listeners(One(operator))
@@ -249,7 +254,7 @@ async def _run(
     async with contextlib.AsyncExitStack() as stack:
         stack.enter_context(signals.heard(loop))
         # Importing kopf can take seconds, which the watchdog and the probes would report as a blocked loop.
-        importlib.import_module("opkit.cluster.remote")
+        import_library("opkit.cluster.remote")
         # Around everything, the startup handlers too: they can block the loop as well as any.
         stack.enter_context(Watchdog(loop, patience=signals.patience, give_up=signals.give_up))
         if server is not None:

@@ -106,10 +106,11 @@ class Connection:
         self._sessions.open(infos)
         self._used = infos
         is_from_handlers = not self._login.is_blocking
-        if self._trust_env and is_from_handlers and not self._sessions.current[0].transport.session.trust_env:
+        has_proxy = getattr(infos[0], "proxy_url", None) or self._sessions.current[0].transport.session.trust_env
+        if self._trust_env and is_from_handlers and not has_proxy:
             logger.warning(
                 "settings.kopf.networking.trust_env has no effect on the credentials of a login handler: "
-                "pass trust_env=True to its kopf.ConnectionInfo or aiohttp session."
+                "pass proxy_url= or trust_env=True to its kopf.ConnectionInfo."
             )
 
     async def close(self) -> None:

@@ -33,8 +33,8 @@ _MAX_HEADER_BYTES = 64 * 1024
 
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
-# UnicodeError: the host name is invalid.
-_FAILURES = (OSError, aiohttp.ClientError, HttpProcessingError, UnicodeError)
+# ValueError: an invalid host name or header.
+_FAILURES = (OSError, aiohttp.ClientError, HttpProcessingError, ValueError)
 # RuntimeError: the connection was closed between two reads.
 _READ_FAILURES = (*_FAILURES, RuntimeError)
 
@@ -281,8 +281,10 @@ def _os_error(error: Exception, server: str) -> OSError:
         return ConnectionError(f"can't connect to {host}: the proxy responded with {error.status} {error.message}")
     if isinstance(error, aiohttp.InvalidURL | UnicodeError):
         return ConnectionError(f"can't connect to {host}: the URL is invalid")
+    if isinstance(error, ValueError) and "AUTHORIZATION" in str(error):
+        return ConnectionError(f"the credentials for {host} conflict with .netrc; remove that entry, or trust_env")
     if isinstance(error, aiohttp.ServerDisconnectedError):
         return ConnectionError("the connection was closed")
     if isinstance(error, aiohttp.ClientPayloadError):
-        return ConnectionError("the response body is incomplete or corrupt")
+        return ConnectionError("the connection was closed early, or the data is corrupt")
     return ConnectionError(" ".join(words(error).replace(server, host).split()))

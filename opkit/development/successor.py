@@ -8,7 +8,6 @@ lets it. When the parent is gone, it stops.
 from __future__ import annotations
 
 import functools
-import importlib
 import json
 import os
 import signal
@@ -17,6 +16,7 @@ import sys
 import threading
 
 from opkit.loading import loaded_files
+from opkit.loading.isolation import import_library
 from opkit.operator import Operator
 
 VARIABLE = "OPKIT_SUCCESSOR"
@@ -34,7 +34,7 @@ class Successor:
     def await_turn(self, operator: Operator) -> None:
         """Tell what the operator consists of, and wait until it may begin. Ends the process if the parent is gone."""
         # What takes longest: meanwhile the version before still works.
-        importlib.import_module("opkit.cluster.remote")
+        import_library("opkit.cluster.remote")
         message = {"files": loaded_files(), "definitions": operator.plan.definitions}
         try:
             self._link.sendall(json.dumps(message).encode() + b"\n")

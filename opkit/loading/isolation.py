@@ -104,6 +104,22 @@ class Load:
                 self._hidden.setdefault(name, module)
 
 
+def import_library(name: str) -> None:
+    """
+    Import a module without searching the handlers' folders.
+
+    kopf tries to import optional libraries, and must not run a `kubernetes.py` that lies beside the handlers.
+    """
+    before = list(sys.path)
+    for folder in (folder for load in _shown for folder in load._folders):
+        with contextlib.suppress(ValueError):  # the handlers have removed it
+            sys.path.remove(str(folder))
+    try:
+        importlib.import_module(name)
+    finally:
+        sys.path[:] = before
+
+
 def _show(loads: Sequence[Load]) -> None:
     """Show these loads and no other, the last one first of all."""
     if loads != _shown:

@@ -58,7 +58,7 @@ COMMANDS = {
 
 @pytest.mark.parametrize("setup", SETUPS)
 @pytest.mark.parametrize("command", COMMANDS)
-def test_only_the_embedded_server_is_contacted(tmp_path, command, setup):
+def test_only_the_embedded_server_is_contacted(tmp_path, capfd, command, setup):
     (tmp_path / "handlers.py").write_text(HANDLERS.format(setup=SETUPS[setup]))
     (tmp_path / "token").write_text("token")
     with socket.create_server(("127.0.0.1", 0)) as other:
@@ -83,3 +83,4 @@ def test_only_the_embedded_server_is_contacted(tmp_path, command, setup):
                 process.terminate()
         assert not is_contacted()
         assert (tmp_path / "reconciled").exists()
+    assert ("changed KUBECONFIG" in capfd.readouterr().err) == (setup == "login-handler")

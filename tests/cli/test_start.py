@@ -100,6 +100,15 @@ def test_the_pytest_plugin_and_the_injector_do_not_import_kopf(handlers):
     assert result.returncode == 0, result.stdout
 
 
+def test_importing_kopf_does_not_run_files_beside_the_handlers(tmp_path):
+    (tmp_path / "handlers.py").write_text(HANDLERS)
+    for name in ("kopf", "kubernetes", "pykube"):
+        (tmp_path / f"{name}.py").write_text(f"raise SystemExit('{name}.py ran')")
+    arguments = [sys.executable, "-P", "-m", "opkit", "run", "--embedded", "--until-idle"]
+    result = subprocess.run(arguments, cwd=tmp_path, capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
+
+
 def test_run_loads_no_room_that_it_does_not_use(loaded_by_run):
     """What is for elections, shared queues, doors or typed resources waits until it is asked for."""
     assert "opkit.flow.informer.stream" in loaded_by_run

@@ -226,6 +226,13 @@ def test_the_token_is_not_sent_to_a_proxy():
     assert request.startswith("CONNECT ") and "s3cret" not in request
 
 
+def test_a_conflict_with_netrc_is_explained(tmp_path, monkeypatch):
+    (tmp_path / "netrc").write_text("default login a password b")
+    monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
+    with pytest.raises(Unreachable, match=r"conflict with \.netrc"):
+        run(get, trust_env="yes")
+
+
 def test_the_server_url_may_have_a_path_and_a_user_name():
     async def test(connection, server):
         await connection.json("GET", "/api/näme%3F", params={"labelSelector": "a in (b),c!=d&+"})
