@@ -26,7 +26,7 @@ from kopf._core.engines import activities, indexing
 from kopf._core.intents import causes, registries
 
 from opkit.cluster.answers import words
-from opkit.cluster.protocol import Batch, WatchScope
+from opkit.cluster.protocol import Batch, WatchEvent, WatchScope
 from opkit.cluster.resource import path_segment
 from opkit.cluster.transport import Response
 from opkit.errors import ApiError, CredentialsError, Unreachable
@@ -53,7 +53,7 @@ async def list_page(send: Send, path: str, params: Mapping[str, str]) -> Respons
     url = f"{path}?{urllib.parse.urlencode(params)}"
     await api.request("get", url, settings=_DEFAULT_SETTINGS, context=auth.APIContext(session.info()), logger=logger)
     assert session.response is not None
-    return session.response
+    return session.response.inner
 
 
 async def watch(send: Send, scope: WatchScope, since: str | None, server_timeout: float) -> AsyncGenerator[Batch, None]:
@@ -67,14 +67,22 @@ async def watch(send: Send, scope: WatchScope, since: str | None, server_timeout
             event: Any = await anext(events, _END)
         finally:
             auth.vault_var.reset(token)
+        assert session.response is not None
+        batch: list[WatchEvent] = []
         while event is not _END:
             type_, raw = event["type"], event["object"]
             if type_ in _EVENT_TYPES:
-                yield [(type_, raw)]
+                batch.append((type_, raw))
             elif type_ == "ERROR":
+                if batch:
+                    yield batch
                 raise ApiError.of_body(raw, http_status=500)
             else:
                 logger.warning("Ignoring a watch event of the unknown type %.20r.", type_)
+            session.response.undecoded -= 1
+            if not session.response.undecoded:  # events that arrive together are one batch
+                yield batch
+                batch = []
             event = await anext(events, _END)
     except (ValueError, KeyError, TypeError) as error:
         if session.response is None:
@@ -82,7 +90,7 @@ async def watch(send: Send, scope: WatchScope, since: str | None, server_timeout
         raise Unreachable("the watch sent a line that is not an event") from error
     finally:
         if session.response is not None:
-            session.response.close()
+            session.response.inner.close()
         await events.aclose()
 
 
@@ -117,7 +125,7 @@ class _Session:
 
     def __init__(self, send: Send) -> None:
         self.headers: dict[str, str] = {}
-        self.response: Response | None = None
+        self.response: _Response | None = None
         self._send = send
 
     def info(self) -> kopf.AiohttpSession:
@@ -126,8 +134,9 @@ class _Session:
 
     async def request(self, method: str, url: str, **_: object) -> _Response:
         path, _separator, query = url.partition("?")
-        self.response = await self._send(method.upper(), path, params=dict(urllib.parse.parse_qsl(query)))
-        return _Response(self.response)
+        params = dict(urllib.parse.parse_qsl(query))
+        self.response = _Response(await self._send(method.upper(), path, params=params))
+        return self.response
 
 
 class _Response(contextlib.nullcontext[None]):
@@ -140,7 +149,9 @@ class _Response(contextlib.nullcontext[None]):
     def __init__(self, response: Response) -> None:
         super().__init__()
         self.status = response.status
-        self._response = response
+        self.inner = response
+        self.undecoded = 0
+        """The number of lines passed to kopf that it has not yet returned as events."""
 
     @property
     def content(self) -> Self:
@@ -150,12 +161,13 @@ class _Response(contextlib.nullcontext[None]):
         """Yield complete, non-blank lines: kopf fails on a proxy's keep-alive whitespace and on a final fragment."""
         pending: list[bytes] = []
         try:
-            async for chunk in self._response:
+            async for chunk in self.inner:
                 head, newline, tail = chunk.rpartition(b"\n")
                 if newline:
-                    lines = b"".join((*pending, head)).split(b"\n")
+                    lines = [line for line in b"".join((*pending, head)).split(b"\n") if line and not line.isspace()]
                     pending.clear()
-                    yield b"\n".join([line for line in lines if not line.isspace()]) + b"\n"
+                    self.undecoded = len(lines)
+                    yield b"\n".join((*lines, b""))
                 pending.append(tail)
         except TimeoutError as error:
             raise Unreachable("the watch was silent for too long") from error

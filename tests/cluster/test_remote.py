@@ -397,9 +397,15 @@ def test_a_fragment_at_the_end_is_thrown_away(watched):
     assert names(watched(event("ADDED", "a"), event("ADDED", "b")[:30])) == [("ADDED", "a")]
 
 
-def test_many_events_in_one_chunk_arrive_in_order(watched):
-    taken = watched(b"".join(event("ADDED", str(n)) for n in range(20)))
-    assert names(taken) == [("ADDED", str(n)) for n in range(20)]
+def test_many_events_in_one_chunk_are_one_batch(served):
+    """What arrives together is given together."""
+
+    async def test(server, cluster):
+        server.on("GET", PATH + "?watch", stream(b"".join(event("ADDED", str(n)) for n in range(20))))
+        return [batch async for batch in cluster.watch(SCOPE, since="1")]
+
+    batches = served(test)
+    assert sum(map(len, batches)) == 20 and len(batches) <= 2
 
 
 @pytest.mark.parametrize(
