@@ -114,10 +114,15 @@ def import_library(name: str) -> None:
     for folder in (folder for load in _shown for folder in load._folders):
         with contextlib.suppress(ValueError):  # the handlers have removed it
             sys.path.remove(str(folder))
+    # aiohttp needs the standard `http` package even if the handlers have imported their own http.py.
+    shadows = {key: one for load in _shown for key, one in load.modules.items() if key in sys.stdlib_module_names}
+    for key, module in shadows.items():
+        take_out(key, module)
     try:
         importlib.import_module(name)
     finally:
         sys.path[:] = before
+        sys.modules.update(shadows)
 
 
 def _show(loads: Sequence[Load]) -> None:

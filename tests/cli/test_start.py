@@ -101,11 +101,13 @@ def test_the_pytest_plugin_and_the_injector_do_not_import_kopf(handlers):
 
 
 def test_importing_kopf_does_not_run_files_beside_the_handlers(tmp_path):
-    (tmp_path / "handlers.py").write_text(HANDLERS)
+    (tmp_path / "handlers.py").write_text(f"from http import OWN\n{HANDLERS}")
+    (tmp_path / "http.py").write_text("OWN = 1")
     for name in ("kopf", "kubernetes", "pykube"):
         (tmp_path / f"{name}.py").write_text(f"raise SystemExit('{name}.py ran')")
-    arguments = [sys.executable, "-P", "-m", "opkit", "run", "--embedded", "--until-idle"]
-    result = subprocess.run(arguments, cwd=tmp_path, capture_output=True, text=True)
+    with EmbeddedCluster() as cluster:
+        arguments = [sys.executable, "-P", "-m", "opkit", "run", "--kubeconfig", cluster.kubeconfig, "--until-idle"]
+        result = subprocess.run(arguments, cwd=tmp_path, capture_output=True, text=True)
     assert result.returncode == 0, result.stderr
 
 
