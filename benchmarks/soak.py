@@ -353,6 +353,10 @@ class Chaos:
             await self._resource("things"),
             await self._cluster.resolve(ResourceSelector.parse("v1", "configmaps")),
         ]
+        with contextlib.suppress(opkit.NotFound):  # this CRD is not always installed
+            visitors = await self._resource("visitors")
+            if await self._cluster.list(visitors, COMING_AND_GOING):
+                contents.append(visitors)
         left = 0
         for resource in contents:
             for raw in await self._cluster.list(resource, COMING_AND_GOING):
@@ -396,7 +400,7 @@ class Chaos:
         except opkit.NotFound:
             return []  # the definition is away
         return [
-            f"the visitor {raw['metadata']['name']} was not seen"
+            f"the visitor {raw['metadata']['namespace']}/{raw['metadata']['name']} was not seen"
             for raw in visitors
             if (raw.get("status") or {}).get("n") != raw["spec"]["n"]
         ]
@@ -502,7 +506,7 @@ def _explain(operator: opkit.Operator, lost: list[str]) -> dict[str, list[dict[s
     """What the operator knows of the objects that these texts are about."""
     found = {}
     for text in lost:
-        kind = "changelings" if "changeling" in text else "things"
+        kind = "changelings" if "changeling" in text else "visitors" if "visitor" in text else "things"
         for part in text.split():
             if part.startswith("soak-") and "/" in part:
                 namespace, name = part.split("/")
