@@ -107,9 +107,12 @@ class Dependents:
 
     def offer(self, change: Change) -> None:
         """Take a change of a secondary object: keep the index, and ask for runs of the primaries it concerns."""
-        self._met.pop(_name(change.body), None)
         # Before any filter is asked: a change that is refused may still give the object another owner.
         concerned = self._index(change)
+        name = _name(change.body)
+        # An event about a previous owner says nothing to a primary that has used the object since.
+        if (met := self._met.pop(name, None)) and (waiting := tuple(key for key in met if key not in concerned)):
+            self._met[name] = waiting
         if not concerned:
             return
         verdict = self._sieve.judge(change)
@@ -139,9 +142,9 @@ class Dependents:
         that something has changed. `is_late` tells that such a list came before the answer of that run's request.
         """
         namespace, name = _name(raw)
-        if self._store.find(name, namespace) is not None:
-            return  # the end of what has this name will be told
-        keys = self._related(raw, ())
+        # The deletion of a cached object reaches only the primaries in the index, which lags behind a change of owner.
+        indexed = self._keys.get(self._store.names().get((namespace, name), ""), ())
+        keys = tuple(key for key in self._related(raw, ()) if key not in indexed)
         if is_late:
             self._ask_for(keys)
         elif keys:

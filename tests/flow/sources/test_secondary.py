@@ -637,3 +637,27 @@ def test_a_child_that_is_gone_before_a_watch_has_shown_it_is_made_again(event_in
     op.watch("deployments").expire()
     op.settle()
     assert len(op.calls()) == before, "a child that a watch has shown is known"
+
+
+@pytest.mark.parametrize("is_replaced", [False, True], ids=["adopted", "replaced"])
+def test_a_child_that_changes_owner_and_is_deleted_while_its_watch_lags_is_recreated(
+    event_injector, registry, owning, is_replaced
+):
+    """The cache has the child's name, but relates it to a previous owner."""
+    op = event_injector(registry)
+    op.add("webs", "a", spec={})
+    op.settle()
+    op.watch("deployments").hold()
+    op.delete(("webs", "a"))
+    if is_replaced:
+        op.delete(("deployments", "a"))
+    op.add("webs", "a", spec={})
+    op.drain()
+    op.delete(("deployments", "a"))
+    op.watch("deployments").expire()
+    op.settle()
+    assert op.exists("deployments", "a")
+    before = len(op.calls())
+    op.watch("deployments").expire()
+    op.settle()
+    assert len(op.calls()) == before
