@@ -31,7 +31,7 @@ from redis.exceptions import (
     TryAgainError,
 )
 
-from opkit.backlog.redis_scripts import SCRIPT
+from opkit.backlog.redis_scripts import FORMAT, SCRIPT, UNKNOWN_FORMAT
 from opkit.errors import BacklogError, BacklogUnavailable
 
 logger = logging.getLogger("opkit.backlog")
@@ -96,6 +96,7 @@ class Connections:
         try:
             async with self._told():
                 await self._check_server()
+                await self.run("check")
                 channel = await self._subscribe()
         except BaseException:
             await self._client.aclose()
@@ -205,6 +206,12 @@ class Connections:
             ) from error
         except (RedisError, OSError) as error:
             text = str(error)
+            if text.startswith(UNKNOWN_FORMAT):
+                raise BacklogError(
+                    f"the queue {self._name[1:-1]!r} in {self._where} has format version {text.partition(' ')[2]}, "
+                    f"but this opkit supports only version {FORMAT}: upgrade to the newer opkit that wrote it, or use "
+                    "another queue name"
+                ) from None
             passes = isinstance(error, _TEMPORARY) or any(word in text for word in _TEMPORARY_WORDS)
             if isinstance(error, ResponseError) and not passes:
                 raise BacklogError(f"{self._where} refuses the queue: {text}") from error

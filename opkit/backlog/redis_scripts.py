@@ -5,6 +5,7 @@ It stores, compares, orders and holds entries, and never reads what they say: tw
 
 Its keys begin with the backlog's name in braces, so that a cluster keeps them together:
 
+    format                      the format version, written with the first entry; without it, the version is 1
     queues                      `[resource, controller]` of each queue
     entries:QUEUE               by UID what waits, as "PRIORITY STORED DUE TEXT", with times in microseconds
     0:QUEUE 1:QUEUE 2:QUEUE     the UIDs of each priority, by due time
@@ -17,11 +18,24 @@ Its keys begin with the backlog's name in braces, so that a cluster keeps them t
 
 from __future__ import annotations
 
-SCRIPT = r"""
+FORMAT = 1
+"""The version of the keys and values above."""
+
+UNKNOWN_FORMAT = "UNKNOWNFORMAT"
+"""The error code with which the script rejects a queue of another version."""
+
+SCRIPT = f"local FORMAT, UNKNOWN_FORMAT = '{FORMAT}', '{UNKNOWN_FORMAT}'"
+SCRIPT += r"""
 local call, null = redis.call, cjson.null
 local name, command, request = KEYS[1], ARGV[1], cjson.decode(ARGV[2])
 local time = call('TIME')
 local now = time[1] * 1000000 + time[2]
+
+-- Checked in every call: during a rolling update, a newer release may migrate the queue while this client runs.
+local format = call('GET', name .. ':format')
+if (format or '1') ~= FORMAT then
+  return redis.error_reply(UNKNOWN_FORMAT .. ' ' .. cjson.encode(string.sub(format or '1', 1, 20)))
+end
 
 local written = {}
 
@@ -98,6 +112,10 @@ local function store(q, uid, seen, entry)
     end
     call('HSET', q.entries, uid, entry)
   end
+  if not format then
+    format = FORMAT
+    call('SET', name .. ':format', format)
+  end
   if not q.is_known then
     call('SADD', name .. ':queues', q.id)
     q.is_known, all = true, nil
@@ -122,6 +140,10 @@ local function let_go(resource, uid)
 end
 
 local commands = {}
+
+-- Runs only the format check above.
+function commands.check()
+end
 
 -- Each change lets go of an object, or stores an entry, or both. It is refused if the hold is lost, or if another entry
 -- waits there than the client has merged its own with.

@@ -256,6 +256,57 @@ def test_refusals_say_what_to_do(tmp_path):
             assert not {"secret", "sec", "right"} & set(str(refused.value).replace("/", " ").split())
 
 
+def test_the_format_version_is_written_with_the_first_entry(server):
+    """Reading writes nothing, and a queue without a version is version 1."""
+
+    async def check():
+        async with opened(server.url) as backlog:
+            assert await backlog.counts() == {}
+            assert server.ask("KEYS", "*") == []
+            await backlog.put([entry("a")])
+            assert server.ask("GETDEL", "{opkit}:format") == b"1"
+        async with opened(server.url) as backlog:
+            await backlog.put([entry("b")])
+            assert server.ask("GET", "{opkit}:format") == b"1"
+            assert sorted(uids_of(await take(backlog))) == ["a", "b"]
+
+    asyncio.run(check())
+
+
+@pytest.mark.parametrize("version", ["2", "10", "BUSY\r\n" + "x" * 1000], ids=["2", "10", "garbage"])
+def test_an_unknown_format_is_rejected_and_left_unchanged(server, version):
+    """This applies to new clients, and to those that were connected when the queue was migrated."""
+
+    def stored():
+        return {key: server.ask("DUMP", key) for key in server.ask("KEYS", "{opkit}*")}
+
+    async def check():
+        async with opened(server.url) as backlog:
+            await backlog.put([entry("a"), entry("b")])
+            (hold,) = await take(backlog, 1)
+            server.ask("SET", "{opkit}:format", version)
+            before = stored()
+            for call in (
+                RedisBacklog(server.url).open,
+                backlog.counts,
+                backlog.waiting,
+                lambda: take(backlog),
+                lambda: backlog.put([entry("c")]),
+                lambda: backlog.done([End(hold)]),
+                lambda: backlog.extend([hold], LONG),
+                lambda: backlog.reclaim(lambda _: 0),
+                lambda: backlog.cancel([entry("b").place]),
+            ):
+                with pytest.raises(BacklogError, match=r'format version ".{1,25}", .* version 1: upgrade') as raised:
+                    await call()
+                assert not isinstance(raised.value, BacklogUnavailable)
+            assert stored() == before
+        async with opened(server.url, name="other") as other:
+            assert await other.counts() == {}
+
+    asyncio.run(check())
+
+
 def test_an_old_server_is_refused():
     """With its version."""
 
