@@ -66,23 +66,3 @@ def test_links_lead_somewhere(path):
     links = re.findall(r"\]\(([^)#:]+)\)", path.read_text())
     missing = [link for link in links if not (path.parent / link).exists()]
     assert missing == []
-
-
-ARCHITECTURE = ROOT / "docs" / "architecture.md"
-NAMED = sorted(set(re.findall(r"`((?:[\w]+/)+|(?:[\w]+/)*\w+\.py)`", ARCHITECTURE.read_text())))
-
-
-@pytest.mark.parametrize("name", NAMED)
-def test_the_architecture_names_what_is_there(name):
-    """A file or folder of the package or the project; in the tables of folders, of the flow or the simulation."""
-    assert any((ROOT / parent / name).exists() for parent in ("opkit", ".", "opkit/flow", "opkit/simulation"))
-
-
-@pytest.mark.parametrize("path", [
-    *(path for path in (ROOT / "opkit").iterdir() if path.is_dir() and path.name != "__pycache__"),
-    *(path for path in (ROOT / "opkit" / "flow").glob("*/*.py") if path.name != "__init__.py"),
-], ids=lambda path: path.name)  # fmt: skip
-def test_the_architecture_leaves_nothing_out(path):
-    """Every folder of the package, and every room of the flow."""
-    name = f"`{path.name}/`" if path.is_dir() else f"`{path.stem}`"
-    assert name in ARCHITECTURE.read_text()

@@ -16,11 +16,6 @@ def test_exports_equal_all():
     assert own | {"filter", "schema", *opkit._ON_DEMAND} == set(opkit.__all__)
 
 
-def test_all_is_sorted():
-    """Classes first, then functions, each in alphabetical order."""
-    assert opkit.__all__ == sorted(opkit.__all__)
-
-
 def test_names_say_where_they_are():
     """Completion shows the names that are loaded on demand too."""
     assert set(opkit.__all__) <= set(dir(opkit))

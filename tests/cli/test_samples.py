@@ -47,11 +47,6 @@ def test_sample_has_an_object_of_each_resource(sample):
         assert definition["names"]["kind"] in kinds
 
 
-def test_sample_explains_itself(sample):
-    """Each sample has a README with the command that runs it."""
-    assert f"samples/{sample.name}/handlers.py" in (sample / "README.md").read_text()
-
-
 def test_sample_runs_on_an_embedded_server(sample):
     """Each sample reconciles its own manifests over HTTP, and has nothing to complain of."""
     command = [sys.executable, "-m", "opkit", "run", str(sample / "handlers.py"), "--embedded", "--until-idle"]

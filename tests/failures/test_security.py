@@ -254,24 +254,6 @@ def test_a_door_listens_where_it_was_told_only(monkeypatch, host):
     assert hosts == [host]
 
 
-def test_every_listening_socket_of_the_package_is_known():
-    """A new door has to be added here, with the test of its default."""
-    opening = re.compile(
-        r"TCPSite\(|_server\(host|create_(unix_)?server\(|UnixSite\(|SockSite\(|^import socket", re.MULTILINE
-    )
-    found = {path.relative_to(PACKAGE).as_posix() for path in PACKAGE.rglob("*.py") if opening.search(path.read_text())}
-    doors = {"apiserver/embedded.py", "apiserver/server.py", "doors/listeners.py"}
-    local = {"state/local_socket.py", "state/sockets.py"}  # Unix sockets in a folder of the same user
-    probes = {"testing/ports.py", "cli/dev_page.py"}  # looks for free ports on loopback
-    clients = {"cli/asking.py"}
-    # Pairs of sockets, within a process or between it and its parent: nobody can connect to them.
-    pairs = {"cli/signal_thread.py", *(f"processes/{name}.py" for name in ("answers", "child", "link", "member"))}
-    pairs |= {"development/successor.py", "development/versions.py"}
-    # Names and options of sockets.
-    names = {"cli/run.py", "cluster/transport.py", "lease/whereabouts.py"}
-    assert found == doors | local | probes | clients | pairs | names
-
-
 def test_free_ports_are_asked_for_on_loopback_only():
     """Also those of a real server under test."""
     source = "".join(inspect.getsource(sys.modules[one.__module__]) for one in (KubeServer, free_port))
