@@ -30,7 +30,7 @@ from opkit.cluster.remote import RemoteCluster
 from opkit.cluster.resource import Resource
 from opkit.errors import NotFound
 from opkit.testing.kube import KubeServer
-from tests.road import Road
+from tests.support.road import Road
 
 CONFIGMAPS = Resource("", "v1", "configmaps", kind="ConfigMap")
 LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")

@@ -16,8 +16,8 @@ from benchmarks.memory_cluster import MemoryCluster, operating
 from benchmarks.options import Options
 from opkit.cli import collect_rarely
 from opkit.settings import Settings
-from tests.backlog.postgres_server import postgres_server
-from tests.backlog.redis_server import redis_server
+from tests.e2e.backlog.postgres_server import postgres_server
+from tests.e2e.backlog.redis_server import redis_server
 
 
 async def measure(options: Options) -> Row:

@@ -1,7 +1,7 @@
 """
 Run watches, lists and login handlers through kopf.
 
-This is the only module that uses kopf's private names; tests/cluster/test_kopf_contract.py lists them.
+This is the only module that uses kopf's private names; tests/unit/cluster/test_kopf_contract.py lists them.
 
 kopf builds each watch request and decodes its events. It sends through opkit's connection, so authentication, metrics
 and error messages are the same for all requests. `ApiError` passes through kopf without retries or log lines.

@@ -5,8 +5,8 @@ Takes callbacks and timers as any asyncio loop does; `run_until(when)` runs them
 of asyncio's sleeps, timeouts and timers follow it, in the author's code too. Plain functions that are handed to
 threads run one at a time, and time stands still for them as well. No sockets, no sleeping.
 
-The loop relies on private parts of asyncio. tests/testing/test_asyncio_contract.py names those that a new Python has
-changed.
+The loop relies on private parts of asyncio. tests/unit/testing/test_asyncio_contract.py names those that a new Python
+has changed.
 
 With a seed other than 0, tasks that can go on at the same moment do so in another order: each seed is one legal
 interleaving, and always the same.

@@ -1,8 +1,9 @@
 """
 The types that built-in kinds are made of: their fields, how these are written, and how they are merged.
 
-Takes the name of a kind or of a type; gives its fields. Reads `types.json`, which `tests/kube/builtin_types/make.py`
-makes, when it is first asked, and decodes of it only the types that are asked for. Never looks at a value.
+Takes the name of a kind or of a type; gives its fields. Reads `types.json`, which
+`tests/e2e/kube/builtin_types/make.py` makes, when it is first asked, and decodes of it only the types that are asked
+for. Never looks at a value.
 """
 
 from __future__ import annotations

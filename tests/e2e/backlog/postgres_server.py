@@ -1,0 +1,162 @@
+"""
+A real PostgreSQL, that tests may stop, kill, freeze and set back.
+
+Its programs are those of this machine. Where there are none they are taken out of the distribution's packages, and
+never installed.
+"""
+
+import contextlib
+import os
+import pwd
+import shutil
+import signal
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+from opkit.testing.ports import free_port
+from tests.e2e.clients.programs import unpacked
+
+PASSWORD = "nobody-may-see"
+
+# What tests need in seconds, not in minutes; and no statistics, which a new table does not have.
+SETTINGS = {"fsync": "off", "autovacuum": "off"}
+
+
+def programs(folder):
+    """The folder with `initdb`, `pg_ctl` and `psql`; those that are out of packages are put into this one."""
+    if found := shutil.which("initdb"):
+        return Path(found).resolve().parent
+    if installed := list(Path("/usr/lib/postgresql").glob("*/bin/initdb")):
+        return installed[0].parent
+    # The server's user may not look into the folder that keeps them.
+    shutil.copytree(unpacked("postgresql", is_needed=True), folder / "package", symlinks=True)
+    return next(folder.glob("package/usr/lib/postgresql/*/bin"))
+
+
+class PostgresServer:
+    """A server on a free port of loopback, which it keeps when it is started again."""
+
+    def __init__(self, folder):
+        self._folder = folder
+        self._data = folder / "data"
+        # It refuses to run as root.
+        names = {user.pw_name: user for user in pwd.getpwall()}
+        self._user = None if os.getuid() else names.get("postgres") or names["nobody"]
+        self._bin = programs(folder)
+        self._port = free_port()
+
+    def url(self, *, user="opkit", password=PASSWORD, database="postgres"):
+        return f"postgresql://{user}:{password}@127.0.0.1:{self._port}/{database}"
+
+    def _run(self, program, *arguments):
+        libraries = ":".join(str(path) for path in self._folder.glob("package/usr/lib/*-linux-*"))
+        environment = {"PATH": os.environ["PATH"], "LC_ALL": "C", "LD_LIBRARY_PATH": libraries, "PGPASSWORD": PASSWORD}
+        account = {} if self._user is None else {"user": self._user.pw_uid, "group": self._user.pw_gid}
+        with (self._folder / "output").open("w+") as output:
+            done = subprocess.run(
+                [program, *map(str, arguments)],
+                env=environment, cwd=self._folder, stdout=output, stderr=output, timeout=60, **account,
+            )  # fmt: skip
+            output.seek(0)
+            text = output.read()
+        assert done.returncode == 0, text
+        return text.strip()
+
+    def create(self):
+        if self._user is not None:
+            shutil.chown(self._folder, self._user.pw_uid, self._user.pw_gid)
+        (self._folder / "password").write_text(PASSWORD)
+        (self._folder / "password").chmod(0o644)
+        how = ["--auth=scram-sha-256", f"--pwfile={self._folder / 'password'}", "--username=opkit", "--encoding=UTF8"]
+        self._run(self._bin / "initdb", "--no-sync", *how, self._data)
+        settings = {**SETTINGS, "port": self._port, "listen_addresses": "127.0.0.1", "unix_socket_directories": ""}
+        with (self._data / "postgresql.conf").open("a") as file:
+            file.writelines(f"{name} = '{value}'\n" for name, value in settings.items())
+
+    def start(self):
+        self._run(self._bin / "pg_ctl", "start", "-w", "-s", "-D", self._data, "-l", self._folder / "log")
+
+    def stop(self):
+        self._run(self._bin / "pg_ctl", "stop", "-w", "-s", "-m", "fast", "-D", self._data)
+
+    def is_running(self):
+        return (self._data / "postmaster.pid").exists()
+
+    def processes(self):
+        """The server's own process, and then those that it has started."""
+        first = (self._data / "postmaster.pid").read_text().split()[0]
+        return [int(pid) for pid in [first, *Path(f"/proc/{first}/task/{first}/children").read_text().split()]]
+
+    def signal(self, number):
+        for pid in self.processes():
+            # Some end by themselves.
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    def kill(self):
+        """End it with no chance to write anything."""
+        processes = self.processes()
+        self.signal(signal.SIGKILL)
+        while any(_lives(pid) for pid in processes):
+            time.sleep(0.01)
+        # Its number may soon be another process's.
+        (self._data / "postmaster.pid").unlink()
+
+    @contextlib.contextmanager
+    def frozen(self):
+        """It does not answer, and nobody is told."""
+        self.signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.signal(signal.SIGCONT)
+
+    def execute(self, statement, database="postgres"):
+        """Run SQL as its owner; what it prints."""
+        where = ["-h", "127.0.0.1", "-p", self._port, "-U", "opkit", "-d", database]
+        return self._run(self._bin / "psql", "-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", *where, "-c", statement)
+
+    def log(self):
+        return (self._folder / "log").read_text()
+
+    def save(self, is_running=True):
+        """Keep a copy of its files as they are now, or as they are when it is stopped."""
+        if is_running:
+            self.execute("CHECKPOINT")
+        else:
+            self.stop()
+        self._run("rm", "-rf", self._folder / "copy")
+        self._run("cp", "-a", self._data, self._folder / "copy")
+        if not is_running:
+            self.start()
+
+    def set_back(self):
+        """Start it again with that copy, as if everything since then had never reached the disk."""
+        self.kill()
+        self._run("rm", "-r", self._data)
+        self._run("cp", "-a", self._folder / "copy", self._data)
+        (self._data / "postmaster.pid").unlink(missing_ok=True)
+        self.start()
+
+
+def _lives(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
+@contextlib.contextmanager
+def postgres_server():
+    """A running server; nothing of it is left afterwards."""
+    with tempfile.TemporaryDirectory(prefix="opkit-") as folder:
+        server = PostgresServer(Path(folder))
+        server.create()
+        server.start()
+        try:
+            yield server
+        finally:
+            if server.is_running():
+                server.kill()

@@ -1,0 +1,75 @@
+"""Processes whose clocks differ share a queue, and die in it: only the engine's clock counts."""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import time
+
+import pytest
+
+from opkit.backlog import from_url
+from opkit.testing.backlog_tools import KIND, WEB, entry, take
+from tests.e2e.backlog.postgres_server import postgres_server
+from tests.e2e.backlog.redis_server import redis_server
+
+# A worker on another machine, whose clocks are two minutes ahead. It puts something back for later, and dies.
+STRANGER = """
+import time
+for name in ("time", "monotonic", "time_ns", "monotonic_ns"):
+    setattr(time, name, lambda real=getattr(time, name), by=120 * 10**9 if name.endswith("ns") else 120: real() + by)
+
+import asyncio, os, signal, sys
+from opkit.backlog import End, from_url
+from opkit.testing.backlog_tools import KIND, WEB, entry
+
+async def work():
+    backlog = from_url(sys.argv[1], name=sys.argv[2])
+    await backlog.open()
+    taken = await backlog.take(KIND, WEB, 2, holder="stranger", hold=1.5)
+    later = next(hold for hold in taken.holds if hold.entry.request.key == "later")
+    assert not await backlog.done([End(later, entry("later", 1.0))])
+    os.kill(os.getpid(), signal.SIGKILL)
+
+asyncio.run(work())
+"""
+
+
+@pytest.fixture(params=["postgres", "redis"])
+def url(request, tmp_path):
+    if request.param == "postgres":
+        with postgres_server() as server:
+            yield server.url()
+    else:
+        with redis_server(tmp_path) as server:
+            yield server.url
+
+
+def test_clocks_may_differ_and_workers_die(url):
+    """What is due in a second is due in a second, and what a killed worker had comes back when its time is over."""
+
+    async def follow():
+        backlog = from_url(url, name="clocks")
+        await backlog.open()
+        try:
+            await backlog.put([entry("later"), entry("lost")])
+            begun = time.monotonic()
+            command = [sys.executable, "-c", STRANGER, url, "clocks"]
+            done = await asyncio.to_thread(subprocess.run, command, env=os.environ, timeout=60)
+            assert done.returncode == -signal.SIGKILL
+            ended = time.monotonic()
+            found = {}
+            while len(found) < 2:
+                assert time.monotonic() - ended < 30
+                await backlog.reclaim(lambda lost: 0.0)
+                for hold in await take(backlog):
+                    found[hold.entry.request.key] = time.monotonic(), hold.entry.returns
+                await backlog.wait(KIND, WEB, 0.05)
+            assert 0.9 <= found["later"][0] - begun < 30
+            assert 1.4 <= found["lost"][0] - begun < 30
+            assert (found["later"][1], found["lost"][1]) == (0, 1)
+        finally:
+            await backlog.close()
+
+    asyncio.run(follow())

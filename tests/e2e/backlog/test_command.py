@@ -1,0 +1,85 @@
+"""`opkit backlog`: what waits in a shared queue, for people and programs."""
+
+import asyncio
+import json
+
+import pytest
+from click.testing import CliRunner
+
+from opkit.backlog import from_url
+from opkit.cli import main
+from opkit.testing.backlog_tools import AUDIT, HOUR, WEB, entry
+from opkit.triggers import Trigger
+from tests.e2e.backlog.redis_server import redis_server
+
+
+async def fill(url):
+    backlog = from_url(url)
+    await backlog.open()
+    lost = entry("lost", -60.0, name="lost", returns=1)
+    later = entry("later", HOUR, name="later", triggers={Trigger.RETRY}, attempt=3)
+    await backlog.put([lost, later, entry("old", controller=AUDIT, name="old", namespace=None)])
+    await backlog.take("webapps.example.com", AUDIT, 1, holder="pod-1_0a", hold=HOUR)
+    await backlog.put([entry("old", controller=AUDIT, name="old", namespace=None)])
+    await backlog.close()
+
+
+@pytest.fixture
+def ask(tmp_path):
+    with redis_server(tmp_path) as server:
+        asyncio.run(fill(server.url))
+
+        def ask(*arguments):
+            result = CliRunner().invoke(main, ["backlog", *arguments], env={"OPKIT_QUEUE": server.url})
+            assert result.exit_code == 0, result.output
+            return result.stdout
+
+        yield ask
+
+
+def test_what_waits_and_who_has_what(ask):
+    text = ask()
+    rows = [" ".join(line.split()) for line in text.splitlines()]
+    assert "webapps.example.com web 1 1 0" in rows
+    assert "webapps.example.com audit 1 0 1" in rows
+    assert "webapps old audit with pod-1_0a 1 MODIFIED" in rows
+    assert "webapps default/lost web due for 1 min 1 MODIFIED; 1 worker did not come back" in rows
+    assert any(row.startswith("webapps default/later web in ") and row.endswith(" 3 RETRY") for row in rows)
+
+
+def test_some_of_it(ask):
+    """By resource with or without its group, name and namespace; what nobody waits for is no failure."""
+    (later,) = json.loads(ask("webapps", "later", "-n", "default", "--json"))["entries"]
+    assert (later["uid"], later["attempt"], later["holder"]) == ("later", 3, None)
+    assert 3500 < later["due_in"] <= 3600
+    assert "and more: see --limit" in ask("webapps.example.com", "--limit", "1")
+    assert json.loads(ask("deployments", "--json")) == {"controllers": [], "entries": []}
+    assert ask("deployments") == "Nothing waits, and no worker has anything.\n"
+
+
+def test_a_controller_that_is_gone_can_be_forgotten(ask):
+    """What a worker has stays with it."""
+    found = json.loads(ask("--forget", AUDIT, "--json"))
+    assert [(one["name"], one["holder"]) for one in found["entries"]] == [
+        ("old", "pod-1_0a"), ("lost", None), ("later", None),
+    ]  # fmt: skip
+
+
+def test_only_what_was_chosen_is_forgotten(ask):
+    """By resource, name and namespace, as it is shown."""
+
+    def left():
+        return sorted(one["name"] for one in json.loads(ask("--json"))["entries"] if one["holder"] is None)
+
+    before = left()
+    ask("deployments", "--forget", WEB)
+    ask("webapps", "-n", "elsewhere", "--forget", WEB)
+    assert left() == before
+    ask("webapps", "lost", "--forget", WEB)
+    assert left() == [name for name in before if name != "lost"]
+
+
+def test_a_queue_has_to_be_named():
+    result = CliRunner().invoke(main, ["backlog"], env={"OPKIT_QUEUE": ""})
+    assert result.exit_code == 2
+    assert "name the queue with --queue URL, or in OPKIT_QUEUE" in result.output

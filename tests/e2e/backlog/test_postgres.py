@@ -1,0 +1,308 @@
+"""The shared queue in PostgreSQL: what every engine has to keep, and what only this one shows."""
+
+import asyncio
+import json
+import os
+import signal
+import sys
+from unittest.mock import patch
+
+import asyncpg
+import pytest
+
+from opkit.backlog import BacklogError, BacklogUnavailable, End, postgres, postgres_connections, postgres_statements
+from opkit.testing import BacklogConformance
+from opkit.testing.backlog_tools import (
+    AUDIT,
+    HOUR,
+    KIND,
+    LONG,
+    WEB,
+    BacklogSuite,
+    entry,
+    eventually,
+    take,
+    two_clients,
+    uids_of,
+)
+from tests.e2e.backlog.postgres_server import PASSWORD, postgres_server
+
+
+@pytest.fixture(scope="module")
+def server():
+    with postgres_server() as server:
+        yield server
+
+
+class PostgresSuite(BacklogSuite):
+    @pytest.fixture(autouse=True)
+    def _use(self, server):
+        self.server = server
+        if not server.is_running():
+            server.start()
+
+    def make_backlog(self, name):
+        self.name = name
+        return postgres(self.server.url(), name=name)
+
+
+class TestPostgresBacklog(PostgresSuite, BacklogConformance):
+    """The suite."""
+
+
+async def patiently(call, *arguments):
+    """Call it as the operator does: again, while the server is away."""
+    async with asyncio.timeout(30):
+        while True:
+            try:
+                return await call(*arguments)
+            except BacklogUnavailable:
+                await asyncio.sleep(0.01)
+
+
+async def another_identity(client, before):
+    """Wait until the data are others."""
+
+    async def ask():
+        return [found for found in [await patiently(client.identity)] if found != before]
+
+    await eventually(ask)
+
+
+class TestFailures(PostgresSuite):
+    """What happens to servers, and what their clients see of it."""
+
+    @two_clients
+    async def test_a_restart_loses_nothing(self, one, other):
+        """Neither entries nor holds. While it is away it says so, and who waits does not wait on in ignorance."""
+        await one.put([entry("a", -1.0), entry("b")])
+        (hold,) = await take(one, 1)
+        identity = await other.identity()
+        assert uids_of(await take(other)) == ["b"]
+        waiting = asyncio.create_task(other.wait(KIND, WEB, HOUR))
+        await asyncio.sleep(0.05)
+        self.server.stop()
+        await waiting
+        for call in (one.identity(), one.put([entry("c")]), take(one), one.wait(KIND, WEB, HOUR)):
+            with pytest.raises(BacklogUnavailable, match=r"PostgreSQL at 127.0.0.1:\d+ can't be reached: "):
+                await call
+        self.server.start()
+        await patiently(one.put, [entry("a"), entry("c")])
+        assert uids_of(await patiently(take, other)) == ["c"]
+        assert await one.extend([hold], LONG) == []
+        assert await one.identity() == await other.identity() != identity
+
+    @two_clients
+    async def test_a_crash_gives_no_object_twice(self, one, other):
+        """Though only one connection dies, by which the server loses what it has not written yet."""
+        for uid in "abc":
+            await one.put([entry(uid)])
+            identity = await one.identity()
+            (hold,) = await take(one)
+            connections = "SELECT min(pid) FROM pg_stat_activity WHERE application_name = 'opkit'"
+            os.kill(int(self.server.execute(connections)), signal.SIGKILL)
+            # The others live on until the server has seen it.
+            await another_identity(other, identity)
+            assert await patiently(take, other) == []
+            assert await patiently(one.extend, [hold], LONG) == []
+
+    @two_clients
+    async def test_a_server_that_was_set_back_is_another(self, one, other):
+        """Whether its older files were copied while it ran or not. Tokens rise on, and old ones have no effect."""
+        for number, is_running in enumerate((True, False)):
+            kept, lost = f"kept-{number}", f"lost-{number}"
+            await patiently(one.put, [entry(kept)])
+            self.server.save(is_running)
+            identity = await patiently(one.identity)
+            (hold,) = await patiently(take, one)
+            await patiently(other.put, [entry(lost)])
+            self.server.set_back()
+            assert await patiently(one.identity) == await patiently(other.identity) != identity
+            (again,) = await take(other)
+            assert again.entry.request.key == kept
+            assert again.token > hold.token
+            assert await one.done([End(hold, entry(kept))]) == [hold]
+
+    @two_clients
+    async def test_who_empties_it_makes_another_one(self, one, other):
+        """By whatever statement. It works on."""
+        emptied = ("TRUNCATE {}.entries", "DELETE FROM {}.entries", "DELETE FROM {}.holds")
+        for statement in (*emptied, "DROP TABLE {}.holds", "DROP SCHEMA {} CASCADE"):
+            identity = await one.identity()
+            self.server.execute(statement.format(self.name))
+            assert await other.identity() == await one.identity() != identity, statement
+            await one.put([entry(statement)])
+            assert uids_of(await take(other)) == [statement]
+
+    @two_clients
+    async def test_a_frozen_server_is_away(self, one, other):
+        """For all who ask, and for those who only listen; until it goes on."""
+        with patch.object(postgres_connections, "PATIENCE", 0.3), patch.object(postgres_statements, "SILENCE", 0.1):
+            with self.server.frozen():
+                for call in (one.put([entry("a")]), one.identity(), one.wait(KIND, WEB, HOUR), take(other)):
+                    with pytest.raises(BacklogUnavailable, match=r"does not answer for 0\.3 s"):
+                        async with asyncio.timeout(10):
+                            await call
+        await patiently(one.put, [entry("a")])
+        assert uids_of(await patiently(take, other)) == ["a"]
+
+    @two_clients
+    async def test_a_word_of_a_stranger_may_be_news(self, one, other):
+        """Another program, or an opkit to come, may use the same channel."""
+        assert await take(one) == []
+        waiting = asyncio.create_task(one.wait(KIND, WEB, HOUR))
+        await asyncio.sleep(0.05)
+        self.server.execute(f"NOTIFY {self.name}, 'hello'")
+        async with asyncio.timeout(30):
+            await waiting
+
+    @two_clients
+    async def test_batches_do_not_lock_each_other_out(self, one, other):
+        """In whatever order their entries are."""
+        entries = [entry(f"u{number}", controller=controller) for number in range(50) for controller in (WEB, AUDIT)]
+
+        async def work(client, order):
+            for _ in range(10):
+                await client.put(entries[::order])
+                holds = (await take(client) + await take(client, controller=AUDIT))[::order]
+                assert await client.extend(holds, LONG) == []
+                assert await client.done([End(hold, hold.entry) for hold in holds]) == []
+                await client.cancel([entry.place for entry in entries[::order][::2]])
+
+        await asyncio.gather(*(work(client, order) for client in (one, other) for order in (1, -1)))
+        assert "deadlock" not in self.server.log()
+
+    @two_clients
+    async def test_a_deadlock_is_no_failure(self, one, other):
+        """Someone else's program can make one: what it has ended is done again."""
+        await one.put([entry("a", HOUR), entry("b", HOUR)])
+        stranger = await asyncpg.connect(self.server.url(), server_settings={"deadlock_timeout": "1h"})
+        try:
+            async with stranger.transaction():
+                lock = f"SELECT FROM {self.name}.entries WHERE uid = $1 FOR UPDATE"
+                await stranger.fetch(lock, "b")
+                put = asyncio.create_task(other.put([entry("a"), entry("b")]))
+                await eventually(lambda: stranger.fetch("SELECT pid FROM pg_locks WHERE NOT granted"))
+                await stranger.fetch(lock, "a")
+        finally:
+            await stranger.close()
+        await put
+        assert "deadlock detected" in self.server.log()
+        assert sorted(uids_of(await take(one))) == ["a", "b"]
+
+
+QUEUE = f"'{KIND}', '{WEB}'"
+ROW = {"token": 0, "priority": 0, "rest": 0, "entry": "{}"}
+CHANGES = f"'{json.dumps([{'uid': 'entry1', 'version': '(0,2) 1', **ROW}, {'uid': 'hold1', **ROW}])}'"
+HELD = "0, 'tests', now(),"
+CALLS = {
+    "TAKE": f"{QUEUE}, 10, 'tests', 30",
+    "PUT": f"{QUEUE}, 'news', NULL, {CHANGES}",
+    "END": f"{QUEUE}, 'news', NULL, {CHANGES}, false",
+    "EXTEND": f"ARRAY['hold1', 'hold2'], ARRAY['{KIND}', '{KIND}'], ARRAY[0, 0], 30",
+    "CANCEL": f"{QUEUE}, ARRAY['entry1', 'entry2']",
+}
+
+
+class TestPlans(PostgresSuite):
+    @two_clients
+    async def test_many_entries_cost_nothing(self, one, other):
+        """Though a plan was made when there were none, and is kept."""
+        settings = {**postgres_statements.SETTINGS, "search_path": self.name}
+        connection = await asyncpg.connect(self.server.url(), server_settings=settings)
+        await connection.execute("ANALYZE entries; ANALYZE holds")
+        for name, arguments in CALLS.items():
+            await connection.execute(f'PREPARE "{name}" AS {getattr(postgres_statements, name)}')
+            await connection.execute(f'EXECUTE "{name}" ({arguments})')
+        rows = f"SELECT '{{}}' || n, '{KIND}', '{WEB}', {{}} now() + n * interval '1 hour', '{{{{}}}}'"
+        numbers = " FROM generate_series(1, 20000) AS n ON CONFLICT DO NOTHING"
+        await connection.execute(f"INSERT INTO entries {rows.format('entry', '2,')} {numbers}")
+        await connection.execute(f"INSERT INTO holds {rows.format('hold', HELD)} {numbers}")
+        for name, arguments in CALLS.items():
+            found = await connection.fetchval(f'EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) EXECUTE "{name}" ({arguments})')
+            plan = json.loads(found)[0]["Plan"]
+            assert plan["Shared Hit Blocks"] + plan["Shared Read Blocks"] < 100, name
+        await connection.close()
+
+
+class TestOpening(PostgresSuite):
+    """Who may use a server, and what is said to the others."""
+
+    @two_clients
+    async def test_many_may_open_a_new_one(self, one, other):
+        """At the same moment."""
+        clients = [postgres(self.server.url(), name=f'{self.name} "new"') for _ in range(8)]
+        await asyncio.gather(*(client.open() for client in clients))
+        await clients[0].put([entry("a")])
+        assert uids_of(await take(clients[-1])) == ["a"]
+        assert len({await client.identity() for client in clients}) == 1
+        await asyncio.gather(*(client.close() for client in clients))
+
+    @two_clients
+    async def test_its_user_needs_no_right_to_make_tables(self, one, other):
+        """If they are there."""
+        self.server.execute(
+            f"CREATE ROLE worker LOGIN PASSWORD '{PASSWORD}'; GRANT USAGE ON SCHEMA {self.name} TO worker;"
+            f"GRANT ALL ON ALL TABLES IN SCHEMA {self.name} TO worker;"
+            f"GRANT ALL ON ALL SEQUENCES IN SCHEMA {self.name} TO worker"
+        )
+        worker = postgres(self.server.url(user="worker"), name=self.name)
+        await worker.open()
+        await one.put([entry("a")])
+        assert await worker.done([End(hold, entry("a")) for hold in await take(worker)]) == []
+        assert await worker.identity() == await other.identity()
+        assert uids_of(await take(other)) == ["a"]
+        await worker.close()
+
+    @pytest.mark.parametrize(
+        ("url", "name", "words"),
+        [
+            ({"password": "wrong"}, "opkit", 'password authentication failed for user "opkit"; correct user and pass'),
+            ({"database": "none"}, "opkit", 'database "none" does not exist; create it, or correct the queue'),
+            ({"user": "guest"}, "opkit", "permission denied for database postgres; grant the queue's user CREATE"),
+            ({"password": "wrong/1@"}, "opkit", "the queue's URL can't be read: it is postgresql://user:password@"),
+            ({}, "newer", "the queue 'newer' at PostgreSQL at 127.0.0.1:"),
+            ({}, "pg_opkit", 'unacceptable schema name "pg_opkit"'),
+        ],
+    )
+    def test_a_refusal_says_what_to_do(self, url, name, words):
+        """In one line, and without the password."""
+        self.server.execute(
+            f"DROP ROLE IF EXISTS guest; CREATE ROLE guest LOGIN PASSWORD '{PASSWORD}';"
+            "CREATE SCHEMA IF NOT EXISTS newer; CREATE TABLE IF NOT EXISTS newer.layout AS SELECT 99 AS version"
+        )
+
+        async def open_it():
+            backlog = postgres(self.server.url(**url), name=name)
+            try:
+                await backlog.open()
+            finally:
+                await backlog.close()
+
+        with pytest.raises(BacklogError) as refusal:
+            asyncio.run(open_it())
+        text = str(refusal.value)
+        assert refusal.type is BacklogError
+        assert words in text
+        assert "\n" not in text and "wrong" not in text and PASSWORD not in text
+
+    @two_clients
+    async def test_an_old_server_is_refused(self, one, other):
+        """It says which one is needed."""
+        version = asyncpg.types.ServerVersion(12, 22, 0, "final", 0)
+        with patch.object(asyncpg.Connection, "get_server_version", lambda _: version):
+            with pytest.raises(BacklogError, match="is PostgreSQL 12: the queue needs 13 or newer"):
+                await postgres(self.server.url(), name=self.name).open()
+
+    def test_names_that_no_schema_can_have(self):
+        for name in ("", "x" * 64):
+            with pytest.raises(BacklogError, match="has a name of 1 to 63 letters"):
+                postgres(self.server.url(), name=name)
+
+
+def test_the_driver_is_an_extra(monkeypatch):
+    """Who has not installed it is told how."""
+    monkeypatch.setitem(sys.modules, "asyncpg", None)
+    monkeypatch.delitem(sys.modules, "opkit.backlog.postgres_connections")
+    with pytest.raises(BacklogError, match=r"needs asyncpg: pip install 'opkit-k8s\[postgres\]'"):
+        postgres("postgresql://localhost")

@@ -1,0 +1,373 @@
+"""The shared queue in Redis: the suite, and what only a server can do that may be away, full, old or someone else's."""
+
+import asyncio
+import contextlib
+import os
+import signal
+import sys
+import time
+
+import pytest
+
+import opkit.backlog
+from opkit.backlog import BacklogError, BacklogUnavailable, Counts, End, redis_connections
+from opkit.backlog.redis_engine import RedisBacklog
+from opkit.testing import BacklogConformance
+from opkit.testing.backlog_tools import AUDIT, KIND, LONG, WEB, entry, take, uids_of
+from tests.e2e.backlog.redis_server import redis_server
+from tests.support.client import eventually
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    with redis_server(tmp_path_factory.mktemp("redis")) as server:
+        yield server
+
+
+@pytest.fixture
+def server(tmp_path):
+    """One that a test may stop, fill and break."""
+    with redis_server(tmp_path) as server:
+        yield server
+
+
+class TestRedisBacklog(BacklogConformance):
+    @pytest.fixture(autouse=True)
+    def _at(self, shared):
+        self._url = shared.url
+
+    def make_backlog(self, name):
+        return RedisBacklog(self._url, name=name)
+
+
+@contextlib.asynccontextmanager
+async def opened(url, name="opkit"):
+    backlog = opkit.backlog.from_url(url, name=name)
+    try:
+        await backlog.open()
+        yield backlog
+    finally:
+        await backlog.close()
+
+
+async def hears(backlog, change):
+    """Whether a client that has nothing to do hears of a change."""
+    assert await take(backlog) == []
+    await change()
+    async with asyncio.timeout(20):
+        while not (holds := await take(backlog)):
+            await backlog.wait(KIND, WEB, LONG)
+    await backlog.done([End(hold) for hold in holds])
+
+
+def test_a_restart_in_the_middle(server):
+    """Runs go on, and end as if nothing had been; clients connect again by themselves, and hear of news."""
+
+    async def check():
+        async with opened(server.url) as one, opened(server.url) as other:
+            identity = await one.identity()
+            await one.put([entry("a"), entry("b", 1.0 - LONG)])
+            (hold,) = await take(one, 1)
+            waits = asyncio.create_task(other.wait("others.example.com", WEB, LONG))
+            await asyncio.sleep(0.05)
+            server.stop()
+            with pytest.raises(BacklogUnavailable, match=f"Redis at 127.0.0.1:{server.port} can't be used now"):
+                await one.put([entry("c")])
+            async with asyncio.timeout(20):
+                await waits
+            server.start()
+            assert list(await one.done([End(hold, entry("b"))])) == []
+            assert sorted(uids_of(await take(one))) == ["a", "b"]
+            assert await one.identity() == await other.identity() != identity
+            await hears(other, lambda: one.put([entry("c")]))
+
+    asyncio.run(check())
+
+
+def test_a_server_that_has_lost_its_last_second(server):
+    """What it had confirmed is gone, and its identity says so."""
+
+    async def check():
+        async with opened(server.url) as backlog:
+            identity = await backlog.identity()
+            await backlog.put([entry("kept")])
+            # Its journal may follow its answers by a second, which is what makes this possible.
+            eventually(lambda: b"name-of-kept" in server.journal().read_bytes())
+            size = server.journal().stat().st_size
+            await backlog.put([entry("lost")])
+        server.stop(signal.SIGKILL)
+        os.truncate(server.journal(), size)
+        server.start()
+        async with opened(server.url) as backlog:
+            assert uids_of(await take(backlog)) == ["kept"]
+            assert await backlog.identity() != identity
+
+    asyncio.run(check())
+
+
+def test_an_emptied_server(server):
+    """It has another identity, and its tokens are still greater than those of before."""
+
+    async def check():
+        async with opened(server.url) as backlog:
+            identity = await backlog.identity()
+            await backlog.put([entry("a")])
+            (before,) = await take(backlog)
+            server.ask("FLUSHALL")
+            assert await backlog.identity() != identity
+            await backlog.put([entry("a")])
+            (after,) = await take(backlog)
+            assert after.token > before.token
+            assert list(await backlog.done([End(before)])) == [before]
+
+    asyncio.run(check())
+
+
+def test_a_frozen_server_is_away(server, monkeypatch):
+    """Calls end, though it keeps the connections open; nobody waits for news from it."""
+    monkeypatch.setattr(redis_connections, "TIMEOUT", 0.5)
+
+    async def check():
+        async with opened(server.url) as backlog:
+            assert await take(backlog) == []
+            with server.frozen():
+                started = time.monotonic()
+                with pytest.raises(BacklogUnavailable, match=r"does not answer for 0\.5 s"):
+                    await backlog.counts()
+                with pytest.raises(BacklogUnavailable):
+                    while True:
+                        await backlog.wait(KIND, WEB, LONG)
+                        await take(backlog)
+                assert time.monotonic() - started < LONG / 2
+            await hears(backlog, lambda: backlog.put([entry("b")]))
+
+    asyncio.run(check())
+
+
+def test_a_lost_ear_is_noticed(server):
+    """Where only the connection for news breaks, whoever waits looks again, and hears of the next ones."""
+
+    async def check():
+        async with opened(server.url) as one, opened(server.url) as other:
+            await hears(one, lambda: other.put([entry("a")]))
+
+            async def change():
+                server.ask("CLIENT", "KILL", "TYPE", "pubsub")
+                await other.put([entry("b")])
+
+            await hears(one, change)
+            await hears(one, lambda: other.put([entry("c")]))
+
+    asyncio.run(check())
+
+
+def test_a_cancelled_call_ends(shared, monkeypatch):
+    """Though the driver takes a cancellation for one of its own timeouts now and then, and goes on."""
+
+    async def check():
+        async with opened(shared.url) as backlog:
+            is_asked = asyncio.Event()
+
+            async def answer(**_):
+                is_asked.set()
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.sleep(LONG)
+                return b'["0"]'
+
+            monkeypatch.setattr(backlog._connections, "_script", answer)
+            call = asyncio.create_task(backlog.cancel([]))
+            await is_asked.wait()
+            call.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await call
+
+    asyncio.run(check())
+
+
+def test_a_full_server_changes_nothing(server):
+    """It is away for who puts, and an object that can't be given back stays held."""
+
+    async def check():
+        async with opened(server.url) as backlog:
+            await backlog.put([entry("a")])
+            (hold,) = await take(backlog)
+            server.ask("CONFIG", "SET", "maxmemory", "1")
+            for call in (lambda: backlog.put([entry("b")]), lambda: backlog.done([End(hold, entry("a"))])):
+                with pytest.raises(BacklogUnavailable, match="maxmemory"):
+                    await call()
+            server.ask("CONFIG", "SET", "maxmemory", "0")
+            assert await backlog.counts() == {(KIND, WEB): Counts(held=1)}
+            assert list(await backlog.done([End(hold, entry("a"))])) == []
+
+    asyncio.run(check())
+
+
+def test_blocked_entries_are_passed_once(server):
+    """Who looks for work does not walk again and again over those that have to wait for a run."""
+
+    async def check():
+        async with opened(server.url) as backlog:
+            uids = [f"u{number}" for number in range(2000)]
+            await backlog.put([entry(uid, -LONG, controller=AUDIT) for uid in uids])
+            await backlog.put([entry(uid) for uid in uids])
+            assert len(await take(backlog, 2000)) == 2000
+            assert await take(backlog, 10, controller=AUDIT) == []
+            server.ask("CONFIG", "RESETSTAT")
+            assert await take(backlog, 10, controller=AUDIT) == []
+            calls = {name: facts["calls"] for name, facts in server.ask("INFO", "commandstats").items()}
+            assert sum(calls.values()) < 20, calls
+
+    asyncio.run(check())
+
+
+def test_who_may_do_little(server):
+    """A user who may neither see nor change how the server works can use the queue."""
+    server.ask("ACL", "SETUSER", "worker", "on", ">word", "~*", "&*", "+@all", "-@dangerous", "-@admin")
+
+    async def check():
+        async with opened(server.url.replace("//", "//worker:word@")) as backlog:
+            identity = await backlog.identity()
+            await hears(backlog, lambda: backlog.put([entry("a")]))
+            assert await backlog.identity() == identity
+            server.ask("FLUSHALL")
+            assert await backlog.identity() != identity
+
+    asyncio.run(check())
+
+
+def test_refusals_say_what_to_do(tmp_path):
+    """In one line, and never with the password."""
+    refusals = {
+        "redis://:secret@127.0.0.1:{port}": r"refuses the queue: .* as in redis://user:password@host$",
+        "valkey://127.0.0.1:{port}": r"refuses the queue: .* as in redis://user:password@host$",
+        "redis://:sec/ret@127.0.0.1:{port}": r"^the queue's URL can't be read: .* %40 for an @ in the password$",
+        "redis://:right@127.0.0.1:{port}/99": r"refuses the queue: DB index is out of range$",
+    }
+
+    async def check(url):
+        async with opened(url):
+            pass
+
+    with redis_server(tmp_path, "--requirepass", "right") as server:
+        for url, message in refusals.items():
+            with pytest.raises(BacklogError, match=message) as refused:
+                asyncio.run(check(url.format(port=server.port)))
+            assert not isinstance(refused.value, BacklogUnavailable)
+            assert not {"secret", "sec", "right"} & set(str(refused.value).replace("/", " ").split())
+
+
+def test_the_format_version_is_written_with_the_first_entry(server):
+    """Reading writes nothing, and a queue without a version is version 1."""
+
+    async def check():
+        async with opened(server.url) as backlog:
+            assert await backlog.counts() == {}
+            assert server.ask("KEYS", "*") == []
+            await backlog.put([entry("a")])
+            assert server.ask("GETDEL", "{opkit}:format") == b"1"
+        async with opened(server.url) as backlog:
+            await backlog.put([entry("b")])
+            assert server.ask("GET", "{opkit}:format") == b"1"
+            assert sorted(uids_of(await take(backlog))) == ["a", "b"]
+
+    asyncio.run(check())
+
+
+@pytest.mark.parametrize("version", ["2", "10", "BUSY\r\n" + "x" * 1000], ids=["2", "10", "garbage"])
+def test_an_unknown_format_is_rejected_and_left_unchanged(server, version):
+    """This applies to new clients, and to those that were connected when the queue was migrated."""
+
+    def stored():
+        return {key: server.ask("DUMP", key) for key in server.ask("KEYS", "{opkit}*")}
+
+    async def check():
+        async with opened(server.url) as backlog:
+            await backlog.put([entry("a"), entry("b")])
+            (hold,) = await take(backlog, 1)
+            server.ask("SET", "{opkit}:format", version)
+            before = stored()
+            for call in (
+                RedisBacklog(server.url).open,
+                backlog.counts,
+                backlog.waiting,
+                lambda: take(backlog),
+                lambda: backlog.put([entry("c")]),
+                lambda: backlog.done([End(hold)]),
+                lambda: backlog.extend([hold], LONG),
+                lambda: backlog.reclaim(lambda _: 0),
+                lambda: backlog.cancel([entry("b").place]),
+            ):
+                with pytest.raises(BacklogError, match=r'format version ".{1,25}", .* version 1: upgrade') as raised:
+                    await call()
+                assert not isinstance(raised.value, BacklogUnavailable)
+            assert stored() == before
+        async with opened(server.url, name="other") as other:
+            assert await other.counts() == {}
+
+    asyncio.run(check())
+
+
+def test_an_old_server_is_refused():
+    """With its version."""
+
+    async def answer(reader, writer):
+        with contextlib.suppress(asyncio.IncompleteReadError):
+            while True:
+                count = int((await reader.readuntil(b"\r\n"))[1:])
+                words = []
+                for _ in range(count):
+                    size = int((await reader.readuntil(b"\r\n"))[1:])
+                    words.append((await reader.readexactly(size + 2))[:-2])
+                writer.write(b"$19\r\nredis_version:5.0.7\r\n" if words[0] == b"INFO" else b"+OK\r\n")
+        writer.close()
+
+    async def check():
+        async with await asyncio.start_server(answer, "127.0.0.1", 0) as old:
+            port = old.sockets[0].getsockname()[1]
+            with pytest.raises(BacklogError, match=r"is version 5\.0\.7: the queue needs Redis 6\.2 or newer"):
+                async with opened(f"redis://127.0.0.1:{port}"):
+                    pass
+
+    asyncio.run(check())
+
+
+def test_opening_may_be_tried_again(server):
+    """While nobody answers, it says so."""
+    server.stop()
+
+    async def check():
+        backlog = opkit.backlog.redis(server.url)
+        with pytest.raises(BacklogUnavailable):
+            await backlog.open()
+        server.start()
+        await backlog.open()
+        await backlog.put([entry("a")])
+        await backlog.close()
+
+    asyncio.run(check())
+
+
+def test_settings_that_lose_entries_are_told(server, caplog):
+    """When it is full, or when it ends."""
+
+    async def check():
+        async with opened(server.url):
+            pass
+        return [record.getMessage().partition(" ")[2].partition(" ")[2].partition(" ")[2] for record in caplog.records]
+
+    assert asyncio.run(check()) == []
+    for setting in (("maxmemory", "1gb"), ("maxmemory-policy", "allkeys-lru"), ("appendonly", "no")):
+        server.ask("CONFIG", "SET", *setting)
+    assert asyncio.run(check()) == [
+        "drops entries of the queue when it is full: set maxmemory-policy to noeviction, not allkeys-lru",
+        "forgets the queue when it ends: set appendonly to yes",
+    ]
+
+
+def test_without_the_driver(monkeypatch):
+    """The error says what to install."""
+    monkeypatch.delitem(sys.modules, "opkit.backlog.redis_connections")
+    monkeypatch.delattr(opkit.backlog, "redis_connections")
+    monkeypatch.setitem(sys.modules, "redis.asyncio", None)
+    with pytest.raises(BacklogError, match=r"pip install 'opkit-k8s\[redis\]'"):
+        opkit.backlog.redis("redis://127.0.0.1")

@@ -1,0 +1,22 @@
+"""Parse generated YAML with kubectl."""
+
+import json
+import subprocess
+
+from hypothesis import Phase, given, settings
+from hypothesis import strategies as st
+
+from opkit.generate.text import as_yaml
+from tests.unit.generate.test_text import TEXTS, config_map
+
+
+# No shrinking: each example starts a process.
+@settings(max_examples=5, deadline=None, phases=[Phase.generate])
+@given(st.lists(TEXTS, min_size=50, max_size=100))
+def test_kubectl_reads_what_was_written(texts):
+    """Its parser is another one, with other ideas of what a number is."""
+    body = config_map(texts)
+    command = ["kubectl", "label", "--local", "-f", "-", "read=by-kubectl", "-o", "json"]
+    done = subprocess.run(command, input=as_yaml([body]).encode(), capture_output=True, timeout=60)
+    assert done.returncode == 0, done.stderr
+    assert json.loads(done.stdout)["data"] == body["data"]

@@ -1,0 +1,54 @@
+"""What docs/operating.md tells people to type works beside the sample operator."""
+
+import contextlib
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from opkit.testing.ports import free_port
+from tests.support import ROOT
+from tests.support.client import eventually
+
+from . import programs
+
+BLOCKS = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/operating.md").read_text(), re.DOTALL | re.MULTILINE)
+START = shlex.split(BLOCKS[0].replace("\\\n", ""))
+# Those that ask for a Deployment need a cluster in which the operator runs.
+COMMANDS = [line for block in BLOCKS[1:] for line in block.splitlines() if "deploy/" not in line]
+
+
+@pytest.fixture(scope="module")
+def environment(tmp_path_factory):
+    """Beside the operator that the page starts, on a port that is free."""
+    folder = tmp_path_factory.mktemp("operating")
+    for name, command in {"opkit": f"{sys.executable} -m opkit", "kubectl": f"{programs.go_clients()} kubectl"}.items():
+        (folder / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+        (folder / name).chmod(0o755)
+    environment = {**os.environ, "PATH": f"{folder}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
+    port = str(free_port())
+    log = folder / "log"
+    with log.open("wb") as output, contextlib.ExitStack() as stack:
+        command = [word.replace(":8080", f":{port}") for word in START]
+        started = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=output, stderr=output)
+        stack.callback(started.wait, 30)
+        stack.callback(started.terminate)
+        eventually(lambda: "Everything is listed" in log.read_text(), 30)
+        kubeconfig = re.search(r"KUBECONFIG=(\S+)", log.read_text())[1]
+        yield {**environment, "KUBECONFIG": kubeconfig, "PORT": port, "OPERATOR": str(started.pid)}
+
+
+@pytest.mark.parametrize("line", COMMANDS)
+def test_a_command_works(environment, line):
+    """As it stands, with an answer."""
+    if missing := [name for name in ("curl", "jq") if name in line and shutil.which(name) is None]:
+        pytest.skip(f"{missing[0]} is not installed")
+    line = line.replace(":8080", f":{environment['PORT']}")
+    # Others may run operators on this machine.
+    line = re.sub(r"^opkit \w+", rf"\g<0> --pid {environment['OPERATOR']}", line)
+    done = subprocess.run(["bash", "-euo", "pipefail", "-c", line], env=environment, capture_output=True, text=True)
+    assert done.returncode == 0 and done.stdout, done.stderr

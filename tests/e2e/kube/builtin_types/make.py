@@ -1,0 +1,178 @@
+"""
+Make the file that tells the simulation what built-in kinds are made of.
+
+Takes a running server's OpenAPI document and what a small Go program reads from the Go types; writes
+`opkit/simulation/builtins/types.json`. Needs `go`, and the binaries of a server in the folder that
+KUBEBUILDER_ASSETS_NEWEST names:
+
+    python -m tests.e2e.kube.builtin_types.make
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import pwd
+import ssl
+import subprocess
+import urllib.request
+from pathlib import Path
+
+from opkit.simulation.builtins.types import go_name
+from opkit.simulation.kinds.builtin_kinds import builtin_kinds
+from opkit.testing.kube import KubeServer
+from tests.support import ROOT
+
+FOLDER = Path(__file__).parent
+TARGET = ROOT / "opkit" / "simulation" / "builtins" / "types.json"
+
+# What clients send beside the objects of kinds that are served.
+OTHERS = (
+    "authentication.k8s.io/v1 SelfSubjectReview",
+    "authentication.k8s.io/v1 TokenRequest",
+    "authentication.k8s.io/v1 TokenReview",
+    "authorization.k8s.io/v1 LocalSubjectAccessReview",
+    "authorization.k8s.io/v1 SelfSubjectAccessReview",
+    "authorization.k8s.io/v1 SelfSubjectRulesReview",
+    "authorization.k8s.io/v1 SubjectAccessReview",
+    "autoscaling/v1 Scale",
+    "policy/v1 Eviction",
+    "v1 Binding",
+    "v1 DeleteOptions",
+)
+# Fields of features that are off unless somebody switches them on: a server takes them, and drops them without a word.
+OFF = frozenset(
+    {
+        "batch.v1.JobSpec.scheduling",
+        "coordination.v1.LeaseSpec.preferredHolder",
+        "coordination.v1.LeaseSpec.strategy",
+        "core.v1.ConfigMapVolumeSource.defaultUser",
+        "core.v1.DownwardAPIVolumeFile.user",
+        "core.v1.DownwardAPIVolumeSource.defaultUser",
+        "core.v1.EmptyDirVolumeSource.mode",
+        "core.v1.GRPCAction.mode",
+        "core.v1.HTTPGetAction.protocol",
+        "core.v1.KeyToPath.user",
+        "core.v1.Lifecycle.stopSignal",
+        "core.v1.PodSpec.evictionResponders",
+        "core.v1.PodSpec.schedulingGroup",
+        "core.v1.ProjectedVolumeSource.defaultUser",
+        "core.v1.SecretVolumeSource.defaultUser",
+        "core.v1.ServiceAccountTokenProjection.user",
+        "core.v1.VolumeMount.bindMountOptions",
+        "discovery.v1.Endpoint.deprecatedTopology",
+    }
+)
+PACKAGES = ("io.k8s.apimachinery.pkg.apis.", "io.k8s.apiextensions-apiserver.pkg.apis.", "io.k8s.api.")
+
+
+def kinds():
+    """All kinds with a version, as Go's program wants them."""
+    served = [
+        f"{kind.endpoint(name).api_version} {kind.kind}" for kind in builtin_kinds() for name in kind.served_versions
+    ]
+    return sorted({*served, *OTHERS})
+
+
+def go_types():
+    """The kinds, and the fields of their types."""
+    # The account's own home, whatever HOME says: there Go keeps what it has compiled, which takes minutes.
+    environment = {**os.environ, "HOME": pwd.getpwuid(os.getuid()).pw_dir}
+    made = subprocess.run(
+        ["go", "run", "."],
+        cwd=FOLDER, env=environment, input="\n".join(kinds()), stdout=subprocess.PIPE, text=True, check=True,
+    )  # fmt: skip
+    return json.loads(made.stdout)
+
+
+def schemas(server):
+    """All schemas of a server's OpenAPI document (version 3)."""
+    context = ssl.create_default_context(cafile=server.certificate)
+
+    def get(path):
+        request = urllib.request.Request(server.url + path, headers={"Authorization": f"Bearer {server.token}"})
+        with urllib.request.urlopen(request, context=context) as answer:
+            return json.load(answer)
+
+    found = {}
+    for path, group in get("/openapi/v3")["paths"].items():
+        if path.startswith("api"):
+            found.update(get(group["serverRelativeURL"]).get("components", {}).get("schemas", {}))
+    return found
+
+
+def short(text):
+    """`[]io.k8s.api.core.v1.Container` as `[]core.v1.Container`."""
+    for package in PACKAGES:
+        text = text.replace(package, "")
+    return text
+
+
+def compact(type, schemas):
+    """The fields of one Go type, joined with what the server says of them; whatever is usual is left out."""
+    described = schemas.get(type["model"], {})
+    fields = {}
+    for field in type["fields"]:
+        name, schema = field["name"], described.get("properties", {}).get(field["name"], {})
+        entry = {"type": short(field["type"])}
+        if field["number"]:
+            entry["number"] = field["number"]
+        if field["go"] not in ("", go_name(entry["type"])):
+            entry["go"] = field["go"]
+        for flag in ("pointer", "omitempty", "omitzero"):
+            if field[flag]:
+                entry[flag] = True
+        if f"{short(type['model'])}.{name}" in OFF:
+            entry["off"] = True
+        if name in described.get("required", ()):
+            entry["required"] = True
+        if schema.get("default") not in (None, {}, "", 0, False):
+            entry["default"] = schema["default"]
+        if schema.get("enum"):
+            entry["enum"] = schema["enum"]
+        entry |= merging(field, schema, schemas)
+        fields[name or f"<{entry['type']}>"] = entry
+    return fields
+
+
+def merging(field, schema, schemas):
+    """How a field is merged by strategic merge patches (`patch...`), and by server-side apply (`list...`, `atomic`)."""
+    entry = {}
+    if field["strategy"]:
+        entry["patch"] = field["strategy"].split(",")
+    if field["mergeKey"]:
+        entry["patchKey"] = field["mergeKey"]
+    if schema.get("x-kubernetes-list-type") in ("map", "set"):
+        entry["list"] = schema["x-kubernetes-list-type"]
+    if keys := schema.get("x-kubernetes-list-map-keys"):
+        items = schemas[schema["items"].get("$ref", schema["items"].get("allOf", [{}])[0].get("$ref")).split("/")[-1]]
+        # An item without one of its keys has the default of that key, if there is any.
+        entry["keys"] = {key: items["properties"][key].get("default") for key in keys}
+    below = schemas.get(field["type"].removeprefix("[]"), {})
+    if "atomic" in (schema.get("x-kubernetes-map-type"), below.get("x-kubernetes-map-type")):
+        entry["atomic"] = True
+    return entry
+
+
+def text(go, schemas):
+    """The file: a JSON object with one kind or one type in each line, so that a line can be read on its own."""
+    entries = {kind: short(name) for kind, name in go["kinds"].items()}
+    # The server describes the fields of an embedded type where it is embedded only.
+    for outer, fields in go["types"].items():
+        for field in fields:
+            if not field["name"] and outer in schemas:
+                schemas.setdefault(field["type"], schemas[outer])
+    for model, fields in go["types"].items():
+        entries[short(model)] = compact({"model": model, "fields": fields}, schemas)
+    lines = [f"{json.dumps(name)}:{json.dumps(entries[name], separators=(',', ':'))}" for name in sorted(entries)]
+    return "{\n" + ",\n".join(lines) + "\n}\n"
+
+
+def make(server):
+    """The text of the file, made anew."""
+    return text(go_types(), schemas(server))
+
+
+if __name__ == "__main__":
+    with KubeServer(os.environ["KUBEBUILDER_ASSETS_NEWEST"]) as newest:
+        TARGET.write_text(make(newest))

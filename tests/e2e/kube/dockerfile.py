@@ -1,0 +1,115 @@
+"""
+A stand-in for `docker` where there is none: it follows a Dockerfile on this machine, in folders instead of containers.
+
+Each stage has a folder. Only instructions that `opkit generate` writes are known, and those in a form without a shell.
+What lies outside of `/app` and `/venv` is this machine's own: so Python is, and the user.
+
+    python dockerfile.py build -t IMAGE CONTEXT      gives the image as a folder, $IMAGES/IMAGE without its tag
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+
+class Stage:
+    """One stage: a base image that was built on."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.home = "/"
+        self.environment = {}
+        self.user = self.entrypoint = self.command = None
+
+    def place(self, path):
+        """Where a path of the container is on this machine. A virtual environment can't be moved, so all share one."""
+        path = Path(self.home, path)
+        root = self.folder.parent if path.parts[1] == "venv" else self.folder
+        return root / path.relative_to("/")
+
+    def word(self, word):
+        """A word of a command, with the paths in it as they are here."""
+        return re.sub(r"(?<![\w/.])/(app|venv)\b", lambda match: str(self.place(match[0])), word)
+
+    def run(self, words):
+        """Run a command as the container would."""
+        environment = {name: self.word(value) for name, value in self.environment.items()}
+        path = environment.get("PATH", "$PATH").replace("$PATH", os.environ["PATH"])
+        self.place(self.home).mkdir(parents=True, exist_ok=True)
+        words = [self.word(word) for word in words]
+        words[0] = sys.executable if words[0] == "python" else words[0]
+        subprocess.run(words, cwd=self.place(self.home), env={**os.environ, **environment, "PATH": path}, check=True)
+
+
+def build(context, image):
+    """Follow the Dockerfile of a folder; gives the last stage."""
+    stages, stage, arguments = {}, None, {}
+    text = (context / "Dockerfile").read_text()
+    for line in re.sub(r"^#.*\n", "", text, flags=re.MULTILINE).split("\n"):
+        word, _, rest = line.partition(" ")
+        match word:
+            case "":
+                pass
+            case "ARG":
+                name, _, value = rest.partition("=")
+                arguments[name] = value
+            case "FROM":
+                base, *name = re.split(" AS ", rest)
+                assert arguments[base.strip("${}")].startswith("python:"), base
+                key = name[0] if name else "last"
+                stage = stages[key] = Stage(image / key)
+            case "WORKDIR":
+                stage.home = rest
+            case "ENV":
+                stage.environment |= dict(pair.split("=", 1) for pair in rest.split())
+            case "RUN":
+                stage.run(json.loads(rest))
+            case "COPY":
+                copy(stage, context, stages, rest.split())
+            case "USER":
+                stage.user = rest
+            case "ENTRYPOINT":
+                stage.entrypoint = json.loads(rest)
+            case "CMD":
+                stage.command = json.loads(rest)
+            case _:
+                raise AssertionError(f"an instruction that nobody knows here: {line}")
+    return stage
+
+
+def copy(stage, context, stages, words):
+    """Copy from the context, or from another stage."""
+    source, target = words[-2:]
+    if words[0].startswith("--from="):
+        assert stages[words[0].removeprefix("--from=")].place(source) == stage.place(target)
+        return  # the virtual environment, which is where it has to be
+    place = stage.place(target)
+    if (context / source).is_dir():
+        shutil.copytree(context / source, place, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".*", "__pycache__"))
+    else:
+        place.mkdir(parents=True, exist_ok=True)
+        shutil.copy(context / source, place)
+
+
+def main():
+    _, command, *words = sys.argv
+    if command == "push":
+        return
+    assert command == "build" and words[0] == "-t"
+    image = Path(os.environ["IMAGES"]) / re.sub(r":.*", "", words[1])
+    if image.exists():
+        return  # as docker does, it takes what it has: the tests that use this change no file in between
+    stage = build(Path(words[2]).absolute(), image)
+    assert stage.user == "65532:65532"
+    # What the image is for: it finds its handlers, and can serve all that a Deployment asks for.
+    assert stage.command[0] == "run"
+    stage.run([*stage.entrypoint, "check", *stage.command[1:]])
+    stage.run(["/venv/bin/python", "-c", "import prometheus_client"])
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,121 @@
+"""Events and conditions on real servers: that people find them where they look."""
+
+import json
+import subprocess
+
+import pytest
+
+import opkit
+from opkit.flow.writer import event_recorder
+from tests.support.client import Api, eventually, unique
+
+from .conftest import CRDS, GROUP, Running, Things, definition
+
+pytestmark = pytest.mark.kube
+
+TALES = (GROUP, "v1", "tales")
+
+
+@pytest.fixture(scope="module", params=["kube", "newest_kube"], ids=["oldest", "newest"])
+def server(request):
+    """Both ends of what opkit supports."""
+    return request.getfixturevalue(request.param)
+
+
+@pytest.fixture
+def things(server):
+    api = Api(server.url, server.token, server.certificate)
+    if api.get(f"{CRDS}/tales.{GROUP}").status == 404:
+        api.post(CRDS, definition("tales", "Tale")).ok(201)
+        eventually(lambda: api.get(f"/apis/{GROUP}/v1/tales").status == 200)
+    name = unique("test")
+    api.post("/api/v1/namespaces", {"metadata": {"name": name}}).ok(201)
+    yield Things(api, name, "tales", "Tale")
+    api.close()
+
+
+@pytest.fixture
+def kubectl(server, things):
+    def run(*words):
+        command = ["kubectl", "--kubeconfig", str(server.kubeconfig), "-n", things.namespace, *words]
+        return subprocess.run(command, capture_output=True, text=True, timeout=60, check=True).stdout
+
+    return run
+
+
+def events(things, group="api/v1", namespace=None):
+    return things.api.get(f"/{group}/namespaces/{namespace or things.namespace}/events").ok(200)["items"]
+
+
+def test_ten_thousand_equal_events_are_hardly_any_writes(server, things, registry, kubectl):
+    """And their exact count is there when the operator has stopped, for readers of both APIs and for people."""
+
+    @opkit.reconcile(*TALES, registry=registry)
+    async def reconcile(event):
+        for _ in range(10_000):
+            event("Scaled", "to 3 replicas")
+
+    things.create("a")
+    with Running(registry, server.kubeconfig, namespaces=[things.namespace]) as operator:
+        eventually(lambda: events(things), 20)
+    assert [write.verb for write in operator.watcher.writes] in (["create"], ["create", "patch"])
+    (old,), (new,) = events(things), events(things, "apis/events.k8s.io/v1")
+    assert old["count"] == old["series"]["count"] == new["series"]["count"] == new["deprecatedCount"] == 10_000
+    assert (old["message"], new["note"]) == ("to 3 replicas", "to 3 replicas")
+    assert old["source"]["component"] == new["reportingController"] == "opkit"
+    assert old["involvedObject"]["uid"] == new["regarding"]["uid"] and new["eventTime"] and old["lastTimestamp"]
+    (line,) = [line for line in kubectl("describe", "tale", "a").splitlines() if "Scaled" in line]
+    assert "Normal" in line and "(x10000 over" in line and "opkit" in line and "to 3 replicas" in line
+
+
+def test_a_failure_and_an_event_about_another_object_are_found(server, things, registry, kubectl):
+    """Also one that is in no namespace: its Events are in `default`."""
+
+    @opkit.reconcile(*TALES, registry=registry)
+    async def reconcile(body, event):
+        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": body.namespace}}
+        for _ in range(2):
+            event("Used", "by a thing", about=namespace, related=body, action="Use")
+        raise opkit.TemporaryError("the database is not ready yet")
+
+    things.create("a")
+    with Running(registry, server.kubeconfig, namespaces=[things.namespace]):
+        eventually(lambda: events(things), 20)
+    (line,) = [line for line in kubectl("describe", "tale", "a").splitlines() if "ReconcileFailed" in line]
+    assert "Warning" in line and "reconcile failed: TemporaryError: the database is not ready yet" in line
+    (used,) = [one for one in events(things, namespace="default") if one["involvedObject"]["name"] == things.namespace]
+    assert (used["count"] % 2, used["related"]["name"], used["action"]) == (0, "a", "Use")
+
+
+def test_a_restarted_operator_goes_on_counting(server, things, registry, monkeypatch):
+    """And counts that have to wait are written while it runs, too."""
+    monkeypatch.setattr(event_recorder, "_PAUSE", 0.5)
+
+    @opkit.reconcile(*TALES, registry=registry)
+    async def reconcile(event):
+        event("Seen", "once more")
+        event("Seen", "once more")
+
+    things.create("a")
+    for count in (2, 4):
+        with Running(registry, server.kubeconfig, namespaces=[things.namespace]):
+            eventually(lambda count=count: [one["count"] for one in events(things)] == [count], 20)
+
+
+def test_people_can_wait_for_a_condition(server, things, registry, kubectl):
+    """`kubectl wait` looks at the generation too, and conditions of others stay."""
+
+    @opkit.reconcile(*TALES, registry=registry)
+    def reconcile(spec, conditions):
+        conditions.set("Ready", spec["ready"], "Told", "as it was told")
+
+    things.create("a", {"ready": False})
+    foreign = {"type": "Other", "status": "True", "since": "ever"}
+    things.patch("a", {"status": {"conditions": [foreign]}}, "/status")
+    with Running(registry, server.kubeconfig, namespaces=[things.namespace]):
+        kubectl("wait", "--for=condition=Ready=false", "tale/a", "--timeout=20s")
+        things.patch("a", {"spec": {"ready": True}})
+        kubectl("wait", "--for=condition=Ready", "tale/a", "--timeout=20s")
+    other, ready = things.get("a")["status"]["conditions"]
+    assert other == foreign, json.dumps(other)
+    assert (ready["reason"], ready["observedGeneration"]) == ("Told", 2)

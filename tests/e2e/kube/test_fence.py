@@ -1,0 +1,261 @@
+"""The policy that `opkit fence` prints, on a server that carries it out: who holds no Lease writes nothing."""
+
+import asyncio
+import time
+
+import click.testing
+import kopf
+import pytest
+import yaml
+
+from opkit.cli import main
+from opkit.cluster.remote import RemoteCluster
+from opkit.errors import ApiError
+from opkit.lease.admission import is_refused
+from opkit.lease.trial import refusal
+from tests.support.client import APPLY, Api, eventually, unique
+
+pytestmark = pytest.mark.kube
+
+POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolic"
+PATHS = {
+    "ValidatingAdmissionPolicy": f"{POLICIES}ies",
+    "ValidatingAdmissionPolicyBinding": f"{POLICIES}ybindings",
+}
+
+
+class Shop:
+    """A namespace with an operator's service account, and pods whose tokens are bound to them."""
+
+    def __init__(self, kube):
+        self.users = [Api(kube.url, kube.token, kube.certificate)]
+        self.admin = self.users[0]
+        self.name = unique("shop")
+        self.core = f"/api/v1/namespaces/{self.name}"
+        self.leases = f"/apis/coordination.k8s.io/v1/namespaces/{self.name}/leases"
+        self.admin.post("/api/v1/namespaces", {"metadata": {"name": self.name}}).ok(201)
+        for account in ("operator", "other"):
+            self.admin.post(f"{self.core}/serviceaccounts", {"metadata": {"name": account}}).ok(201)
+        self.admin.post(
+            "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings",
+            {
+                "metadata": {"name": self.name},
+                "subjects": [{"kind": "Group", "name": f"system:serviceaccounts:{self.name}"}],
+                "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
+            },
+        ).ok(201)
+
+    def token(self, account="operator", **spec):
+        path = f"{self.core}/serviceaccounts/{account}/token"
+        return self.admin.post(path, {"spec": spec}).ok(201)["status"]["token"]
+
+    def pod(self, name, account="operator"):
+        """The API as a pod sees it, with a token as the kubelet mounts it."""
+        spec = {"serviceAccountName": account, "containers": [{"name": "main", "image": "none"}]}
+        body = self.admin.post(f"{self.core}/pods", {"metadata": {"name": name}, "spec": spec}).ok(201)
+        bound = {"apiVersion": "v1", "kind": "Pod", "name": name, "uid": body["metadata"]["uid"]}
+        return self.user(self.token(account, boundObjectRef=bound))
+
+    def user(self, token):
+        self.users.append(Api(self.admin.url, token, self.admin.certificate))
+        return self.users[-1]
+
+    def hold(self, lease, holder, **labels):
+        """Write a Lease as replicas do."""
+        body = {
+            "apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": lease, "labels": labels},
+            "spec": {"holderIdentity": holder, "leaseDurationSeconds": 15},
+        }  # fmt: skip
+        self.admin.patch(f"{self.leases}/{lease}", body, type=APPLY, fieldManager="test", force="true").ok()
+
+    def fence(self, *options):
+        """Apply what the command prints, as kubectl would."""
+        arguments = ["fence", "--lease", "web", "--service-account", f"{self.name}/operator", *options]
+        result = click.testing.CliRunner().invoke(main, arguments, prog_name="opkit", catch_exceptions=False)
+        assert result.exit_code == 0, result.output
+        for body in yaml.safe_load_all(result.stdout):
+            path = f"{PATHS[body['kind']]}/{body['metadata']['name']}"
+            self.admin.patch(path, body, type=APPLY, fieldManager="test", force="true").ok()
+
+    def write(self, api):
+        """A write of no consequence, as this user; what the server says to it."""
+        return api.post(f"{self.core}/configmaps", {"metadata": {"generateName": "any-"}})
+
+    def passes(self, api):
+        return self.write(api).status == 201
+
+    def refuses(self, api):
+        answer = self.write(api)
+        return answer.status == 403 and is_refused(ApiError.of_body(answer.body, http_status=403))
+
+    def tried(self, api, patience=1.0):
+        """What this pod is told when it tries the fence, as an operator does."""
+        return tried(api, self.name, patience)
+
+
+def tried(api, namespace, patience=1.0):
+    """What the fence for the Lease `web` says to this user."""
+    info = kopf.ConnectionInfo(server=api.url, ca_path=api.certificate, token=api.token)
+
+    async def ask():
+        cluster = RemoteCluster(logins=[lambda **_: info])
+        await cluster.open()
+        try:
+            return await refusal(cluster, "web", namespace, patience=patience)
+        finally:
+            await cluster.close()
+
+    return asyncio.run(ask())
+
+
+@pytest.fixture
+def shop(newest_kube):
+    shop = Shop(newest_kube)
+    yield shop
+    for api in shop.users:
+        api.close()
+
+
+@pytest.fixture
+def pods(shop):
+    """Two replicas, the name of one of which begins with that of the other."""
+    return {name: shop.pod(name) for name in ("web-1", "web-10")}
+
+
+@pytest.fixture
+def fenced(shop, pods):
+    """The first of them holds the Lease, and the fence is up: servers look at new policies once a second."""
+    shop.hold("web", "web-1_0123456789")
+    shop.fence()
+    eventually(lambda: shop.refuses(pods["web-10"]))
+    return shop
+
+
+def test_only_the_holder_writes(fenced, pods):
+    """Names are compared as a whole; nobody writes while nobody holds the Lease."""
+    for holder, able in (("web-1_0123456789", ["web-1"]), ("web-10_0123456789", ["web-10"]), ("", [])):
+        fenced.hold("web", holder)
+        eventually(lambda able=able: [name for name, api in pods.items() if fenced.passes(api)] == able)
+        assert all(fenced.refuses(api) for name, api in pods.items() if name not in able)
+
+
+def test_the_former_holder_is_refused_at_once(fenced, pods):
+    """That is what the fence is for: nothing waits for the end of a Lease."""
+    took = []
+    for _ in range(5):
+        fenced.hold("web", "web-1_0123456789")
+        eventually(lambda: fenced.passes(pods["web-1"]))
+        fenced.hold("web", "web-10_0123456789")
+        changed = time.perf_counter()
+        while fenced.passes(pods["web-1"]):
+            assert time.perf_counter() < changed + 1
+        took.append(time.perf_counter() - changed)
+    assert min(took) < 0.1
+
+
+def test_what_standbys_write_passes(fenced, pods):
+    """They create and take Leases, tell what they do, and ask for their rights."""
+    standby = pods["web-10"]
+    assert fenced.refuses(standby)
+    standby.post(fenced.leases, {"metadata": {"name": "another"}}).ok(201)
+    standby.patch(f"{fenced.leases}/web", {"spec": {"leaseDurationSeconds": 20}}).ok(200)
+    about = {"apiVersion": "v1", "kind": "Pod", "name": "web-10", "namespace": fenced.name}
+    event = {"metadata": {"generateName": "any-", "namespace": fenced.name}, "involvedObject": about, "reason": "Any"}
+    standby.post(f"{fenced.core}/events", event).ok(201)
+    asked = {"spec": {"resourceAttributes": {"verb": "get", "resource": "pods"}}}
+    standby.post("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", asked).ok(201)
+    standby.post("/apis/authorization.k8s.io/v1/subjectaccessreviews", {"spec": {**asked["spec"], "user": "a"}}).ok(201)
+    standby.post("/apis/authentication.k8s.io/v1/tokenreviews", {"spec": {"token": "any"}}).ok(201)
+
+
+@pytest.mark.parametrize("write", ["delete", "status", "execute"])
+def test_all_ways_to_change_something_are_closed(fenced, pods, write):
+    """Subresources and commands in pods, too."""
+    pod = f"{fenced.core}/pods/web-1"
+    standby = pods["web-10"]
+    answer = {
+        "delete": lambda: standby.delete(pod),
+        "status": lambda: standby.patch(f"{pod}/status", {"status": {"message": "any"}}),
+        "execute": lambda: standby.post(f"{pod}/exec?command=true&stdout=1", None),
+    }[write]()
+    assert answer.status == 403 and "does not hold the Lease" in answer.text
+
+
+def test_others_are_left_alone(fenced):
+    """Another service account and an administrator, whoever holds the Lease, and if there is none."""
+    others = [fenced.admin, fenced.pod("any", "other")]
+    for change in (lambda: fenced.hold("web", ""), lambda: fenced.admin.delete(f"{fenced.leases}/web").ok(200)):
+        change()
+        assert all(fenced.passes(api) for api in others)
+
+
+def test_without_the_lease_everybody_writes(fenced, pods):
+    """The server can't refuse only the operator's writes then, and nobody else's may suffer."""
+    fenced.admin.delete(f"{fenced.leases}/web").ok(200)
+    eventually(lambda: fenced.passes(pods["web-10"]))
+
+
+def test_a_token_that_no_pod_has_is_refused(fenced):
+    """Nobody knows who uses it."""
+    answer = fenced.write(fenced.user(fenced.token()))
+    assert answer.status == 403 and "not bound to a pod" in answer.text
+
+
+def test_a_member_without_its_lease_is_refused(shop, pods):
+    """In a ring all members write; one that was taken for dead, or that has left, does not."""
+    shop.hold("web", None, **{"opkit/ring": "web"})
+    for name in pods:
+        shop.hold(f"web-{name}", f"{name}_0123456789", **{"opkit/ring": "web"})
+    shop.hold("other-web-1", "", **{"opkit/ring": "other"})
+    shop.fence("--mode", "scoped")
+    shop.hold("web-web-10", "", **{"opkit/ring": "web"})
+    eventually(lambda: shop.refuses(pods["web-10"]))
+    assert shop.passes(pods["web-1"])
+    shop.hold("web-web-10", "web-10_abcdefabcd", **{"opkit/ring": "web"})
+    eventually(lambda: shop.passes(pods["web-10"]))
+
+
+def test_the_fence_can_be_changed_and_turned_off(fenced, pods):
+    """Without being deleted, so that the server goes on to read Leases."""
+    name = f"opkit-fence.{fenced.name}.web"
+    path = f"{PATHS['ValidatingAdmissionPolicyBinding']}/{name}"
+    fenced.admin.patch(path, {"spec": {"validationActions": ["Audit"]}}).ok(200)
+    eventually(lambda: fenced.passes(pods["web-10"]))
+    fenced.fence("--mode", "scoped")
+    fenced.hold("web-web-1", "", **{"opkit/ring": "web"})
+    eventually(lambda: fenced.refuses(pods["web-1"]))
+    assert fenced.passes(pods["web-10"])
+    fenced.fence()
+    eventually(lambda: fenced.refuses(pods["web-10"]))
+    assert fenced.passes(pods["web-1"])
+
+
+def test_the_fence_can_be_tried(fenced, pods):
+    """A process learns whether it would be refused, and writes nothing for that, not even a Lease."""
+    assert fenced.tried(pods["web-1"]) is None
+    assert "does not hold the Lease" in str(fenced.tried(pods["web-10"]))
+    fenced.admin.delete(f"{fenced.leases}/web").ok(200)
+    eventually(lambda: fenced.tried(pods["web-10"], 0) is None)
+    assert fenced.admin.get(f"{fenced.leases}/web").status == 404
+
+
+def test_a_fence_that_was_deleted_goes_by_old_leases(newest_kube, fenced, pods):
+    """Up to 1.37, and until the server is started again: whoever has got the Lease since can find that out."""
+    for path in PATHS.values():
+        fenced.admin.delete(path).ok(200)  # all of them: one that reads Leases would keep the server following them
+    eventually(lambda: fenced.passes(pods["web-10"]))
+    fenced.hold("web", "web-10_0123456789")
+    fenced.fence()
+    eventually(lambda: fenced.refuses(pods["web-10"]))
+    assert is_refused(fenced.tried(pods["web-10"], 3))
+    newest_kube.restart()
+    assert fenced.tried(pods["web-10"]) is None
+
+
+def test_a_server_without_policies_refuses_nobody(api, namespace):
+    """It may be older than they are. Whoever tries the fence there is told that it may write."""
+    leases = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
+    assert tried(api, namespace) is None
+    assert api.get(leases).ok(200)["items"] == []
+    api.post(leases, {"metadata": {"name": "web"}}).ok(201)
+    assert tried(api, namespace) is None

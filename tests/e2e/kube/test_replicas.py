@@ -1,0 +1,103 @@
+"""Several processes of one operator on a real API server, which is stopped, cut off, and edited by hand."""
+
+import time
+
+import pytest
+import yaml
+
+from tests.support.client import Api, eventually
+from tests.support.replica_processes import DURATION, Promises, opened
+from tests.support.road import Road
+
+pytestmark = pytest.mark.kube
+
+
+@pytest.fixture
+def site(kube, api, namespace, tmp_path):
+    with opened(tmp_path, api, kube.kubeconfig, namespace) as site:
+        yield site
+
+
+def copied(kubeconfig, folder, **user_or_server):
+    """The same kubeconfig with another user (`token`) or another way to the server (`server`)."""
+    config = yaml.safe_load(kubeconfig.read_text())
+    if "token" in user_or_server:
+        config["users"][0]["user"] = user_or_server
+    else:
+        config["clusters"][0]["cluster"].update(user_or_server)
+    path = folder / "kubeconfig"
+    path.write_text(yaml.safe_dump(config))
+    return path
+
+
+class TestReplicas(Promises):
+    """The embedded server keeps them too."""
+
+
+def test_a_lease_that_is_deleted_costs_the_leader_nothing(site):
+    """It makes it anew, and nothing is run again."""
+    site.ask("a", "quick", 1)
+    leader, _ = site.pair()
+    site.moment(leader, "a 1")
+    site.api.delete(f"{site.leases}/op").ok(200)
+    eventually(lambda: site.holder() == leader.name, 1)
+    time.sleep(DURATION + 1)  # by then a standby would have taken it
+    site.ask("b", "quick", 1)
+    site.moment(leader, "b 1")
+    assert site.holder() == leader.name and len(site.notes()) == 2
+
+
+@pytest.mark.parametrize("way", ["requests", "replies"])
+def test_a_leader_that_is_cut_off_is_followed_and_writes_nothing_afterwards(kube, site, tmp_path, way):
+    """In either direction: what it has sent by then does not arrive when the network is whole again."""
+    with Road(kube.port) as road:
+        (tmp_path / "by-road").mkdir()
+        first = site.start(
+            "first", copied(kube.kubeconfig, tmp_path / "by-road", server=f"https://127.0.0.1:{road.port}")
+        )
+        eventually(lambda: first.said("This replica leads"), 30)
+        second = site.start("second")
+        eventually(lambda: second.said("stands by"), 30)
+        site.ask("a", "writes", 0.3)
+        site.moment(first, "a begins")
+        road.cut(requests=way == "requests", replies=way == "replies")
+        site.moment(second, "a has written")
+        road.heal()
+        eventually(lambda: first.said("stands by: second_"), 20)
+        time.sleep(0.5)
+        assert site.configmap("written")["data"] == {"by": "second"}
+        assert first.process.poll() is None
+
+
+def test_an_api_server_that_is_away_for_longer_than_a_lease_changes_no_leader(own_server, tmp_path):
+    """Nobody exits, and nothing is run again."""
+    api = Api(own_server.url, own_server.token, own_server.certificate)
+    with opened(tmp_path, api, own_server.kubeconfig, "default") as site:
+        site.ask("a", "quick", 1)
+        leader, standby = site.pair()
+        site.moment(leader, "a 1")
+        own_server.stop_apiserver(kill=True)
+        api.close()
+        eventually(lambda: leader.said("nothing runs, and nothing is written, until it can"), 10)
+        time.sleep(DURATION)
+        own_server.start_apiserver()
+        eventually(lambda: leader.said("the work goes on"), 30)
+        site.ask("b", "quick", 1)
+        site.moment(leader, "b 1")
+        assert [what for _, _, what in site.notes()] == ["a 1", "b 1"]
+        assert leader.process.poll() is None and standby.process.poll() is None
+    api.close()
+
+
+def test_missing_rights_are_told_with_the_rule_to_add(kube, api, site, namespace, tmp_path):
+    """Before anything else is tried."""
+    accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
+    api.post(accounts, {"metadata": {"name": "op"}}).ok(201)
+    request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"audiences": []}}
+    token = api.post(f"{accounts}/op/token", request).ok(201)["status"]["token"]
+    replica = site.start("limited", copied(kube.kubeconfig, tmp_path, token=token))
+    assert replica.process.wait(30) == 1
+    rule = "{apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, create, update, list, watch]}"
+    assert replica.said(
+        f"has no right to get, create, update the Lease {namespace}/op: add to a Role"
+    ) and replica.said(rule)

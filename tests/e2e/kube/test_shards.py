@@ -1,0 +1,104 @@
+"""Replicas that keep their own objects only, on real servers: whether those know of shards or not."""
+
+import contextlib
+
+import pytest
+
+import opkit
+from opkit.testing.kube import KubeServer
+from tests.conftest import assets
+from tests.support.client import Api, eventually, unique
+
+from .conftest import CRDS, GROUP, Running, Things, definition
+
+pytestmark = pytest.mark.kube
+
+COUNT = 60
+GATE = "--feature-gates=ShardedListAndWatch={}"
+
+
+@contextlib.contextmanager
+def prepared(server):
+    """A client, when things are served."""
+    api = Api(server.url, server.token, server.certificate)
+    try:
+        api.post(CRDS, definition("things", "Thing")).ok(201)
+        eventually(lambda: api.get(f"/apis/{GROUP}/v1/things").status == 200)
+        yield api
+    finally:
+        api.close()
+
+
+@pytest.fixture(params=["older", "newest-off", "newest-on"])
+def site(request):
+    """A server with its client, and who leaves out the others' objects: of custom resources, and of others."""
+    if request.param == "older":
+        server = request.getfixturevalue("kube")
+        yield server, request.getfixturevalue("api"), ("client", "client")
+        return
+    is_open = request.param == "newest-on"
+    options = [GATE.format("true" if is_open else "false")]
+    with KubeServer(assets("KUBEBUILDER_ASSETS_NEWEST"), options=options) as server, prepared(server) as api:
+        # 1.37 sends a part of custom resources, and forgets to say so.
+        yield server, api, ("client", "server" if is_open else "client")
+
+
+def replica(server, name, namespace):
+    """An operator of things and of Secrets."""
+    registry, settings = opkit.Registry(), opkit.Settings()
+
+    @opkit.reconcile(GROUP, "v1", "things", registry=registry)
+    async def thing():
+        """Content with everything."""
+
+    @opkit.reconcile("", "v1", "secrets", registry=registry)
+    async def secret():
+        """Content with everything."""
+
+    election = settings.leader_election
+    election.mode, election.warm, election.lease_name, election.lease_namespace = "scoped", False, "op", namespace
+    election.identity = name
+    return Running(registry, server.kubeconfig, settings, [namespace])
+
+
+def kept(running, resource):
+    """The names of the objects that a replica has in memory."""
+
+    def names():
+        return {name for store in running.operator.room_of(resource).stores.values() for _, name in store.names()}
+
+    return running.operator.in_loop(names)
+
+
+def test_they_divide_the_objects(site):
+    """What one has, the other has not; together they have all, also of what comes later."""
+    server, api, does = site
+    namespace = unique("shards")
+    api.post("/api/v1/namespaces", {"metadata": {"name": namespace}}).ok(201)
+    things = Things(api, namespace)
+    secrets = f"/api/v1/namespaces/{namespace}/secrets"
+
+    def add(first):
+        for number in range(first, first + COUNT):
+            things.create(f"x{number}")
+            api.post(secrets, {"metadata": {"name": f"x{number}"}}).ok(201)
+
+    add(0)
+    with replica(server, "one", namespace) as one, replica(server, "two", namespace) as two:
+
+        def is_divided(count):
+            for resource in ("things", "secrets"):
+                mine, theirs = kept(one, resource), kept(two, resource)
+                if not (mine and theirs) or mine & theirs or len(mine | theirs) != count:
+                    return False
+            return True
+
+        eventually(lambda: is_divided(COUNT), 40)
+        add(COUNT)
+        eventually(lambda: is_divided(2 * COUNT), 20)
+        for each in (one, two):
+            streams = {one.scope.resource.plural: one.shards for one in each.operator.in_loop(each.operator.streams)}
+            assert (streams["things"], streams["secrets"]) == does
+    assert {call.name for each in (one, two) for call in each.watcher.ended("thing")} == {
+        f"x{number}" for number in range(2 * COUNT)
+    }

@@ -1,0 +1,38 @@
+"""A watcher and three workers as processes, over PostgreSQL and a real API server. Some of them are killed."""
+
+import asyncio
+import json
+import subprocess
+import sys
+
+import pytest
+
+from benchmarks.workers import working
+from tests.e2e.backlog.postgres_server import postgres_server
+
+pytestmark = pytest.mark.kube
+
+
+def look(url, *arguments):
+    command = [sys.executable, "-m", "opkit", "backlog", "--queue", url, *arguments]
+    return subprocess.run(command, check=True, capture_output=True, text=True, timeout=60).stdout
+
+
+def test_killed_workers_lose_nothing(kube, tmp_path):
+    """Each change is run at least once after it, and never two at once on one object."""
+
+    async def work(url):
+        async with working(kube, tmp_path, url, 300) as crew:
+            await crew.finished()
+            for _ in range(4):
+                await asyncio.gather(crew.change(30), crew.disturb())
+            await crew.finished()
+            assert crew.check_alone() >= 300 + 4 * 30 - 10
+            return await asyncio.to_thread(look, url, "--json"), await asyncio.to_thread(look, url, "configmaps")
+
+    with postgres_server() as server:
+        found, text = asyncio.run(work(server.url()))
+    (controller,) = json.loads(found)["controllers"]
+    assert controller["resource"] == "configmaps"
+    assert controller["due"] + controller["scheduled"] + controller["held"] == 300, "the resync of each"
+    assert "RESYNC" in text and "and more: see --limit" in text

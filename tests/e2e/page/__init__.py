@@ -1,0 +1,57 @@
+"""
+The operator's page, seen by a real browser.
+
+    conftest   the fixtures: `page`, which fails its test if anything in it goes wrong, and `shop`
+    shop       a running operator with all kinds of faults, for tests and by hand
+    faults     what goes wrong outside of its cluster
+
+Chromium is taken out of the distribution's packages where the machine has none, and never installed. Where the packages
+can't be fetched, the tests are skipped, except in CI (`CI` is set).
+"""
+
+import os
+import shutil
+from pathlib import Path
+
+from tests.e2e.clients.programs import module, unpacked
+
+# Fonts are among what Chromium's libraries need: they are installed already, or unpacked with it.
+FONTS = """<?xml version="1.0"?>
+<!DOCTYPE fontconfig SYSTEM "urn:fontconfig:fonts.dtd">
+<fontconfig>
+  <dir>/usr/share/fonts</dir>
+  <dir>{package}/usr/share/fonts</dir>
+  <cachedir>{folder}/fonts</cachedir>
+  <alias><family>monospace</family><prefer><family>DejaVu Sans Mono</family></prefer></alias>
+  <alias><family>sans-serif</family><prefer><family>DejaVu Sans</family></prefer></alias>
+  <alias><family>system-ui</family><prefer><family>DejaVu Sans</family></prefer></alias>
+</fontconfig>
+"""
+
+
+def chromium(folder):
+    """The browser's program, and what its environment needs; `folder` is for settings and caches."""
+    if found := shutil.which("chromium"):
+        return found, {}
+    package = unpacked("chromium", is_needed=True)
+    libraries = {str(path.parent) for path in package.rglob("*.so*")}
+    settings = folder / "fonts.conf"
+    settings.write_text(FONTS.format(package=package, folder=folder))
+    environment = {"LD_LIBRARY_PATH": ":".join(sorted(libraries)), "FONTCONFIG_FILE": str(settings)}
+    return str(package / "usr/lib/chromium/chromium"), environment
+
+
+def shoot(page, name):
+    """Keep a picture of the whole page, if `OPKIT_SCREENSHOTS` names a folder for that."""
+    if folder := os.environ.get("OPKIT_SCREENSHOTS"):
+        page.screenshot(path=Path(folder) / f"{name}.png", full_page=True)
+
+
+def barriers(page):
+    """What keeps people from using the page, as axe finds it: the elements by rule and description."""
+    # It comes into the page through the debugger, which no Content-Security-Policy keeps out.
+    results = module("axe_playwright_python.sync_playwright").Axe().run(page)
+    return {
+        f"{found['id']}: {found['help']}": [element["html"] for element in found["nodes"]]
+        for found in results.response["violations"]
+    }

@@ -1,0 +1,105 @@
+"""
+The judge: a real Prometheus and its promtool.
+
+They are taken out of the distribution's package, and never installed. Where the package can't be fetched, the tests
+are skipped, except in CI (`CI` is set); where the programs are there and don't work, the tests fail.
+"""
+
+import contextlib
+import json
+import subprocess
+import urllib.error
+import urllib.parse
+import urllib.request
+from pathlib import Path
+
+import yaml
+
+import opkit.generate
+from opkit.testing.ports import free_port
+from tests.e2e.clients.programs import unpacked
+from tests.support import ROOT
+from tests.support.client import eventually
+
+DOCS = ROOT / "docs"
+ALERTS = Path(opkit.generate.__file__).with_name("alerts.yaml")
+JOSDK = DOCS / "dashboards/josdk-rules.yaml"
+
+
+def programs():
+    """The folder with `prometheus` and `promtool`."""
+    return unpacked("prometheus", is_needed=True) / "usr/bin"
+
+
+def promtool(*arguments, text=None):
+    """Run promtool; the test fails with its words unless it is content."""
+    done = subprocess.run([programs() / "promtool", *arguments], input=text, capture_output=True, text=True, timeout=60)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def check_rules(folder, rules, series, minute, expected):
+    """
+    Fail unless these rules, given series with one value a minute, make what is expected at this minute.
+
+    `expected` has expressions with what each gives: values by the labels, as Prometheus writes them.
+    """
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": name, "values": values} for name, values in series.items()],
+        "promql_expr_test": [
+            {
+                "expr": expression,
+                "eval_time": f"{minute}m",
+                "exp_samples": [{"labels": labels, "value": value} for labels, value in samples.items()],
+            }
+            for expression, samples in expected.items()
+        ],
+    }
+    file = folder / "test.yaml"
+    file.write_text(yaml.safe_dump({"rule_files": [str(rules)], "evaluation_interval": "1m", "tests": [test]}))
+    promtool("test", "rules", str(file))
+
+
+class Prometheus:
+    """A running server."""
+
+    def __init__(self, url):
+        self._url = url
+
+    def get(self, path, **query):
+        """What its API says."""
+        with urllib.request.urlopen(f"{self._url}/api/v1/{path}?{urllib.parse.urlencode(query)}", timeout=10) as answer:
+            return json.load(answer)["data"]
+
+    def query(self, expression):
+        """The series that an expression gives now."""
+        return self.get("query", query=expression)["result"]
+
+    def is_ready(self):
+        with contextlib.suppress(urllib.error.URLError, ConnectionError):
+            return urllib.request.urlopen(f"{self._url}/-/ready", timeout=5).status == 200
+
+
+@contextlib.contextmanager
+def prometheus(folder, target, labels, rules=()):
+    """A Prometheus that scrapes this address every second, and evaluates these files of rules as often."""
+    config = {
+        "global": {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"},
+        "rule_files": [str(path) for path in rules],
+        "scrape_configs": [{"job_name": "operator", "static_configs": [{"targets": [target], "labels": labels}]}],
+    }
+    (folder / "prometheus.yaml").write_text(yaml.safe_dump(config))
+    address = f"127.0.0.1:{free_port()}"
+    options = {"config.file": folder / "prometheus.yaml", "storage.tsdb.path": folder / "data"}
+    command = [programs() / "prometheus", f"--web.listen-address={address}"]
+    with (folder / "prometheus.log").open("wb") as log:
+        started = subprocess.Popen([*command, *(f"--{key}={value}" for key, value in options.items())], stderr=log)
+        try:
+            server = Prometheus(f"http://{address}")
+            eventually(lambda: started.poll() is not None or server.is_ready(), 30)
+            assert started.poll() is None, (folder / "prometheus.log").read_text()
+            yield server
+        finally:
+            started.kill()
+            started.wait(10)

@@ -1,0 +1,148 @@
+"""The alerts: each fires for what it is about and for nothing else, and none for a healthy operator."""
+
+import pytest
+import yaml
+
+from opkit.generate.installation import Installation
+from opkit.generate.monitoring import alerts
+from tests.e2e.prometheus import ALERTS, check_rules, promtool
+
+TARGET = 'namespace="shop", job="operator", instance="10.0.0.1:8080", pod="operator-1"'
+OTHER_TARGET = TARGET.replace("0.1:", "0.2:").replace("operator-1", "operator-2")
+CONTROLLER = 'controller="webapps"'
+QUEUE = 'controller="webapps", name="webapps"'
+RESOURCE = 'resource="webapps.example.com"'
+
+
+def series(name, labels="", target=TARGET):
+    return f"{name}{{{', '.join(filter(None, (target, labels)))}}}"
+
+
+INFO = series("opkit_info", 'version="1"')
+ERRORS = series("controller_runtime_reconcile_errors_total", CONTROLLER)
+FAILED = series("controller_runtime_reconcile_total", f'{CONTROLLER}, result="error"')
+SUCCEEDED = series("controller_runtime_reconcile_total", f'{CONTROLLER}, result="success"')
+DEPTH = series("workqueue_depth", f'{QUEUE}, priority="0"')
+LONGEST = series("workqueue_longest_running_processor_seconds", QUEUE)
+FAILING = series("opkit_objects_failing", RESOURCE)
+TERMINATING = series("opkit_oldest_terminating_seconds", RESOURCE)
+SILENCE = series("opkit_stream_silence_seconds", RESOURCE)
+LAG = series("opkit_loop_lag_seconds")
+LEADS = series("leader_election_master_status", 'name="webapps-operator"')
+FOLLOWS = series("leader_election_master_status", 'name="webapps-operator"', OTHER_TARGET)
+
+ALL = series("opkit_slots", 'state="all"')
+HELD = series("opkit_slots", 'state="held"')
+HELD_ELSEWHERE = series("opkit_slots", 'state="held"', OTHER_TARGET)
+
+# One value a minute, for two hours. Now and then something fails, takes its time, or waits.
+HEALTHY = {
+    INFO: "1x120",
+    ERRORS: "0+1x120",
+    FAILED: "0+1x120",
+    SUCCEEDED: "0+20x120",
+    DEPTH: "0 3 0 12 0 0 1 0x114",
+    LONGEST: "0 0.1 30 200 0x117",
+    FAILING: "0 2 1 0x118",
+    TERMINATING: "0 0 60 120 0x117",
+    SILENCE: "0 59 12 59 3 90 0x115",
+    LAG: "0.001 0.002 3 0.01 0.002x117",
+    LEADS: "1x120",
+    FOLLOWS: "0x120",
+    ALL: "128x120",
+    HELD: "128 85 64x118",
+    HELD_ELSEWHERE: "0 32 64x118",
+}
+
+# The alerts that fire, and what is different then. A finalizer that fails is a failure, too.
+TROUBLES = {
+    "the pod is gone": (
+        "OperatorDown", dict.fromkeys(HEALTHY, "1x60 stale"),
+    ),
+    "a quarter of the runs fails": (
+        "OperatorReconcileErrors", {ERRORS: "0+5x120", FAILED: "0+5x120", SUCCEEDED: "0+15x120"},
+    ),
+    "one object fails, and nothing else happens": (
+        "OperatorObjectsFailing",
+        {ERRORS: "10+0.2x120", FAILED: "10+0.2x120", SUCCEEDED: "50x120", FAILING: "0x60 1x60"},
+    ),
+    "a finalizer never succeeds": (
+        "OperatorDeletionStuck OperatorObjectsFailing", {TERMINATING: "0+60x120", FAILING: "1x120"},
+    ),
+    "objects wait, and no run ends": (
+        "OperatorQueueStuck", {ERRORS: "5x120", FAILED: "5x120", SUCCEEDED: "0+20x60 1200x60", DEPTH: "0x60 4x60"},
+    ),
+    "one run among others never ends": (
+        "OperatorRunStuck", {LONGEST: "0x60 0+60x60"},
+    ),
+    "a watch is silent": (
+        "OperatorStreamSilent", {SILENCE: "0x60 0+60x60"},
+    ),
+    "all replicas stand by": (
+        "OperatorNoLeader", {LEADS: "1x60 0x60"},
+    ),
+    "nobody takes a part of the objects": (
+        "OperatorObjectsUnowned", {HELD: "64x60 43x60"},
+    ),
+    "a handler blocks the event loop": (
+        "OperatorLoopLate", {LAG: "0.001x60 5x60"},
+    ),
+}  # fmt: skip
+
+
+def check_firing(folder, series, minute, *names, rules=ALERTS):
+    """Fail unless, at this minute, exactly these alerts fire."""
+    expression = 'count by (alertname) (ALERTS{alertstate="firing"})'
+    check_rules(folder, rules, series, minute, {expression: {f'{{alertname="{name}"}}': 1 for name in names}})
+
+
+def generated(folder, name):
+    """The alerts that `opkit generate` makes for one operator, as a rule file."""
+    operator = Installation(name=name, namespace="shop", image="", handlers=())
+    file = folder / "generated.yaml"
+    file.write_text(yaml.safe_dump({"groups": alerts(operator)}))
+    return file
+
+
+def test_the_rules_are_valid():
+    """As promtool sees them."""
+    assert "10 rules found" in promtool("check", "rules", str(ALERTS))
+
+
+@pytest.mark.parametrize("minute", [5, 30, 60, 119])
+def test_none_fires_for_a_healthy_operator(tmp_path, minute):
+    """Though some runs fail, and some take their time."""
+    check_firing(tmp_path, HEALTHY, minute)
+
+
+@pytest.mark.parametrize("trouble", TROUBLES)
+def test_a_trouble_has_its_alert(tmp_path, trouble):
+    """And no other one fires. Those that are generated for one operator know no other one's trouble."""
+    names, values = TROUBLES[trouble]
+    check_firing(tmp_path, {**HEALTHY, **values}, 100, *names.split())
+    check_firing(tmp_path, {**HEALTHY, **values}, 100, *names.split(), rules=generated(tmp_path, "operator"))
+    check_firing(tmp_path, {**HEALTHY, **values}, 100, rules=generated(tmp_path, "other"))
+
+
+def test_every_alert_has_its_trouble():
+    """None is there of which nobody knows whether it fires."""
+    (group,) = yaml.safe_load(ALERTS.read_text())["groups"]
+    assert {rule["alert"] for rule in group["rules"]} == set(" ".join(names for names, _ in TROUBLES.values()).split())
+
+
+@pytest.mark.parametrize("minute", [62, 66, 75, 100])
+def test_none_fires_for_a_restart(tmp_path, minute):
+    """Counters begin at zero again, after some minutes without any series; all objects wait for their first run."""
+    values = {
+        name: f"{value.removesuffix('120')}57 stale _x2 {value.removesuffix('120')}60"
+        for name, value in HEALTHY.items()
+        if value.endswith("x120")
+    }
+    check_firing(tmp_path, {**HEALTHY, **values, DEPTH: "0x57 stale _x2 5000 3000 1000 0x57"}, minute)
+
+
+def test_other_programs_are_left_alone(tmp_path):
+    """Those of other frameworks have metrics of the same names, and their own alerts."""
+    values = {**HEALTHY, LONGEST: "0+60x120", DEPTH: "4x120", SUCCEEDED: "9x120", FAILED: "9x120", LEADS: "0x120"}
+    del values[INFO]
+    check_firing(tmp_path, values, 100)

@@ -1,0 +1,1 @@
+"""Tests with real processes, sockets and time, against the embedded API server."""

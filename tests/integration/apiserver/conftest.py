@@ -1,0 +1,5 @@
+"""Reuse the fixtures of the unit tier."""
+
+from tests.unit.apiserver.conftest import files, server
+
+__all__ = ["files", "server"]

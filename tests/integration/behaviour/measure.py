@@ -1,0 +1,110 @@
+"""
+Write down what the newest kube-apiserver says of the cases in `cases/` and of the objects in `projects/`, or of some
+topics only: `python -m tests.integration.behaviour.measure [TOPIC...]`.
+
+Needs KUBEBUILDER_ASSETS_NEWEST. To be run when cases are added, or when the simulation is to follow a newer version.
+"""
+
+import io
+import os
+import sys
+
+import yaml
+
+from opkit.testing.kube import KubeServer
+from tests.support.client import Api
+
+from .verdicts import FOLDER, PROJECTS, Bench, Projects, load, schemas_of
+
+WIDTH = 118
+
+
+class Dumper(yaml.SafeDumper):
+    """Writes what fits into a line as one line."""
+
+    def represent_mapping(self, tag, mapping, flow_style=None):
+        return super().represent_mapping(tag, mapping, flow_style=len(str(mapping)) < WIDTH - 24)
+
+    def represent_sequence(self, tag, sequence, flow_style=None):
+        return super().represent_sequence(tag, sequence, flow_style=len(str(sequence)) < WIDTH - 24)
+
+    def ignore_aliases(self, data):
+        return True
+
+
+def render(cases):
+    """A list of cases as YAML: each with its keys, and each of its objects, on lines of their own."""
+    stream = io.StringIO()
+    dumper = Dumper(stream, width=WIDTH, allow_unicode=True, sort_keys=False)
+    node = dumper.represent_data(cases)
+    node.flow_style = False
+    for case in node.value:
+        case.flow_style = False
+        for key, value in case.value:
+            if key.value in ("objects", "updates"):
+                value.flow_style = False
+    dumper.open()
+    dumper.serialize(node)
+    dumper.close()
+    return stream.getvalue()
+
+
+def measure(bench, topic, cases):
+    """Put the server's answers into the cases."""
+    changes = [case for case in cases if "before" in case]
+    for case, (read, answers) in zip(changes, bench.judge_changes(changes) if changes else (), strict=True):
+        case["read"] = read
+        case["updates"] = [
+            {"given": item["given"], **answer} for item, answer in zip(case["updates"], answers, strict=True)
+        ]
+    for number, case in enumerate(cases):
+        if "before" in case:
+            continue
+        refused = bench.judge_schema(case["schema"]) if "schema" in case else bench.judge_definition(case["definition"])
+        told(case, refused)
+        for item in case.get("objects", ()) if refused is None else ():
+            item.pop("stored", None)
+            told(item, None)
+            item |= bench.judge_object(topic, number, item["given"])
+        if "updates" in case:
+            answers = bench.judge_updates(case["definition"], [item["given"] for item in case["updates"]])
+            for item, refused in zip(case["updates"], answers, strict=True):
+                told(item, refused)
+
+
+def told(case, refused):
+    case.pop("refused", None)
+    if refused is not None:
+        case["refused"] = refused
+
+
+def measure_projects(api):
+    """The same for the objects of all projects, whose schemas stay as they are written."""
+    names = sorted(path.stem for path in PROJECTS.glob("*.yaml"))
+    loaded = {name: load(name, PROJECTS) for name in names}
+    projects = Projects(api, loaded)
+    for name, project in loaded.items():
+        objects = [
+            {"given": item["given"], **projects.judge(name, project, item["given"])} for item in project["objects"]
+        ]
+        path = PROJECTS / f"{name}.yaml"
+        path.write_text(path.read_text().partition("objects:\n")[0] + "objects:\n" + render(objects))
+
+
+def main():
+    topics = {topic: load(topic) for topic in sys.argv[1:] or sorted(path.stem for path in FOLDER.glob("*.yaml"))}
+    with KubeServer(os.environ["KUBEBUILDER_ASSETS_NEWEST"]) as server:
+        api = Api(server.url, server.token, server.certificate)
+        bench = Bench(api, {topic: schemas_of(cases) for topic, cases in topics.items()})
+        for topic, cases in topics.items():
+            measure(bench, topic, cases)
+            path = FOLDER / f"{topic}.yaml"
+            head = "".join(line for line in path.read_text().splitlines(True) if line.startswith("#"))
+            path.write_text(head + render(cases))
+        if not sys.argv[1:]:
+            measure_projects(api)
+        api.close()
+
+
+if __name__ == "__main__":
+    main()

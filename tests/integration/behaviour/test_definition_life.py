@@ -1,0 +1,166 @@
+"""Definitions beside each other and over time: names, versions, subresources."""
+
+import pytest
+
+from tests.support.client import eventually, unique
+
+from .conftest import Collection
+from .definitions import CRDS, SCALE, definition, version
+
+
+@pytest.fixture
+def group():
+    """A group of the test's own."""
+    return unique("life") + ".dev"
+
+
+@pytest.fixture
+def define(api, group):
+    """Create a definition, and wait until it is served."""
+
+    def make(plural, kind, *versions, **options):
+        api.post(CRDS, definition(plural, kind, *versions, group=group, **options)).ok(201)
+        eventually(lambda: api.get(f"/apis/{group}/{versions[0]['name']}/{plural}").status == 200)
+        return f"{CRDS}/{plural}.{group}"
+
+    return make
+
+
+def spec(**fields):
+    return {"type": "object", "properties": fields}
+
+
+def conditions(body):
+    found = body.get("status", {}).get("conditions") or ()
+    return {item["type"]: (item["status"], item["reason"]) for item in found}
+
+
+@pytest.mark.parametrize(
+    ("names", "reason"),
+    [
+        pytest.param({"kind": "Thing"}, "KindConflict", id="kind"),
+        pytest.param({"listKind": "ThingList"}, "ListKindConflict", id="list-kind"),
+        pytest.param({"singular": "thing"}, "SingularConflict", id="singular"),
+        pytest.param({"shortNames": ["th"]}, "ShortNamesConflict", id="short-name"),
+    ],
+)
+def test_names_in_use(api, group, define, names, reason):
+    """Who comes later is not served, until the name is free."""
+    first = define("things", "Thing", version("v1"), short_names=["th"])
+    body = definition("others", "Other", version("v1"), group=group)
+    body["spec"]["names"] |= names
+    api.post(CRDS, body).ok(201)
+    path = f"{CRDS}/others.{group}"
+    eventually(lambda: "NamesAccepted" in conditions(api.get(path).ok(200)))
+    eventually(lambda: "Established" in conditions(api.get(path).ok(200)))
+    later = api.get(path).ok(200)
+    assert conditions(later) == {"NamesAccepted": ("False", reason), "Established": ("False", "NotAccepted")}
+    assert later["status"]["acceptedNames"]["plural"] == "others"
+    assert api.get(f"/apis/{group}/v1/others").status == 404
+    api.delete(first).ok(200)
+    # Real servers serve it from the moment its names are accepted, a little before they call it established.
+    eventually(lambda: api.get(f"/apis/{group}/v1/others").status == 200)
+    eventually(lambda: conditions(api.get(path).ok(200))["Established"] == ("True", "InitialNamesAccepted"))
+
+
+def test_stored_versions_are_remembered(api, define):
+    """A version that was in storage can't leave until the status says that nothing of it is left."""
+    path = define("things", "Thing", version("v1"), version("v2", storage=False))
+    moved = {"spec": {"versions": [version("v1", storage=False), version("v2")]}}
+    assert api.patch(path, moved).ok(200)["status"]["storedVersions"] == ["v1", "v2"]
+    without = {"spec": {"versions": [version("v2")]}}
+    status = api.patch(path, without).refused(422, reason="Invalid")
+    assert status["details"]["causes"][0]["field"] == "status.storedVersions[0]"
+    assert api.patch(path, {"status": {"storedVersions": ["v2"]}}).ok(200)["status"]["storedVersions"] == ["v1", "v2"]
+    api.patch(f"{path}/status", {"status": {"storedVersions": ["v2"]}}).ok(200)
+    assert api.patch(path, without).ok(200)["status"]["storedVersions"] == ["v2"]
+
+
+def test_each_version_has_its_own_schema(api, group, define, namespace):
+    """Objects are completed and pruned by the schema of the version that is asked."""
+    first = version("v1", spec=spec(a={"type": "string", "default": "one"}, b={"type": "integer"}))
+    second = version("v2", spec=spec(a={"type": "string", "default": "two"}, c={"type": "integer"}), storage=False)
+    define("things", "Thing", first, second)
+    old, new = (Collection(api, "things", "Thing", namespace, name, group) for name in ("v1", "v2"))
+    assert new.create("a", {"b": 1})["spec"] == {"a": "two"}
+    assert old.patch("a", {"spec": {"b": 5}})["spec"] == {"a": "two", "b": 5}
+    assert new.get("a")["spec"] == {"a": "two"}
+    assert old.get("a")["spec"] == {"a": "two", "b": 5}
+
+
+@pytest.mark.newest
+def test_deprecated_versions_are_warned_of(api, group, define):
+    """Every answer says so, in the definition's words if it has any, else with the version to use."""
+    first = {**version("v1"), "deprecated": True}
+    second = {**version("v2", storage=False), "deprecated": True, "deprecationWarning": "use v3"}
+    define("things", "Thing", first, second, version("v3", storage=False))
+    assert api.get(f"/apis/{group}/v1/things").warnings == [f"{group}/v1 Thing is deprecated; use {group}/v3 Thing"]
+    assert api.get(f"/apis/{group}/v2/things").warnings == ["use v3"]
+    assert api.get(f"/apis/{group}/v3/things").warnings == []
+
+
+STATUS = {
+    "n": {"type": "integer", "minimum": 1},
+    "d": {"type": "string", "default": "x"},
+    "replicas": {"type": "integer"},
+}
+
+
+@pytest.fixture
+def scaled(api, group, define, namespace):
+    """With a schema for the status, for names and for replicas."""
+    made = version("v1", spec=spec(replicas={"type": "integer"}, a={"type": "string"}))
+    properties = made["schema"]["openAPIV3Schema"]["properties"]
+    properties |= {"status": spec(**STATUS), "metadata": spec(name={"type": "string", "maxLength": 4})}
+    define("things", "Thing", {**made, "subresources": {"status": {}, "scale": SCALE}})
+    return Collection(api, "things", "Thing", namespace, group=group)
+
+
+def causes(status):
+    return [(cause["field"], cause["message"]) for cause in status["details"]["causes"]]
+
+
+@pytest.mark.newest
+def test_status_has_its_schema(api, scaled):
+    """It is dropped from a new object before anything is judged, and judged where it is written."""
+    assert "status" not in scaled.create("a", {}, status={"n": "wrong"})
+    path = scaled.at("a", "status")
+    status = api.patch(path, {"status": {"n": 0}}).refused(422, reason="Invalid")
+    assert causes(status) == [("status.n", "Invalid value: 0: n in body should be greater than or equal to 1")]
+    assert api.patch(path, {"status": {"n": 1, "unknown": 1}}).ok(200)["status"] == {"n": 1, "d": "x"}
+
+
+@pytest.mark.newest
+def test_names_have_their_limits(api, scaled):
+    """Those that the server makes, too."""
+    for metadata in ({"name": "longer"}, {"generateName": "long-"}):
+        status = api.post(scaled.path, {**scaled.body("x", {}), "metadata": metadata}).refused(422, reason="Invalid")
+        assert causes(status) == [("metadata.name", "Too long: may not be more than 4 bytes")]
+
+
+@pytest.mark.parametrize(
+    ("replicas", "text"),
+    [(-1, "should be a non-negative integer"), (2**31, "should be less than or equal to 2147483647")],
+)
+def test_replicas_have_their_limits(api, scaled, replicas, text):
+    """Those of a scale are judged at every write, whatever the schema says."""
+    body = scaled.body("a", {"replicas": replicas})
+    status = api.post(scaled.path, body).refused(422, reason="Invalid")
+    assert causes(status) == [(".spec.replicas", f"Invalid value: {replicas}: {text}")]
+    scaled.create("a", {"replicas": 1})
+    api.patch(scaled.at("a"), {"spec": {"replicas": replicas}}).refused(422, reason="Invalid")
+
+
+@pytest.mark.newest
+def test_selectable_fields(api, group, define, namespace):
+    """Objects are selected by the fields that the definition names, and by no others."""
+    made = version("v1", spec=spec(a={"type": "string"}, b={"type": "integer"}, c={"type": "string"}))
+    define("things", "Thing", {**made, "selectableFields": [{"jsonPath": ".spec.a"}, {"jsonPath": ".spec.b"}]})
+    things = Collection(api, "things", "Thing", namespace, group=group)
+    things.create("one", {"a": "x", "b": 1})
+    things.create("two", {"a": "y"})
+    assert things.names(fieldSelector="spec.a=x") == ["one"]
+    assert things.names(fieldSelector="spec.a!=x,spec.b=") == ["two"]
+    assert things.names(fieldSelector="spec.b=1,metadata.name=one") == ["one"]
+    status = api.get(things.path, fieldSelector="spec.c=x").refused(400, reason="BadRequest")
+    assert status["message"] == "field label not supported: spec.c"

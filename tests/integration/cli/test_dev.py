@@ -1,0 +1,186 @@
+"""`opkit dev`: an operator that follows its source files, on a server that stays."""
+
+import contextlib
+import os
+import re
+import signal
+import subprocess
+import sys
+import urllib.request
+from pathlib import Path
+
+import pytest
+import yaml
+
+from opkit.testing.embedded import EmbeddedCluster
+from tests.support.client import Api, eventually
+
+HANDLERS = """
+from pydantic import BaseModel
+import opkit
+from words import HELLO
+
+class Spec(BaseModel):
+    name: str
+
+class Status(BaseModel):
+    text: str
+
+@opkit.resource("example.com", "v1", "greetings")
+class Greeting(opkit.Object):
+    spec: Spec
+    status: Status | None = None
+
+@opkit.reconcile(Greeting)
+def greet(spec: Spec, patch):
+    patch.status = Status(text=f"{HELLO} {spec.name}")
+"""
+
+SAMPLE = """
+apiVersion: example.com/v1
+kind: Greeting
+metadata: {name: first}
+spec: {name: you}
+"""
+
+CONFIG_MAPS = """
+import opkit
+@opkit.reconcile("v1", "configmaps")
+def reconcile(name, logger):
+    logger.info("works on %s", name)
+"""
+
+
+class Developing:
+    """One `opkit dev` in a folder, with what it prints."""
+
+    def __init__(self, folder, *arguments, **environment):
+        self.folder = folder
+        self.output = folder / "output.txt"
+        with self.output.open("wb") as output:
+            self.process = subprocess.Popen(
+                [sys.executable, "-m", "opkit", "dev", *arguments],
+                cwd=folder, env={**os.environ, **environment}, stdout=output, stderr=output, start_new_session=True,
+            )  # fmt: skip
+
+    def said(self, text, times=1):
+        """Wait until it has said this so often; gives all."""
+
+        def check():
+            assert self.process.poll() is None or text in self.output.read_text(), self.output.read_text()
+            return self.output.read_text().count(text) >= times and self.output.read_text()
+
+        return eventually(check, 60)
+
+    def versions(self):
+        """The processes that it has started."""
+        found = subprocess.run(["pgrep", "-P", str(self.process.pid)], capture_output=True, text=True, check=False)
+        return [int(pid) for pid in found.stdout.split()]
+
+    def close(self):
+        for pid in [*self.versions(), self.process.pid]:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        self.process.wait(10)
+
+
+@pytest.fixture
+def develop(tmp_path):
+    """Start it in a folder with these files, by their names."""
+    with contextlib.ExitStack() as stack:
+
+        def develop(files, *arguments, **environment):
+            for name, text in files.items():
+                (tmp_path / name).write_text(text)
+            started = Developing(tmp_path, *arguments, **environment)
+            stack.callback(started.close)
+            return started
+
+        yield develop
+
+
+class Greeting:
+    """The object of the sample, as others see it."""
+
+    PATH = "/apis/example.com/v1/namespaces/default/greetings/first"
+
+    def __init__(self, kubeconfig):
+        config = yaml.safe_load(Path(kubeconfig).read_text())
+        self._api = Api(config["clusters"][0]["cluster"]["server"], config["users"][0]["user"]["token"])
+
+    def says(self, text):
+        eventually(lambda: ((self._api.get(self.PATH).body or {}).get("status") or {}).get("text") == text, 60)
+
+    def rename(self, name):
+        self._api.patch(self.PATH, {"spec": {"name": name}}).ok(200)
+
+    def close(self):
+        self._api.close()
+
+
+def test_a_day_at_work(develop):
+    """Each change is a new version; one that can't be loaded changes nothing; objects and edits stay all the time."""
+    project = develop({"handlers.py": HANDLERS, "words.py": "HELLO = 'Hello'", "sample.yaml": SAMPLE})
+    kubeconfig = re.search(r"KUBECONFIG=(\S+)", project.said("KUBECONFIG="))[1]
+    page = re.search(r"page: (http://127\.0\.0\.1:\d+/)", project.said("page: http"))[1]
+    with contextlib.closing(Greeting(kubeconfig)) as greeting:
+        greeting.says("Hello you")
+        (project.folder / "words.py").write_text("HELLO = ")
+        assert "words.py:1: SyntaxError" in project.said("The version before goes on.")
+        greeting.rename("them")
+        greeting.says("Hello them")
+        assert b"<title>" in urllib.request.urlopen(page, timeout=10).read()
+        # The new definition gives a title to objects that have none.
+        titled = HANDLERS.replace("name: str", 'name: str\n    title: str = "dear"').replace(
+            "{HELLO}", "{HELLO} {spec.title}"
+        )
+        (project.folder / "handlers.py").write_text(titled)
+        (project.folder / "words.py").write_text("HELLO = 'Good day'")
+        greeting.says("Good day dear them")
+        (version,) = project.versions()
+        (project.folder / "sample.yaml").write_text(SAMPLE.replace("you", "all"))
+        greeting.says("Good day dear all")
+        (project.folder / "sample.yaml").write_text(SAMPLE.replace("you", "3"))
+        project.said("spec.name: expected string, got numeric")
+        assert project.versions() == [version]
+    project.process.send_signal(signal.SIGINT)
+    assert project.process.wait(30) == 0
+    assert "Traceback" not in project.output.read_text()
+
+
+def test_on_a_cluster_of_the_authors(develop):
+    """Only if asked for. Without handlers it waits for a change, and no operator outlives it, however it ends."""
+    with EmbeddedCluster() as cluster:
+        project = develop(
+            {"mine.py": "raise OSError('not today')"}, "mine.py", "--cluster", KUBECONFIG=str(cluster.kubeconfig)
+        )
+        assert "mine.py:1: OSError: not today" in project.said("Waiting for a change.")
+        (project.folder / "mine.py").write_text(CONFIG_MAPS)
+        project.said("Everything is listed")
+        (version,) = project.versions()
+        project.process.kill()
+        project.process.wait(10)
+        eventually(lambda: not Path(f"/proc/{version}").exists(), 30)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "told"),
+    [
+        (["--until-idle"], "--until-idle does not go with `opkit dev`"),
+        (["--kubeconfig", "x"], "add --cluster"),
+        (["--cluster", "--apply", "x"], "which --cluster goes without"),
+        (["--no-such-flag"], "No such option"),
+    ],
+)
+def test_misuse(opkit_command, arguments, told):
+    """One line each, with exit status 2."""
+    result = opkit_command("dev", *arguments)
+    assert (result.exit_code, len(result.stderr.splitlines())) == (2, 1)
+    assert told in result.stderr
+
+
+def test_handlers_that_are_nowhere(develop):
+    """No change of a file puts the command right."""
+    project = develop({}, "nowhere.py")
+    assert project.process.wait(60) == 2
+    assert "no such file or folder: nowhere.py" in project.output.read_text()

@@ -1,0 +1,68 @@
+"""The tables for those who come from kopf: nothing is missing in them, and nothing is made up."""
+
+import inspect
+import re
+
+import click.testing
+import kopf.cli
+import pytest
+from kopf._core.intents import callbacks
+
+import opkit
+from opkit.cli.run import run
+from opkit.declaration.arguments import ARGUMENTS
+from tests.integration.migration.test_examples import DOCUMENT
+
+
+def table(head):
+    """The rows below this head, each with the names in its two cells."""
+    rows = DOCUMENT.read_text().partition(f"| {head} |")[2].partition("\n\n")[0].splitlines()[2:]
+    return [[re.findall(r"`([^`]+)`", cell) for cell in row.strip("|").split(" | ")] for row in rows]
+
+
+def test_settings():
+    """Each branch of kopf's settings stands there, and each name on both sides exists."""
+    ours, theirs = opkit.Settings(), kopf.OperatorSettings()
+    named = set()
+    for left, right in table("setting in kopf"):
+        for root, name in [*((theirs, one) for one in left), *((ours, one) for one in right)]:
+            for part in name.removeprefix("settings.").split(".") if name.startswith("settings.") else ():
+                root = getattr(root, part)
+        named |= {one.split(".")[1] for one in left}
+    assert named == set(vars(theirs))
+
+
+def test_arguments():
+    """Each argument that kopf's handlers of objects can have stands there; those that are the same are opkit's, too."""
+    rows = table("argument in kopf")
+    named = {name for left, _ in rows for name in left}
+    known = {
+        parameter.name
+        for protocol in (callbacks.ChangingFn, callbacks.WatchingFn, callbacks.DaemonFn, callbacks.ActivityFn)
+        for parameter in inspect.signature(protocol.__call__).parameters.values()
+        if parameter.kind is parameter.KEYWORD_ONLY
+    }
+    assert known <= named
+    assert set(rows[0][0]) <= set(ARGUMENTS)
+
+
+def test_options():
+    """Each option of `kopf run` stands there, and `opkit run` has it."""
+    named = {name for left, _ in table("`kopf run`") for name in left}
+    known = {max(option.opts, key=len) for option in kopf.cli.run.params if isinstance(option, click.Option)}
+    assert named == known
+    assert known <= {name for option in run.params for name in option.opts}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "told"),
+    [
+        (["--dev", "handlers.py"], "--dev is an option of kopf: use `opkit dev`"),
+        (["-p", "100", "handlers.py"], "--priority is an option of kopf: for several replicas, use --leader-election"),
+    ],
+)
+def test_options_that_are_refused(arguments, told):
+    """With what to use instead."""
+    result = click.testing.CliRunner().invoke(run, arguments)
+    assert result.exit_code == 2
+    assert told in result.stderr

@@ -1,0 +1,177 @@
+"""
+Replicas of one operator as processes, as people run them: what is true of them on any API server.
+
+Takes a server by its kubeconfig; gives processes that write down what their handlers do. `Promises` are tests for a
+subclass that has a fixture `site`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+import time
+
+from tests.support.client import eventually
+
+# So long is a Lease here, in seconds.
+DURATION = 3.0
+
+HANDLERS = """
+import asyncio, os, time
+import opkit
+
+def note(what):
+    with open(os.environ["REPLICA_LOG"], "a") as file:
+        file.write(f"{time.monotonic():.3f} {os.environ['POD_NAME']} {what}\\n")
+
+@opkit.startup()
+def times(settings):
+    election = settings.leader_election
+    election.lease_duration, election.renew_deadline, election.retry_period = 3, 2, 0.5
+    election.stall = 5
+    settings.watch.reconnect_backoff = 0.2
+
+def task(name):
+    return opkit.reconcile("v1", "configmaps", label_selector=f"task={name}", controller=name)
+
+@task("quick")
+async def quick(name, body):
+    note(f"{name} {body['data']['n']}")
+
+@task("writes")
+async def writes(name, body, cluster):
+    note(f"{name} begins")
+    await asyncio.sleep(float(body["data"]["n"]))
+    await cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "written"},
+                         "data": {"by": os.environ["POD_NAME"]}})
+    note(f"{name} has written")
+
+@task("sleeps")
+def sleeps(name, body):
+    note(f"{name} begins")
+    time.sleep(float(body["data"]["n"]))
+    note(f"{name} ends")
+
+@task("blocks")
+async def blocks(name, body):
+    sleeps(name, body)
+"""
+
+
+class Replica:
+    """One process."""
+
+    def __init__(self, site, name, kubeconfig):
+        self.name = name
+        self.output = site.folder / f"{name}.output"
+        environment = {
+            **os.environ, "KUBECONFIG": str(kubeconfig), "PYTHONUNBUFFERED": "1", "POD_NAME": name,
+            "REPLICA_LOG": str(site.log),
+        }  # fmt: skip
+        options = ["-n", site.namespace, "--lease", "op", "--lease-namespace", site.namespace]
+        with self.output.open("ab") as output:
+            self.process = subprocess.Popen(
+                [sys.executable, "-m", "opkit", "run", str(site.handlers), *options],
+                env=environment, stdout=output, stderr=output,
+            )  # fmt: skip
+
+    def send(self, number):
+        self.process.send_signal(number)
+        return time.monotonic()
+
+    def said(self, text):
+        return text in self.output.read_text()
+
+
+class Site:
+    """Where they run. `api` is a client for the test itself."""
+
+    def __init__(self, folder, api, kubeconfig, namespace):
+        self.folder, self.api, self.kubeconfig, self.namespace = folder, api, kubeconfig, namespace
+        self.log, self.handlers = folder / "log", folder / "handlers.py"
+        self.log.touch()
+        self.handlers.write_text(HANDLERS)
+        self._replicas = []
+        self._configmaps = f"/api/v1/namespaces/{namespace}/configmaps"
+        self.leases = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
+        # One that is free: else all would have to find out first whether somebody holds it.
+        api.post(self.leases, {"metadata": {"name": "op"}, "spec": {}}).ok(201)
+
+    def start(self, name, kubeconfig=None):
+        replica = Replica(self, name, kubeconfig or self.kubeconfig)
+        self._replicas.append(replica)
+        return replica
+
+    def pair(self):
+        """A leader and a standby, both ready."""
+        both = [self.start("first"), self.start("second")]
+        eventually(lambda: any(one.said("This replica leads") for one in both), 30)
+        eventually(lambda: any(one.said("This replica stands by") for one in both), 30)
+        return sorted(both, key=lambda one: not one.said("This replica leads"))
+
+    def close(self):
+        for replica in self._replicas:
+            if replica.process.poll() is None:
+                replica.process.kill()
+            replica.process.wait(10)
+
+    def holder(self):
+        """The name of the pod that holds the Lease."""
+        answer = self.api.get(f"{self.leases}/op")
+        return ((answer.body or {}).get("spec") or {}).get("holderIdentity", "").rpartition("_")[0]
+
+    def ask(self, name, task, n):
+        """Create an object for one of the handlers."""
+        meta = {"name": name, "labels": {"task": task}}
+        self.api.post(self._configmaps, {"metadata": meta, "data": {"n": str(n)}}).ok(201)
+
+    def configmap(self, name):
+        return self.api.get(f"{self._configmaps}/{name}").body
+
+    def notes(self):
+        """What the handlers have written down, as (moment, replica, what)."""
+        lines = [line.split(" ", 2) for line in self.log.read_text().splitlines()]
+        return [(float(moment), who, what) for moment, who, what in lines]
+
+    def moment(self, replica, what, within=20):
+        """When a replica has noted that."""
+        return eventually(lambda: [at for at, *note in self.notes() if note == [replica.name, what]], within)[0]
+
+
+@contextlib.contextmanager
+def opened(*arguments):
+    site = Site(*arguments)
+    try:
+        yield site
+    finally:
+        site.close()
+
+
+class Promises:
+    """To be kept on each server."""
+
+    def test_a_leader_that_is_told_to_stop_is_followed_at_once(self, site):
+        """As in each rolling upgrade; its own end is in order."""
+        site.ask("a", "quick", 1)
+        leader, standby = site.pair()
+        site.moment(leader, "a 1")
+        told = leader.send(signal.SIGTERM)
+        assert site.moment(standby, "a 1") - told < 1
+        assert leader.process.wait(10) == 0
+
+    def test_a_leader_that_stood_still_writes_nothing_when_it_wakes(self, site):
+        """Somebody else has done its work; it goes on as a standby."""
+        leader, standby = site.pair()
+        site.ask("a", "writes", 0.5)
+        site.moment(leader, "a begins")
+        leader.send(signal.SIGSTOP)
+        site.moment(standby, "a has written")
+        leader.send(signal.SIGCONT)
+        eventually(lambda: leader.said(f"stands by: {standby.name}_"), 10)
+        time.sleep(0.7)  # longer than its run had left
+        assert site.configmap("written")["data"] == {"by": standby.name}
+        assert leader.process.poll() is None and standby.process.poll() is None
+        assert (leader.name, "a has written") not in [note[1:] for note in site.notes()]

@@ -1,0 +1,1 @@
+"""The default tier: fast tests that need only Python."""
