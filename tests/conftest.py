@@ -1,9 +1,8 @@
-"""What all tests share: real servers, started once for a session; certificates; and that no output shows a secret."""
+"""Provide certificates, and check that no test modifies a cached body or prints a secret."""
 
 import collections
 import datetime
 import ipaddress
-import os
 import re
 import sys
 from pathlib import Path
@@ -12,41 +11,10 @@ import pytest
 
 from opkit.cluster.body import clone
 from opkit.flow.informer import bodies
-from opkit.testing.kube import KubeServer
 
 # `benchmarks` is no part of the package that is installed, but found beside it. At the end, so that the installed opkit
 # stays the one that is tested.
 sys.path.append(str(Path(__file__).parents[1]))
-
-
-def assets(variable):
-    """The folder with a real server's binaries. Without it the test is skipped; in CI (`CI` is set) it fails."""
-    folder = os.environ.get(variable)
-    if not folder:
-        message = f"{variable} does not name a folder with etcd and kube-apiserver"
-        if os.environ.get("CI"):
-            pytest.fail(message)
-        pytest.skip(message)
-    return Path(folder)
-
-
-@pytest.fixture(scope="session")
-def kube_assets():
-    return assets("KUBEBUILDER_ASSETS")
-
-
-@pytest.fixture(scope="session")
-def kube(kube_assets):
-    """A real kube-apiserver, shared by all tests of a session: whatever opkit supports, the oldest version in CI."""
-    with KubeServer(kube_assets) as server:
-        yield server
-
-
-@pytest.fixture(scope="module")
-def newest_kube():
-    """The real kube-apiserver that the simulation follows: 1.37."""
-    with KubeServer(assets("KUBEBUILDER_ASSETS_NEWEST")) as server:
-        yield server
 
 
 @pytest.fixture

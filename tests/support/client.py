@@ -56,10 +56,10 @@ class Answer:
 
 
 class Api:
-    """One server, one user, one connection that is kept alive. `older`: the server may be older than 1.37."""
+    """One server, one user, one connection that is kept alive. `minor` is the server's minor version."""
 
-    def __init__(self, url, token, certificate=None, older=False):
-        self.older = older
+    def __init__(self, url, token, certificate=None, minor=37):
+        self.minor = minor
         self.url = url
         self.token = token
         self.certificate = certificate
@@ -74,7 +74,7 @@ class Api:
         return http.client.HTTPConnection(host, port, timeout=timeout)
 
     def clone(self):
-        return Api(self.url, self.token, self.certificate, self.older)
+        return Api(self.url, self.token, self.certificate, self.minor)
 
     def headers(self, type=JSON, accept=JSON, token=None):
         return {"Authorization": f"Bearer {token or self.token}", "Content-Type": type, "Accept": accept}
@@ -89,7 +89,7 @@ class Api:
             self._connection.request(method, path, data, self.headers(type, accept, token))
             response = self._connection.getresponse()
             warnings = response.headers.get_all("Warning", [])
-            return Answer(response.status, response.read().decode(errors="replace"), warnings, self.older)
+            return Answer(response.status, response.read().decode(errors="replace"), warnings, self.minor < 37)
         except BaseException:
             self.close()
             raise

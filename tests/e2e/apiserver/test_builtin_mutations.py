@@ -14,7 +14,7 @@ from tests.integration.behaviour import builtin_bodies
 from tests.integration.behaviour.builtin_bodies import path_of
 from tests.support.client import unique
 
-pytestmark = pytest.mark.kube
+pytestmark = pytest.mark.kube_version("==1.37")
 
 ODD = {
     "string": ["a", "Bad Value!", "a/b", "x" * 300],

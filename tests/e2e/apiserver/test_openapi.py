@@ -22,11 +22,11 @@ def outline(value, key=""):
     return value
 
 
-@pytest.mark.kube
+@pytest.mark.kube_version("==1.37")
 @pytest.mark.parametrize("path", ["api/v1", "apis/apps/v1", "apis/apiextensions.k8s.io/v1", "apis/batch/v1"])
-def test_built_in_schemas_are_those_of_a_real_server(newest_kube, path):
+def test_built_in_schemas_are_those_of_a_real_server(kube, path):
     """Their fields, types, and how lists are merged."""
-    api = Api(newest_kube.url, newest_kube.token, newest_kube.certificate)
+    api = Api(kube.url, kube.token, kube.certificate)
     try:
         real = json.loads(api.get(f"/openapi/v3/{path}").text)["components"]["schemas"]
     finally:

@@ -45,7 +45,7 @@ def without_zeros(value):
     return [without_zeros(item) for item in value] if isinstance(value, list) else value
 
 
-@pytest.mark.kube
+@pytest.mark.kube_version("==1.37")
 @pytest.mark.parametrize(
     ("path", "made"),
     [
@@ -55,9 +55,9 @@ def without_zeros(value):
         pytest.param("/api/v1/namespaces/default/services", {"metadata": {"name": "kubernetes"}}, id="service"),
     ],
 )
-def test_what_a_real_server_writes_is_read_as_its_json(newest_kube, path, made):
+def test_what_a_real_server_writes_is_read_as_its_json(kube, path, made):
     """The same object in both forms."""
-    api = Api(newest_kube.url, newest_kube.token, newest_kube.certificate)
+    api = Api(kube.url, kube.token, kube.certificate)
     try:
         api.post(path, made)  # or it is there already
         item = f"{path}/{made['metadata']['name']}"

@@ -144,8 +144,7 @@ def compare(judges, rounds):
             same(ours, theirs, schema=schema, values=values)
 
 
-@pytest.mark.kube
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + 5))
 def test_both_servers_say_the_same(stages, seed):
     """Of definitions and of objects: the status, which fields are wrong and why, and what is stored."""
@@ -154,8 +153,7 @@ def test_both_servers_say_the_same(stages, seed):
     compare([stage.judge for stage in stages], rounds)
 
 
-@pytest.mark.kube
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + 2))
 def test_both_servers_follow_changes_alike(stages, seed):
     """Of objects that are older than their schema: how they are read, and which updates are taken."""

@@ -1,8 +1,7 @@
 """
 A real PostgreSQL, that tests may stop, kill, freeze and set back.
 
-Its programs are those of this machine. Where there are none they are taken out of the distribution's packages, and
-never installed.
+Uses this machine's programs, or those that `prepare.py` has unpacked.
 """
 
 import contextlib
@@ -16,7 +15,8 @@ import time
 from pathlib import Path
 
 from opkit.testing.ports import free_port
-from tests.e2e.clients.programs import unpacked
+from tests.e2e.prepare import installed_postgres
+from tests.e2e.requirements import unpacked
 
 PASSWORD = "nobody-may-see"
 
@@ -26,12 +26,10 @@ SETTINGS = {"fsync": "off", "autovacuum": "off"}
 
 def programs(folder):
     """The folder with `initdb`, `pg_ctl` and `psql`; those that are out of packages are put into this one."""
-    if found := shutil.which("initdb"):
-        return Path(found).resolve().parent
-    if installed := list(Path("/usr/lib/postgresql").glob("*/bin/initdb")):
-        return installed[0].parent
+    if found := installed_postgres():
+        return found
     # The server's user may not look into the folder that keeps them.
-    shutil.copytree(unpacked("postgresql", is_needed=True), folder / "package", symlinks=True)
+    shutil.copytree(unpacked("postgresql"), folder / "package", symlinks=True)
     return next(folder.glob("package/usr/lib/postgresql/*/bin"))
 
 

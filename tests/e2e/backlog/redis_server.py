@@ -1,7 +1,7 @@
 """
 A real Redis, in a folder of its own.
 
-Where the machine has none, it is taken out of the distribution's packages, and never installed.
+Uses this machine's program, or the one that `prepare.py` has unpacked.
 """
 
 import contextlib
@@ -13,7 +13,7 @@ import subprocess
 import redis
 
 from opkit.testing.ports import free_port
-from tests.e2e.clients.programs import unpacked
+from tests.e2e.requirements import unpacked
 from tests.support.client import eventually
 
 
@@ -21,7 +21,7 @@ def program():
     """The server's program, and what its environment needs."""
     if found := shutil.which("redis-server"):
         return found, {}
-    package = unpacked("redis-server", is_needed=True)
+    package = unpacked("redis-server")
     libraries = {str(path.parent) for path in package.rglob("*.so*")}
     return str(package / "usr/bin/redis-server"), {"LD_LIBRARY_PATH": ":".join(sorted(libraries))}
 

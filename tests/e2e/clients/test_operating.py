@@ -11,6 +11,7 @@ import sys
 import pytest
 
 from opkit.testing.ports import free_port
+from tests.e2e.requirements import missing
 from tests.support import ROOT
 from tests.support.client import eventually
 
@@ -45,8 +46,9 @@ def environment(tmp_path_factory):
 @pytest.mark.parametrize("line", COMMANDS)
 def test_a_command_works(environment, line):
     """As it stands, with an answer."""
-    if missing := [name for name in ("curl", "jq") if name in line and shutil.which(name) is None]:
-        pytest.skip(f"{missing[0]} is not installed")
+    for name in ("curl", "jq"):
+        if name in line and shutil.which(name) is None:
+            missing(f"{name} is not installed")
     line = line.replace(":8080", f":{environment['PORT']}")
     # Others may run operators on this machine.
     line = re.sub(r"^opkit \w+", rf"\g<0> --pid {environment['OPERATOR']}", line)

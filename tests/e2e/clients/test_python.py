@@ -35,7 +35,7 @@ def test_kubernetes(server):
         assert next(stream)["type"] == "ADDED"
         api.delete_namespaced_custom_object(*GROUP, "a")
         assert next(stream)["type"] == "DELETED"
-        watch.stop()
+        stream.close()
         assert api.list_namespaced_custom_object(*GROUP)["items"] == []
         core = kubernetes.client.CoreV1Api(client)
         config_map = kubernetes.client.V1ConfigMap(metadata={"name": "m"}, data={"k": "v"})
@@ -47,7 +47,7 @@ def test_kubernetes(server):
 
 def test_kubernetes_asyncio(server):
     """Its asynchronous twin."""
-    kubernetes_asyncio = programs.module("kubernetes_asyncio")
+    import kubernetes_asyncio
 
     async def main():
         client = await kubernetes_asyncio.config.new_client_from_config(str(server.kubeconfig))
@@ -85,11 +85,13 @@ def test_pykube(server):
         made.patch({"spec": {"color": "red"}})
         made.patch({"status": {"ok": True}}, subresource="status")
         assert kind.objects(api).get_by_name("a").obj["spec"] == {"size": 3, "color": "red"}
-        stream = iter(kind.objects(api).watch())
+        watch = kind.objects(api).watch()
+        stream = iter(watch)
         event = next(stream)
         assert (event.type, event.object.name, event.object.obj["status"]) == ("ADDED", "a", {"ok": True})
         made.delete()
         assert next(stream).type == "DELETED"
+        watch.response.close()
         assert [item.name for item in kind.objects(api)] == []
     finally:
         api.session.close()
@@ -97,7 +99,8 @@ def test_pykube(server):
 
 def test_lightkube(server):
     """lightkube: typed objects, server-side apply, merge patches, status, watch, delete."""
-    lightkube = programs.module("lightkube")
+    import lightkube
+
     with lightkube.Client(lightkube.KubeConfig.from_file(server.kubeconfig).get()) as client:
         use_lightkube(client)
 
@@ -128,7 +131,8 @@ def use_lightkube(client):
 def test_kr8s(server):
     """kr8s: discovery, create, patch, status, watch, waiting, delete."""
 
-    kr8s, objects = programs.module("kr8s.asyncio"), programs.module("kr8s.asyncio.objects")
+    import kr8s.asyncio as kr8s
+    from kr8s.asyncio import objects
 
     async def main():
         api = await kr8s.api(kubeconfig=str(server.kubeconfig))

@@ -162,8 +162,8 @@ def running(kube, namespace):
 
 
 @pytest.fixture
-def own_server(kube):
-    """A server of the test's own, to be stopped and started as it likes. Skipped, or failed, just as `kube` is."""
+def own_server(kube_assets):
+    """A server of the test's own, to be stopped and started as it likes."""
     with KubeServer() as server:
         yield server
 

@@ -7,7 +7,7 @@ from opkit.cli import main
 
 FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 
-pytestmark = pytest.mark.kube
+pytestmark = pytest.mark.smoke
 
 
 def test_all_that_kopf_leaves(kube, things, monkeypatch):

@@ -9,7 +9,7 @@ from tests.support.client import eventually, unique
 
 from .conftest import CRDS, GROUP, Things
 
-pytestmark = pytest.mark.kube
+pytestmark = pytest.mark.smoke
 
 
 def version(name, *, served=True, storage=False, status=True):

@@ -16,8 +16,6 @@ import pytest
 from tests.support import ROOT
 from tests.support.client import Api
 
-pytestmark = pytest.mark.kube
-
 BLOCKS = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/deploying.md").read_text(), re.DOTALL | re.MULTILINE)
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/webapp-operator-system/deployments"

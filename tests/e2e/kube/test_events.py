@@ -11,20 +11,14 @@ from tests.support.client import Api, eventually, unique
 
 from .conftest import CRDS, GROUP, Running, Things, definition
 
-pytestmark = pytest.mark.kube
+pytestmark = pytest.mark.smoke
 
 TALES = (GROUP, "v1", "tales")
 
 
-@pytest.fixture(scope="module", params=["kube", "newest_kube"], ids=["oldest", "newest"])
-def server(request):
-    """Both ends of what opkit supports."""
-    return request.getfixturevalue(request.param)
-
-
 @pytest.fixture
-def things(server):
-    api = Api(server.url, server.token, server.certificate)
+def things(kube):
+    api = Api(kube.url, kube.token, kube.certificate)
     if api.get(f"{CRDS}/tales.{GROUP}").status == 404:
         api.post(CRDS, definition("tales", "Tale")).ok(201)
         eventually(lambda: api.get(f"/apis/{GROUP}/v1/tales").status == 200)
@@ -35,9 +29,9 @@ def things(server):
 
 
 @pytest.fixture
-def kubectl(server, things):
+def kubectl(kube, things):
     def run(*words):
-        command = ["kubectl", "--kubeconfig", str(server.kubeconfig), "-n", things.namespace, *words]
+        command = ["kubectl", "--kubeconfig", str(kube.kubeconfig), "-n", things.namespace, *words]
         return subprocess.run(command, capture_output=True, text=True, timeout=60, check=True).stdout
 
     return run
@@ -47,7 +41,7 @@ def events(things, group="api/v1", namespace=None):
     return things.api.get(f"/{group}/namespaces/{namespace or things.namespace}/events").ok(200)["items"]
 
 
-def test_ten_thousand_equal_events_are_hardly_any_writes(server, things, registry, kubectl):
+def test_ten_thousand_equal_events_are_hardly_any_writes(kube, things, registry, kubectl):
     """And their exact count is there when the operator has stopped, for readers of both APIs and for people."""
 
     @opkit.reconcile(*TALES, registry=registry)
@@ -56,7 +50,7 @@ def test_ten_thousand_equal_events_are_hardly_any_writes(server, things, registr
             event("Scaled", "to 3 replicas")
 
     things.create("a")
-    with Running(registry, server.kubeconfig, namespaces=[things.namespace]) as operator:
+    with Running(registry, kube.kubeconfig, namespaces=[things.namespace]) as operator:
         eventually(lambda: events(things), 20)
     assert [write.verb for write in operator.watcher.writes] in (["create"], ["create", "patch"])
     (old,), (new,) = events(things), events(things, "apis/events.k8s.io/v1")
@@ -68,7 +62,7 @@ def test_ten_thousand_equal_events_are_hardly_any_writes(server, things, registr
     assert "Normal" in line and "(x10000 over" in line and "opkit" in line and "to 3 replicas" in line
 
 
-def test_a_failure_and_an_event_about_another_object_are_found(server, things, registry, kubectl):
+def test_a_failure_and_an_event_about_another_object_are_found(kube, things, registry, kubectl):
     """Also one that is in no namespace: its Events are in `default`."""
 
     @opkit.reconcile(*TALES, registry=registry)
@@ -79,7 +73,7 @@ def test_a_failure_and_an_event_about_another_object_are_found(server, things, r
         raise opkit.TemporaryError("the database is not ready yet")
 
     things.create("a")
-    with Running(registry, server.kubeconfig, namespaces=[things.namespace]):
+    with Running(registry, kube.kubeconfig, namespaces=[things.namespace]):
         eventually(lambda: events(things), 20)
     (line,) = [line for line in kubectl("describe", "tale", "a").splitlines() if "ReconcileFailed" in line]
     assert "Warning" in line and "reconcile failed: TemporaryError: the database is not ready yet" in line
@@ -87,7 +81,7 @@ def test_a_failure_and_an_event_about_another_object_are_found(server, things, r
     assert (used["count"] % 2, used["related"]["name"], used["action"]) == (0, "a", "Use")
 
 
-def test_a_restarted_operator_goes_on_counting(server, things, registry, monkeypatch):
+def test_a_restarted_operator_goes_on_counting(kube, things, registry, monkeypatch):
     """And counts that have to wait are written while it runs, too."""
     monkeypatch.setattr(event_recorder, "_PAUSE", 0.5)
 
@@ -98,11 +92,11 @@ def test_a_restarted_operator_goes_on_counting(server, things, registry, monkeyp
 
     things.create("a")
     for count in (2, 4):
-        with Running(registry, server.kubeconfig, namespaces=[things.namespace]):
+        with Running(registry, kube.kubeconfig, namespaces=[things.namespace]):
             eventually(lambda count=count: [one["count"] for one in events(things)] == [count], 20)
 
 
-def test_people_can_wait_for_a_condition(server, things, registry, kubectl):
+def test_people_can_wait_for_a_condition(kube, things, registry, kubectl):
     """`kubectl wait` looks at the generation too, and conditions of others stay."""
 
     @opkit.reconcile(*TALES, registry=registry)
@@ -112,7 +106,7 @@ def test_people_can_wait_for_a_condition(server, things, registry, kubectl):
     things.create("a", {"ready": False})
     foreign = {"type": "Other", "status": "True", "since": "ever"}
     things.patch("a", {"status": {"conditions": [foreign]}}, "/status")
-    with Running(registry, server.kubeconfig, namespaces=[things.namespace]):
+    with Running(registry, kube.kubeconfig, namespaces=[things.namespace]):
         kubectl("wait", "--for=condition=Ready=false", "tale/a", "--timeout=20s")
         things.patch("a", {"spec": {"ready": True}})
         kubectl("wait", "--for=condition=Ready", "tale/a", "--timeout=20s")

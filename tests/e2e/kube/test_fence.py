@@ -15,7 +15,7 @@ from opkit.lease.admission import is_refused
 from opkit.lease.trial import refusal
 from tests.support.client import APPLY, Api, eventually, unique
 
-pytestmark = pytest.mark.kube
+needs_policies = pytest.mark.kube_version(">=1.30")  # ValidatingAdmissionPolicy
 
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolic"
 PATHS = {
@@ -109,8 +109,8 @@ def tried(api, namespace, patience=1.0):
 
 
 @pytest.fixture
-def shop(newest_kube):
-    shop = Shop(newest_kube)
+def shop(module_kube):
+    shop = Shop(module_kube)
     yield shop
     for api in shop.users:
         api.close()
@@ -131,6 +131,7 @@ def fenced(shop, pods):
     return shop
 
 
+@needs_policies
 def test_only_the_holder_writes(fenced, pods):
     """Names are compared as a whole; nobody writes while nobody holds the Lease."""
     for holder, able in (("web-1_0123456789", ["web-1"]), ("web-10_0123456789", ["web-10"]), ("", [])):
@@ -139,6 +140,7 @@ def test_only_the_holder_writes(fenced, pods):
         assert all(fenced.refuses(api) for name, api in pods.items() if name not in able)
 
 
+@needs_policies
 def test_the_former_holder_is_refused_at_once(fenced, pods):
     """That is what the fence is for: nothing waits for the end of a Lease."""
     took = []
@@ -153,6 +155,7 @@ def test_the_former_holder_is_refused_at_once(fenced, pods):
     assert min(took) < 0.1
 
 
+@needs_policies
 def test_what_standbys_write_passes(fenced, pods):
     """They create and take Leases, tell what they do, and ask for their rights."""
     standby = pods["web-10"]
@@ -169,6 +172,7 @@ def test_what_standbys_write_passes(fenced, pods):
 
 
 @pytest.mark.parametrize("write", ["delete", "status", "execute"])
+@needs_policies
 def test_all_ways_to_change_something_are_closed(fenced, pods, write):
     """Subresources and commands in pods, too."""
     pod = f"{fenced.core}/pods/web-1"
@@ -181,6 +185,7 @@ def test_all_ways_to_change_something_are_closed(fenced, pods, write):
     assert answer.status == 403 and "does not hold the Lease" in answer.text
 
 
+@needs_policies
 def test_others_are_left_alone(fenced):
     """Another service account and an administrator, whoever holds the Lease, and if there is none."""
     others = [fenced.admin, fenced.pod("any", "other")]
@@ -189,18 +194,21 @@ def test_others_are_left_alone(fenced):
         assert all(fenced.passes(api) for api in others)
 
 
+@needs_policies
 def test_without_the_lease_everybody_writes(fenced, pods):
     """The server can't refuse only the operator's writes then, and nobody else's may suffer."""
     fenced.admin.delete(f"{fenced.leases}/web").ok(200)
     eventually(lambda: fenced.passes(pods["web-10"]))
 
 
+@needs_policies
 def test_a_token_that_no_pod_has_is_refused(fenced):
     """Nobody knows who uses it."""
     answer = fenced.write(fenced.user(fenced.token()))
     assert answer.status == 403 and "not bound to a pod" in answer.text
 
 
+@needs_policies
 def test_a_member_without_its_lease_is_refused(shop, pods):
     """In a ring all members write; one that was taken for dead, or that has left, does not."""
     shop.hold("web", None, **{"opkit/ring": "web"})
@@ -215,6 +223,7 @@ def test_a_member_without_its_lease_is_refused(shop, pods):
     eventually(lambda: shop.passes(pods["web-10"]))
 
 
+@needs_policies
 def test_the_fence_can_be_changed_and_turned_off(fenced, pods):
     """Without being deleted, so that the server goes on to read Leases."""
     name = f"opkit-fence.{fenced.name}.web"
@@ -230,6 +239,7 @@ def test_the_fence_can_be_changed_and_turned_off(fenced, pods):
     assert fenced.passes(pods["web-1"])
 
 
+@needs_policies
 def test_the_fence_can_be_tried(fenced, pods):
     """A process learns whether it would be refused, and writes nothing for that, not even a Lease."""
     assert fenced.tried(pods["web-1"]) is None
@@ -239,7 +249,8 @@ def test_the_fence_can_be_tried(fenced, pods):
     assert fenced.admin.get(f"{fenced.leases}/web").status == 404
 
 
-def test_a_fence_that_was_deleted_goes_by_old_leases(newest_kube, fenced, pods):
+@needs_policies
+def test_a_fence_that_was_deleted_goes_by_old_leases(module_kube, fenced, pods):
     """Up to 1.37, and until the server is started again: whoever has got the Lease since can find that out."""
     for path in PATHS.values():
         fenced.admin.delete(path).ok(200)  # all of them: one that reads Leases would keep the server following them
@@ -248,10 +259,11 @@ def test_a_fence_that_was_deleted_goes_by_old_leases(newest_kube, fenced, pods):
     fenced.fence()
     eventually(lambda: fenced.refuses(pods["web-10"]))
     assert is_refused(fenced.tried(pods["web-10"], 3))
-    newest_kube.restart()
+    module_kube.restart()
     assert fenced.tried(pods["web-10"]) is None
 
 
+@pytest.mark.smoke
 def test_a_server_without_policies_refuses_nobody(api, namespace):
     """It may be older than they are. Whoever tries the fence there is told that it may write."""
     leases = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"

@@ -15,13 +15,10 @@ from opkit.cli import main
 from opkit.generate.workload import HEALTH_PORT, METRICS_PORT, PAGE_PORT
 from opkit.testing.kube import KubeServer
 from opkit.testing.ports import free_port
-from tests.conftest import assets
 from tests.support import ROOT
 from tests.support.client import eventually
 
 from .audit import Audit, refused, verbs
-
-pytestmark = pytest.mark.kube
 
 SAMPLES = ROOT / "samples"
 
@@ -62,23 +59,15 @@ class Site:
 
 
 @pytest.fixture(scope="module")
-def newest(tmp_path_factory):
-    """The newest server. As on OpenShift, whoever names an owner has to have a right on its finalizers."""
+def site(kube_assets, tmp_path_factory):
+    """Start a server that, like OpenShift, requires permission on an owner's finalizers."""
     audit = Audit(tmp_path_factory.mktemp("audit"))
     options = [*audit.options, "--enable-admission-plugins=OwnerReferencesPermissionEnforcement"]
-    with KubeServer(assets("KUBEBUILDER_ASSETS_NEWEST"), options=options) as server:
+    with KubeServer(options=options) as server:
         site = Site(server, audit)
         # All before the first object with an owner: the server learns new kinds of owners only now and then.
         site.define()
         yield site
-
-
-@pytest.fixture(params=["oldest", "newest"])
-def site(request):
-    """Both servers."""
-    if request.param == "newest":
-        return request.getfixturevalue("newest")
-    return Site(request.getfixturevalue("kube"))
 
 
 @contextlib.contextmanager
@@ -165,50 +154,50 @@ def test_all_samples_are_there():
 
 
 @pytest.mark.parametrize("sample", SPARE)
-def test_a_sample_works_under_the_rights_that_are_generated(newest, sample, tmp_path):
+def test_a_sample_works_under_the_rights_that_are_generated(site, sample, tmp_path):
     """It is refused nothing from its first list to its last finalizer, and uses what it is granted."""
     manifests = [path for path in (SAMPLES / sample / "manifests").glob("*.yaml") if path.stem != "crd"]
     for manifest in sorted(manifests, reverse=True):  # namespaces before what is in them
-        newest.kubectl("apply", "-f", manifest)
-    installed, log = Installed(newest, SAMPLES / sample), tmp_path / "log"
+        site.kubectl("apply", "-f", manifest)
+    installed, log = Installed(site, SAMPLES / sample), tmp_path / "log"
     with installed.at_work(tmp_path):
         eventually(lambda: " succeeded in " in log.read_text(), 30)
         if sample == "webapp":  # which posts an Event when all is ready
             ready = '{"status": {"replicas": 2, "readyReplicas": 2}}'
-            newest.kubectl("patch", "deployment", "shop", "--subresource=status", "--type=merge", "-p", ready)
+            site.kubectl("patch", "deployment", "shop", "--subresource=status", "--type=merge", "-p", ready)
             eventually(lambda: "create" in verbs(installed.requests)["", "events"])
         objects = [one for path in manifests for one in yaml.safe_load_all(path.read_text())]
         # Custom resources first: their finalizers may need the others.
         for one in sorted(objects, key=lambda one: one["apiVersion"] == "v1"):
             if one["kind"] != "Namespace":
-                newest.kubectl("delete", "-f", "-", "--timeout=20s", text=yaml.safe_dump(one))
+                site.kubectl("delete", "-f", "-", "--timeout=20s", text=yaml.safe_dump(one))
         if sample == "minimal":  # its resource goes, too: the operator asks whether that is for good
-            newest.kubectl("delete", "-f", SAMPLES / sample / "manifests/crd.yaml")
+            site.kubectl("delete", "-f", SAMPLES / sample / "manifests/crd.yaml")
             definitions = ("apiextensions.k8s.io", "customresourcedefinitions")
             eventually(lambda: "get" in verbs(installed.requests)[definitions])
     assert refused(installed.requests) == []
     assert {one for one in installed.unused() if one.split()[0] not in ("get", "delete")} == SPARE[sample]
 
 
-def test_an_owner_needs_a_right_on_its_finalizers(newest, tmp_path):
+def test_an_owner_needs_a_right_on_its_finalizers(site, tmp_path):
     """Without it, no child can be made where servers look for it; the log says what to grant, since they don't."""
-    installed, log = Installed(newest, SAMPLES / "webapp", "--name", "bare"), tmp_path / "log"
+    installed, log = Installed(site, SAMPLES / "webapp", "--name", "bare"), tmp_path / "log"
     role = installed.object("ClusterRole")
     role["rules"] = [rule for rule in role["rules"] if "webapps/finalizers" not in rule["resources"]]
-    newest.kubectl("apply", "-f", "-", text=yaml.safe_dump(role))
+    site.kubectl("apply", "-f", "-", text=yaml.safe_dump(role))
     manifest = SAMPLES / "webapp/manifests/webapp.yaml"
-    newest.kubectl("apply", "-f", manifest)
+    site.kubectl("apply", "-f", manifest)
     with installed.at_work(tmp_path):
         eventually(lambda: "an owner needs update on its finalizers: add to a Role: " in log.read_text(), 30)
-        newest.kubectl("delete", "-f", manifest, "--timeout=20s")
+        site.kubectl("delete", "-f", manifest, "--timeout=20s")
 
 
-def test_a_missing_right_is_told(newest, tmp_path):
+def test_a_missing_right_is_told(site, tmp_path):
     """As the service account of an operator: it has what its handlers declare, until they declare more."""
     handlers = tmp_path / "handlers.py"
     handlers.write_text((SAMPLES / "minimal" / "handlers.py").read_text())
-    installed = Installed(newest, handlers, "--name", "greedy")
-    kubeconfig = newest.account(installed.namespace, "greedy", tmp_path)
+    installed = Installed(site, handlers, "--name", "greedy")
+    kubeconfig = site.account(installed.namespace, "greedy", tmp_path)
 
     def check(*options):
         command = ["rbac-check", str(handlers), "--name", "greedy", "--kubeconfig", str(kubeconfig), *options]
@@ -230,11 +219,11 @@ def test_a_missing_right_is_told(newest, tmp_path):
 
 
 @pytest.mark.parametrize("mode", ["single", "scoped"])
-def test_an_election_has_its_rights(newest, mode, tmp_path):
+def test_an_election_has_its_rights(site, mode, tmp_path):
     """In one namespace, without any right in others. Only new definitions are noticed more slowly then."""
-    newest.kubectl("create", "namespace", f"shop-{mode}")
+    site.kubectl("create", "namespace", f"shop-{mode}")
     options = ("-n", f"shop-{mode}", "--leader-election", mode, "--name", f"shop-{mode}")
-    installed, log = Installed(newest, SAMPLES / "webapp", *options), tmp_path / "log"
+    installed, log = Installed(site, SAMPLES / "webapp", *options), tmp_path / "log"
     assert "ClusterRole" not in {one["kind"] for one in installed.objects}
     with installed.at_work(tmp_path):
         eventually(lambda: "Everything is listed" in log.read_text(), 30)
@@ -243,6 +232,7 @@ def test_an_election_has_its_rights(newest, mode, tmp_path):
 
 
 @pytest.mark.parametrize("options", [(), ("--leader-election", "scoped", "--metrics-tls", "/tls", "-n", "default")])
+@pytest.mark.smoke
 def test_what_is_applied_is_what_is_there(site, options, tmp_path):
     """`kubectl diff` finds nothing to change, nor does it in what kustomize makes of the files."""
     handlers = shutil.copy(SAMPLES / "minimal" / "handlers.py", tmp_path)
@@ -253,13 +243,14 @@ def test_what_is_applied_is_what_is_there(site, options, tmp_path):
     site.kubectl("diff", "-k", tmp_path / "config")
 
 
-def test_the_pods_are_allowed_where_all_is_restricted(newest):
+@pytest.mark.kube_version(">=1.25")  # Pod Security admission
+def test_the_pods_are_allowed_where_all_is_restricted(site):
     """In the namespace that is generated with them, which refuses others."""
     text = generate("operator", SAMPLES / "minimal", "--name", "strict", "--metrics-tls", "/tls", "--lease", "strict")
-    newest.kubectl("apply", "-f", "-", text=text)
+    site.kubectl("apply", "-f", "-", text=text)
     template = list(yaml.safe_load_all(text))[-1]["spec"]["template"]
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "pod", "namespace": "strict-system"}, **template}
     pod["metadata"] |= {"name": "pod"}
-    newest.kubectl("create", "-f", "-", text=yaml.safe_dump(pod))
+    site.kubectl("create", "-f", "-", text=yaml.safe_dump(pod))
     del pod["spec"]["securityContext"]["seccompProfile"]
-    newest.kubectl("create", "-f", "-", text=yaml.safe_dump(pod), status=1)
+    site.kubectl("create", "-f", "-", text=yaml.safe_dump(pod), status=1)

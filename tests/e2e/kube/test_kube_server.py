@@ -12,8 +12,6 @@ import pytest
 
 from opkit.testing.kube import KubeServer, KubeServerError
 
-pytestmark = pytest.mark.kube
-
 
 def kubectl(server, *args):
     command = ["kubectl", "--kubeconfig", server.kubeconfig, *args]

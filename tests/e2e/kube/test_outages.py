@@ -12,8 +12,6 @@ from tests.support.client import Api, eventually
 
 from .conftest import CRDS, GROUP, Running, Things, definition, process
 
-pytestmark = pytest.mark.kube
-
 THINGS = (GROUP, "v1", "things")
 
 
@@ -78,6 +76,7 @@ def test_namespaces_by_pattern_come_and_go(running, registry, api, namespace, na
     assert sorted(names) == ["one", "two"]
 
 
+@pytest.mark.smoke
 def test_the_api_server_goes_and_comes_back(own_server, registry, names):
     """What was deleted in between is told, what was created is reconciled, and nothing is run twice."""
     api = Api(own_server.url, own_server.token, own_server.certificate)
@@ -131,6 +130,7 @@ def test_a_history_that_etcd_has_forgotten(own_server, registry, names):
     assert {name[1] for name in names if isinstance(name, tuple)} == {"goes"}
 
 
+@pytest.mark.smoke
 def test_an_operator_killed_in_a_finalizer_goes_on_after_its_start(kube, things, namespace, tmp_path):
     """What a dead process had finished is not done again; what it had not is."""
     log = tmp_path / "handlers.log"

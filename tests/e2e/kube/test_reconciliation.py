@@ -9,7 +9,7 @@ from tests.support.client import eventually
 
 from .conftest import GROUP, Things
 
-pytestmark = pytest.mark.kube
+pytestmark = pytest.mark.smoke
 
 THINGS = (GROUP, "v1", "things")
 COUNT = 100

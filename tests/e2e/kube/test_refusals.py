@@ -10,7 +10,7 @@ from opkit.cluster.remote import RemoteCluster
 from opkit.cluster.resource import Resource
 from opkit.errors import ApiError, Forbidden
 
-pytestmark = pytest.mark.kube
+pytestmark = pytest.mark.smoke
 
 MAPS = Resource("", "v1", "configmaps", kind="ConfigMap")
 SECRETS = Resource("", "v1", "secrets", kind="Secret")

@@ -9,8 +9,6 @@ from tests.support.client import Api, eventually
 from tests.support.replica_processes import DURATION, Promises, opened
 from tests.support.road import Road
 
-pytestmark = pytest.mark.kube
-
 
 @pytest.fixture
 def site(kube, api, namespace, tmp_path):
@@ -34,6 +32,7 @@ class TestReplicas(Promises):
     """The embedded server keeps them too."""
 
 
+@pytest.mark.smoke
 def test_a_lease_that_is_deleted_costs_the_leader_nothing(site):
     """It makes it anew, and nothing is run again."""
     site.ask("a", "quick", 1)

@@ -9,7 +9,7 @@ from opkit.cluster.remote import RemoteCluster
 from opkit.errors import not_leading
 from opkit.state.reviews import Reviewer
 
-pytestmark = pytest.mark.kube
+pytestmark = pytest.mark.smoke
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 

@@ -10,8 +10,6 @@ from opkit.choices import WatchStrategy
 
 from .conftest import GROUP
 
-pytestmark = pytest.mark.kube
-
 THINGS = (GROUP, "v1", "things")
 OBJECTS, FLIPS = 300, 2000
 SELECTORS = {"one": "a=1", "two": "a in (1,2),!c", "three": "b"}

@@ -6,12 +6,9 @@ import pytest
 
 import opkit
 from opkit.testing.kube import KubeServer
-from tests.conftest import assets
 from tests.support.client import Api, eventually, unique
 
 from .conftest import CRDS, GROUP, Running, Things, definition
-
-pytestmark = pytest.mark.kube
 
 COUNT = 60
 GATE = "--feature-gates=ShardedListAndWatch={}"
@@ -29,16 +26,18 @@ def prepared(server):
         api.close()
 
 
-@pytest.fixture(params=["older", "newest-off", "newest-on"])
-def site(request):
+@pytest.fixture(
+    params=["default", *(pytest.param(gate, marks=pytest.mark.kube_version("==1.37")) for gate in ("off", "on"))]
+)
+def site(request, kube_assets):
     """A server with its client, and who leaves out the others' objects: of custom resources, and of others."""
-    if request.param == "older":
+    if request.param == "default":
         server = request.getfixturevalue("kube")
         yield server, request.getfixturevalue("api"), ("client", "client")
         return
-    is_open = request.param == "newest-on"
+    is_open = request.param == "on"
     options = [GATE.format("true" if is_open else "false")]
-    with KubeServer(assets("KUBEBUILDER_ASSETS_NEWEST"), options=options) as server, prepared(server) as api:
+    with KubeServer(options=options) as server, prepared(server) as api:
         # 1.37 sends a part of custom resources, and forgets to say so.
         yield server, api, ("client", "server" if is_open else "client")
 

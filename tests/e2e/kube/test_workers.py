@@ -5,12 +5,8 @@ import json
 import subprocess
 import sys
 
-import pytest
-
 from benchmarks.workers import working
 from tests.e2e.backlog.postgres_server import postgres_server
-
-pytestmark = pytest.mark.kube
 
 
 def look(url, *arguments):

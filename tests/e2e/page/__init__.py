@@ -1,19 +1,12 @@
-"""
-The operator's page, seen by a real browser.
-
-    conftest   the fixtures: `page`, which fails its test if anything in it goes wrong, and `shop`
-    shop       a running operator with all kinds of faults, for tests and by hand
-    faults     what goes wrong outside of its cluster
-
-Chromium is taken out of the distribution's packages where the machine has none, and never installed. Where the packages
-can't be fetched, the tests are skipped, except in CI (`CI` is set).
-"""
+"""Test the operator's web UI in a real browser."""
 
 import os
 import shutil
 from pathlib import Path
 
-from tests.e2e.clients.programs import module, unpacked
+from axe_playwright_python.sync_playwright import Axe
+
+from tests.e2e.requirements import unpacked
 
 # Fonts are among what Chromium's libraries need: they are installed already, or unpacked with it.
 FONTS = """<?xml version="1.0"?>
@@ -33,7 +26,7 @@ def chromium(folder):
     """The browser's program, and what its environment needs; `folder` is for settings and caches."""
     if found := shutil.which("chromium"):
         return found, {}
-    package = unpacked("chromium", is_needed=True)
+    package = unpacked("chromium")
     libraries = {str(path.parent) for path in package.rglob("*.so*")}
     settings = folder / "fonts.conf"
     settings.write_text(FONTS.format(package=package, folder=folder))
@@ -50,7 +43,7 @@ def shoot(page, name):
 def barriers(page):
     """What keeps people from using the page, as axe finds it: the elements by rule and description."""
     # It comes into the page through the debugger, which no Content-Security-Policy keeps out.
-    results = module("axe_playwright_python.sync_playwright").Axe().run(page)
+    results = Axe().run(page)
     return {
         f"{found['id']}: {found['help']}": [element["html"] for element in found["nodes"]]
         for found in results.response["violations"]

@@ -4,9 +4,9 @@ import os
 from urllib.parse import urlsplit
 
 import pytest
+from playwright.sync_api import sync_playwright
 
 from opkit.doors.address import is_loopback
-from tests.e2e.clients.programs import module
 from tests.e2e.page import chromium
 from tests.e2e.page.shop import opened
 
@@ -15,9 +15,8 @@ from tests.e2e.page.shop import opened
 @pytest.fixture(scope="package")
 def browser(tmp_path_factory):
     """A running Chromium."""
-    playwright = module("playwright.sync_api")
     program, environment = chromium(tmp_path_factory.mktemp("chromium"))
-    with playwright.sync_playwright() as driver:
+    with sync_playwright() as driver:
         running = driver.chromium.launch(
             # Root has no right to a sandbox, and in containers most others have none either.
             executable_path=program, env={**os.environ, **environment}, chromium_sandbox=False

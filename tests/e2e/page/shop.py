@@ -110,7 +110,7 @@ def opened(folder, address="127.0.0.1:0"):
         shop = Shop(f"http://{address_of(operator, log)}", operator, cluster, api)
         _fill(shop)
         _forbid_watch(cluster)
-        eventually(lambda: shop.failures()[BROKEN])
+        eventually(lambda: any(FORBIDDEN in (one["problem"] or "") for one in shop.get("overview")["streams"]))
         yield shop
 
 

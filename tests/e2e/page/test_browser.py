@@ -1,8 +1,8 @@
 """The browser shows what the operator serves, and what goes wrong in it does not go unnoticed."""
 
 import pytest
+from playwright import sync_api
 
-from tests.e2e.clients.programs import module
 from tests.e2e.page import barriers, shoot
 
 WIDTHS = """font => {
@@ -15,7 +15,7 @@ WIDTHS = """font => {
 def test_shows_the_overview(page, shop):
     """As it is served, without any complaint."""
     page.goto(f"{shop.url}/api/v1/overview")
-    module("playwright.sync_api").expect(page.locator("body")).to_contain_text("webapps.example.com")
+    sync_api.expect(page.locator("body")).to_contain_text("webapps.example.com")
     shoot(page, "overview-api")
 
 

@@ -4,8 +4,8 @@ import json
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
+from playwright import sync_api
 
-from tests.e2e.clients.programs import module
 from tests.e2e.page.shop import REFUSED, SILENT, WAITING
 
 OBJECT = f"#/object/webapps.example.com/{REFUSED}"
@@ -22,7 +22,7 @@ OPEN = "opened.filter(one => one.readyState !== EventSource.CLOSED).map(one => n
 @pytest.fixture
 def expect():
     """Looks at the page again until it is as expected."""
-    return module("playwright.sync_api").expect
+    return sync_api.expect
 
 
 def test_tabs_in_the_background_keep_nobody_waiting(context, shop, expect):

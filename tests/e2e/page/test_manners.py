@@ -3,8 +3,8 @@
 import json
 
 import pytest
+from playwright import sync_api
 
-from tests.e2e.clients.programs import module
 from tests.e2e.kube.conftest import process
 from tests.e2e.page import barriers
 from tests.e2e.page.shop import REFUSED, SAMPLE, SILENT, address_of
@@ -17,7 +17,7 @@ MARKUP = "<img src=x onerror=console.error(1)><b>bold</b>"
 @pytest.fixture
 def expect():
     """Looks at the page again until it is as expected."""
-    return module("playwright.sync_api").expect
+    return sync_api.expect
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])

@@ -3,8 +3,8 @@
 import re
 
 import pytest
+from playwright import sync_api
 
-from tests.e2e.clients.programs import module
 from tests.e2e.page import shoot
 from tests.e2e.page.shop import BROKEN, FULL, LABELLED, REFUSED, SILENT, WAITING
 
@@ -12,7 +12,7 @@ from tests.e2e.page.shop import BROKEN, FULL, LABELLED, REFUSED, SILENT, WAITING
 @pytest.fixture
 def expect():
     """Looks at the page again until it is as expected."""
-    return module("playwright.sync_api").expect
+    return sync_api.expect
 
 
 @pytest.fixture

@@ -1,12 +1,8 @@
-"""
-The judge: a real Prometheus and its promtool.
-
-They are taken out of the distribution's package, and never installed. Where the package can't be fetched, the tests
-are skipped, except in CI (`CI` is set); where the programs are there and don't work, the tests fail.
-"""
+"""Check metrics, rules and alerts with a real Prometheus and promtool."""
 
 import contextlib
 import json
+import shutil
 import subprocess
 import urllib.error
 import urllib.parse
@@ -17,7 +13,7 @@ import yaml
 
 import opkit.generate
 from opkit.testing.ports import free_port
-from tests.e2e.clients.programs import unpacked
+from tests.e2e.requirements import unpacked
 from tests.support import ROOT
 from tests.support.client import eventually
 
@@ -26,14 +22,14 @@ ALERTS = Path(opkit.generate.__file__).with_name("alerts.yaml")
 JOSDK = DOCS / "dashboards/josdk-rules.yaml"
 
 
-def programs():
-    """The folder with `prometheus` and `promtool`."""
-    return unpacked("prometheus", is_needed=True) / "usr/bin"
+def program(name):
+    """Return the path of `prometheus` or `promtool`."""
+    return shutil.which(name) or unpacked("prometheus") / "usr/bin" / name
 
 
 def promtool(*arguments, text=None):
     """Run promtool; the test fails with its words unless it is content."""
-    done = subprocess.run([programs() / "promtool", *arguments], input=text, capture_output=True, text=True, timeout=60)
+    done = subprocess.run([program("promtool"), *arguments], input=text, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout + done.stderr
 
@@ -92,7 +88,7 @@ def prometheus(folder, target, labels, rules=()):
     (folder / "prometheus.yaml").write_text(yaml.safe_dump(config))
     address = f"127.0.0.1:{free_port()}"
     options = {"config.file": folder / "prometheus.yaml", "storage.tsdb.path": folder / "data"}
-    command = [programs() / "prometheus", f"--web.listen-address={address}"]
+    command = [program("prometheus"), f"--web.listen-address={address}"]
     with (folder / "prometheus.log").open("wb") as log:
         started = subprocess.Popen([*command, *(f"--{key}={value}" for key, value in options.items())], stderr=log)
         try:

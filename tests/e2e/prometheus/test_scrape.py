@@ -15,11 +15,9 @@ from prometheus_client.parser import text_string_to_metric_families
 from opkit.metrics.families import FAMILIES
 from opkit.testing.definitions import permissive
 from tests.e2e.kube.conftest import CRDS, GROUP, Things, process
-from tests.e2e.prometheus import ALERTS, DOCS, JOSDK, programs, prometheus, promtool
+from tests.e2e.prometheus import ALERTS, DOCS, JOSDK, program, prometheus, promtool
 from tests.support import ROOT
 from tests.support.client import Api, eventually
-
-pytestmark = pytest.mark.kube
 
 HANDLERS = f"""
 import opkit, prometheus_client
@@ -49,12 +47,12 @@ TARGET = 'job="operator", namespace="shop"'
 
 
 @pytest.fixture(scope="module")
-def scraped(newest_kube, tmp_path_factory):
+def scraped(module_kube, tmp_path_factory):
     """The address of a running operator, and the Prometheus that scrapes it and knows all rules."""
-    programs()
+    program("prometheus")
     folder = tmp_path_factory.mktemp("scraped")
     (folder / "handlers.py").write_text(HANDLERS)
-    api = Api(newest_kube.url, newest_kube.token, newest_kube.certificate)
+    api = Api(module_kube.url, module_kube.token, module_kube.certificate)
     api.post(CRDS, permissive("webapps", "WebApp", GROUP)).ok(201)
     eventually(lambda: api.get(f"/apis/{GROUP}/v1/webapps").status == 200)
     things, log = Things(api, "default", "webapps", "WebApp"), folder / "operator.log"
@@ -62,7 +60,7 @@ def scraped(newest_kube, tmp_path_factory):
     lease = {"metadata": {"name": "operator"}, "spec": {}}
     api.post("/apis/coordination.k8s.io/v1/namespaces/default/leases", lease).ok(201)
     options = ("--metrics", "127.0.0.1:0", "--lease", "operator", "--lease-namespace", "default")
-    with process(folder / "handlers.py", newest_kube.kubeconfig, *options, log=log):
+    with process(folder / "handlers.py", module_kube.kubeconfig, *options, log=log):
         address = eventually(lambda: re.search(r"Serving metrics at (\S+)\.\n", log.read_text()), 30).group(1)
         with prometheus(folder, address, LABELS, [ALERTS, JOSDK]) as server:
             # What happens before the first scrape is no increase.

@@ -1,35 +1,25 @@
-"""Three targets for one suite: the embedded server, the newest real one, which it follows, and an older one."""
+"""
+Provide the fixtures of the conformance suite.
+
+The suite runs against the embedded server in the integration tier, and against a real one through the symbolic link
+`tests/e2e/behaviour`. Each tier's `server_class` fixture selects the server.
+"""
 
 import contextlib
 
 import pytest
 
-from opkit.testing.embedded import EmbeddedCluster
-from opkit.testing.kube import KubeServer
-from tests.conftest import assets
 from tests.support.client import GROUP, Api, eventually, unique
 
 from . import definitions
 
-TARGETS = [
-    pytest.param("embedded"),
-    pytest.param("newest", marks=pytest.mark.kube),
-    pytest.param("older", marks=pytest.mark.kube),
-]
-
-
-def pytest_generate_tests(metafunc):
-    """Run each test on all targets; those of the newest server's own ways not on an older one."""
-    if "api" in metafunc.fixturenames:
-        is_new = metafunc.definition.get_closest_marker("newest")
-        metafunc.parametrize("api", TARGETS[:2] if is_new else TARGETS, indirect=True, scope="package")
-
 
 @contextlib.contextmanager
-def prepared(server, older=False):
+def prepared(server):
     """A client of the server, with the suite's own resources established."""
-    api = Api(server.url, server.token, getattr(server, "certificate", None), older)
+    api = Api(server.url, server.token, getattr(server, "certificate", None))
     try:
+        api.minor = int(api.get("/version").ok(200)["gitVersion"].split(".")[1])
         for body in definitions.ALL:
             api.post(definitions.CRDS, body).ok(201)
         for body in definitions.ALL:
@@ -41,28 +31,10 @@ def prepared(server, older=False):
 
 
 @pytest.fixture(scope="package")
-def embedded():
-    with EmbeddedCluster() as server, prepared(server) as api:
+def api(server_class):
+    """Start a server for this suite alone: its many CRDs would slow down later tests."""
+    with server_class() as server, prepared(server) as api:
         yield api
-
-
-@pytest.fixture(scope="package")
-def newest():
-    """A server of the suite's own: it works without a pause, and would slow down all tests that follow."""
-    with KubeServer(assets("KUBEBUILDER_ASSETS_NEWEST")) as server, prepared(server) as api:
-        yield api
-
-
-@pytest.fixture(scope="package")
-def older(kube):
-    with prepared(kube, older=True) as api:
-        yield api
-
-
-@pytest.fixture(scope="package")
-def api(request):
-    """The target: whatever a test says has to be true of all."""
-    return request.getfixturevalue(request.param)
 
 
 @pytest.fixture

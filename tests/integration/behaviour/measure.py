@@ -2,11 +2,10 @@
 Write down what the newest kube-apiserver says of the cases in `cases/` and of the objects in `projects/`, or of some
 topics only: `python -m tests.integration.behaviour.measure [TOPIC...]`.
 
-Needs KUBEBUILDER_ASSETS_NEWEST. To be run when cases are added, or when the simulation is to follow a newer version.
+Needs version 1.37 in KUBEBUILDER_ASSETS. Run it after adding cases, or to make the simulation follow a newer version.
 """
 
 import io
-import os
 import sys
 
 import yaml
@@ -93,7 +92,7 @@ def measure_projects(api):
 
 def main():
     topics = {topic: load(topic) for topic in sys.argv[1:] or sorted(path.stem for path in FOLDER.glob("*.yaml"))}
-    with KubeServer(os.environ["KUBEBUILDER_ASSETS_NEWEST"]) as server:
+    with KubeServer() as server:
         api = Api(server.url, server.token, server.certificate)
         bench = Bench(api, {topic: schemas_of(cases) for topic, cases in topics.items()})
         for topic, cases in topics.items():

@@ -22,7 +22,7 @@ from .builtin_bodies import (
     service,
 )
 
-pytestmark = pytest.mark.newest
+pytestmark = pytest.mark.kube_version("==1.37")
 
 CONTAINER = {
     "name": "c",

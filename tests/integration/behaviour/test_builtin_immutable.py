@@ -6,7 +6,7 @@ from tests.support.client import JSON_PATCH, unique
 
 from .builtin_bodies import CLAIM, JOB, POD, RBAC, SELECTOR, TEMPLATE, body, claimed, deployment, path_of, service
 
-pytestmark = pytest.mark.newest
+pytestmark = pytest.mark.kube_version("==1.37")
 
 OTHER = {"name": "c", "image": "new"}
 BINDING = body(f"{RBAC}/v1", "RoleBinding", roleRef={"kind": "Role", "name": "x", "apiGroup": RBAC})

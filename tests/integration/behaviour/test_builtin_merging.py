@@ -6,7 +6,7 @@ from tests.support.client import APPLY, STRATEGIC
 
 from .builtin_bodies import TARGET, body, deployment, service
 
-pytestmark = pytest.mark.newest
+pytestmark = pytest.mark.kube_version("==1.37")
 
 TCP, UDP = (
     {"name": "tcp", "port": 53, "protocol": "TCP"},

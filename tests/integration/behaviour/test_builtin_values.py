@@ -6,7 +6,7 @@ from tests.support.client import JSON_PATCH, MERGE, STRATEGIC
 
 from .builtin_bodies import CLAIM, JOB, LABELS, SELECTOR, TARGET, WEBHOOK, body, claimed, deployment, path_of, service
 
-pytestmark = pytest.mark.newest
+pytestmark = pytest.mark.kube_version("==1.37")
 
 
 def try_out(api, given):

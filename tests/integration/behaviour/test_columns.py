@@ -9,7 +9,7 @@ from tests.support.client import TABLE, eventually, unique
 from .conftest import Collection
 from .definitions import CRDS, definition, version
 
-pytestmark = pytest.mark.newest
+pytestmark = pytest.mark.kube_version("==1.37")
 
 
 def ago(days):

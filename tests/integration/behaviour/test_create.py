@@ -138,7 +138,7 @@ def test_bodies_that_are_too_large_are_413(api, widgets):
     api.close()
 
 
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 def test_objects_that_are_too_large_to_be_stored(api, widgets):
     """The database takes half as much as the server: a status that only grows gets there some day."""
     widgets.create("a", {"text": "x" * (1400 * 1024)})

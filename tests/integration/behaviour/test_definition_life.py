@@ -88,7 +88,7 @@ def test_each_version_has_its_own_schema(api, group, define, namespace):
     assert old.get("a")["spec"] == {"a": "two", "b": 5}
 
 
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 def test_deprecated_versions_are_warned_of(api, group, define):
     """Every answer says so, in the definition's words if it has any, else with the version to use."""
     first = {**version("v1"), "deprecated": True}
@@ -120,7 +120,7 @@ def causes(status):
     return [(cause["field"], cause["message"]) for cause in status["details"]["causes"]]
 
 
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 def test_status_has_its_schema(api, scaled):
     """It is dropped from a new object before anything is judged, and judged where it is written."""
     assert "status" not in scaled.create("a", {}, status={"n": "wrong"})
@@ -130,7 +130,7 @@ def test_status_has_its_schema(api, scaled):
     assert api.patch(path, {"status": {"n": 1, "unknown": 1}}).ok(200)["status"] == {"n": 1, "d": "x"}
 
 
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 def test_names_have_their_limits(api, scaled):
     """Those that the server makes, too."""
     for metadata in ({"name": "longer"}, {"generateName": "long-"}):
@@ -151,7 +151,7 @@ def test_replicas_have_their_limits(api, scaled, replicas, text):
     api.patch(scaled.at("a"), {"spec": {"replicas": replicas}}).refused(422, reason="Invalid")
 
 
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 def test_selectable_fields(api, group, define, namespace):
     """Objects are selected by the fields that the definition names, and by no others."""
     made = version("v1", spec=spec(a={"type": "string"}, b={"type": "integer"}, c={"type": "string"}))

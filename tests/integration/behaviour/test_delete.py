@@ -36,7 +36,7 @@ def test_without_finalizers_it_is_gone_at_once(api, widgets):
     api.get(widgets.at("a")).refused(404)
 
 
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 def test_some_built_in_kinds_are_shown_once_more(api, namespace):
     """Typed clients read the answer as a Service, and fail on a Status."""
     path = f"/api/v1/namespaces/{namespace}/services"

@@ -6,7 +6,7 @@ from tests.support.client import APPLY, GROUP, JSON_PATCH, MERGE, STRATEGIC
 
 from .definitions import CRDS, definition, version
 
-pytestmark = pytest.mark.newest
+pytestmark = pytest.mark.kube_version("==1.37")
 
 UNKNOWN = {"size": 1, "nested": {"y": 1}, "x": 1}
 

@@ -4,7 +4,7 @@ import pytest
 
 from .verdicts import Bench
 
-pytestmark = pytest.mark.newest
+pytestmark = pytest.mark.kube_version("==1.37")
 
 UUID = "a987fbc9-4bed-{}078-{}f07-9141ba07c9f3"
 

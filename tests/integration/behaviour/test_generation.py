@@ -44,7 +44,7 @@ def test_metadata_does_not_bump(widgets, meta):
     widgets.patch("a", {"metadata": {"finalizers": None}})
 
 
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 @pytest.mark.parametrize(
     ("given", "group", "plural", "meta"),
     [
@@ -67,7 +67,7 @@ def test_metadata_that_does_bump(api, namespace, given, group, plural, meta):
     api.patch(f"{path}/x", {"metadata": {"finalizers": None}}).ok(200)
 
 
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 def test_a_whole_number_with_a_fraction_is_another_one_each_time(api, widgets):
     """
     It is kept without the fraction, so an operator that computes 2.0 changes the object with each write: but not by

@@ -31,7 +31,7 @@ def test_merge_patch_drops_nulls_in_new_values(widgets, patch, expected):
     assert widgets.patch("a", {"spec": patch})["spec"] == {**before, **expected}
 
 
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 def test_merge_patch_keeps_nulls_that_are_items(widgets):
     """They hold a place."""
     widgets.create("a", {})

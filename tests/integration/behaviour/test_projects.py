@@ -4,7 +4,7 @@ import pytest
 
 from .verdicts import PROJECTS, Projects, load, same
 
-pytestmark = pytest.mark.newest
+pytestmark = pytest.mark.kube_version("==1.37")
 
 LOADED = {path.stem: load(path.stem, PROJECTS) for path in sorted(PROJECTS.glob("*.yaml"))}
 

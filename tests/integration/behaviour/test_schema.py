@@ -24,9 +24,8 @@ def test_violations_are_422_with_causes(api, stricts, spec, field, reason):
     status = api.post(stricts.path, stricts.body("a", spec)).refused(422, reason="Invalid")
     assert status["details"]["kind"] == "Strict" and status["details"]["name"] == "a"
     causes = [(cause["field"].lstrip(".").partition("[")[0], cause["reason"]) for cause in status["details"]["causes"]]
-    if api.older:
-        reason = reason.replace("Type", "")
-    assert (field, reason) in causes
+    # Old servers report a wrong type as FieldValueInvalid.
+    assert (field, reason) in causes or (api.minor < 37 and (field, reason.replace("Type", "")) in causes)
 
 
 def test_violations_by_patch_are_422(api, stricts):

@@ -178,7 +178,7 @@ def test_what_does_not_fit(api, typeds, fields):
     assert judged(api, typeds, {**GOOD, **fields}).status == 422
 
 
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 @pytest.mark.parametrize(
     ("fields", "message"),
     [({"replicas": 11}, "no more replicas than the limit"), ({"names": ["a"]}, "failed rule: self.all(name")],

@@ -2,9 +2,11 @@
 
 import pytest
 
+from opkit.testing.embedded import EmbeddedCluster
+
 from .verdicts import FOLDER, Bench, load, same, schemas_of
 
-pytestmark = pytest.mark.newest
+pytestmark = pytest.mark.kube_version("==1.37")
 
 TOPICS = {path.stem: load(path.stem) for path in sorted(FOLDER.glob("*.yaml"))}
 
@@ -23,11 +25,11 @@ def answer_of(item):
 
 
 @pytest.fixture(autouse=True)
-def difference(request):
+def difference(request, server_class):
     """A case that says why the simulation `differs` from a real server has to fail there, for as long as it says so."""
     reasons = request.node.callspec.params["case"].get("differs", {})
     reason = reasons.get(request.node.originalname.removeprefix("test_"))
-    if reason and request.node.callspec.params["api"] == "embedded":
+    if reason and server_class is EmbeddedCluster:
         request.applymarker(pytest.mark.xfail(strict=True, reason=reason))
 
 

@@ -107,7 +107,7 @@ def test_bookmark_arrives_before_the_timeout(api, widgets, configmaps):
     assert not bookmark["metadata"].get("name") and not bookmark["metadata"].get("uid")
 
 
-@pytest.mark.newest
+@pytest.mark.kube_version("==1.37")
 def test_initial_events_end_with_a_bookmark(api, widgets):
     """Who asks for initial events gets what exists, then a bookmark that marks their end."""
     widgets.create("a", {})

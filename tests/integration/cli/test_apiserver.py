@@ -1,5 +1,6 @@
 """`opkit apiserver`: it serves, keeps its state, and ends on a signal."""
 
+import contextlib
 import signal
 import subprocess
 import sys
@@ -9,6 +10,7 @@ import yaml
 from click.testing import CliRunner
 
 from opkit.cli.apiserver import apiserver
+from tests.support.client import Api
 
 RUN = "from opkit.cli.apiserver import apiserver; apiserver()"
 CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: first}\ndata: {a: b}\n"
@@ -32,9 +34,9 @@ def start(tmp_path):
         process.communicate()
 
 
-def kubectl(tmp_path, *args):
-    command = ["kubectl", "--kubeconfig", str(tmp_path / "kc"), *args]
-    return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
+def connect(tmp_path):
+    config = yaml.safe_load((tmp_path / "kc").read_text())
+    return contextlib.closing(Api(config["clusters"][0]["cluster"]["server"], config["users"][0]["user"]["token"]))
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
@@ -49,13 +51,16 @@ def test_applied_objects_and_changes_survive_a_restart(start, tmp_path):
     """What --apply names is there from the start; --data keeps everything between runs."""
     (tmp_path / "map.yaml").write_text(CONFIG_MAP)
     process = start("--data", tmp_path / "state", "--apply", tmp_path / "map.yaml")
-    assert kubectl(tmp_path, "get", "configmap", "first", "-o", "jsonpath={.data.a}") == "b"
-    kubectl(tmp_path, "create", "namespace", "second")
+    first = "/api/v1/namespaces/default/configmaps/first"
+    with connect(tmp_path) as api:
+        assert api.get(first).ok(200)["data"] == {"a": "b"}
+        api.post("/api/v1/namespaces", {"metadata": {"name": "second"}}).ok(201)
     process.send_signal(signal.SIGTERM)
     assert process.wait(10) == 0
     start("--data", tmp_path / "state")
-    assert "second" in kubectl(tmp_path, "get", "namespaces")
-    assert kubectl(tmp_path, "get", "configmap", "first", "-o", "jsonpath={.data.a}") == "b"
+    with connect(tmp_path) as api:
+        api.get("/api/v1/namespaces/second").ok(200)
+        assert api.get(first).ok(200)["data"] == {"a": "b"}
 
 
 def test_kubeconfig_names_the_server(start, tmp_path):

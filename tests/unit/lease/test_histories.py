@@ -9,13 +9,11 @@ import pytest
 from tests.unit.lease.histories import History
 
 
-@pytest.mark.parametrize("first", range(0, 150, 50))
-def test_single(first):
-    for seed in range(first, first + 50):
-        assert History(seed, ring=False).run() < 60, f"history {seed}"
+@pytest.mark.parametrize("seed", range(3))
+def test_single(seed):
+    assert History(seed, ring=False).run() < 60
 
 
-@pytest.mark.parametrize("first", range(0, 20, 10))
-def test_ring(first):
-    for seed in range(first, first + 10):
-        assert History(seed, ring=True).run() < 60, f"history {seed}"
+@pytest.mark.parametrize("seed", range(3))
+def test_ring(seed):
+    assert History(seed, ring=True).run() < 60

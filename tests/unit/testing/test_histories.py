@@ -8,7 +8,7 @@ import opkit
 from opkit.testing import disturb
 
 
-@pytest.mark.opkit_interleavings(30)
+@pytest.mark.opkit_interleavings(3)
 def test_one_replica_comes_through_everything(replicas):
     """It is cut off, stopped, killed and started again, while others change its objects."""
     registry = opkit.Registry()

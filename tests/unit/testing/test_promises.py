@@ -93,20 +93,19 @@ def history(op, chance, steps=25):
     op.gain_leadership()
 
 
-@pytest.mark.parametrize("tens", range(20), ids=lambda tens: f"seeds {tens * 10} to {tens * 10 + 9}")
-def test_the_promises_hold(tens):
-    """Two hundred seeds; each picks a history, an interleaving and all jitter."""
-    for seed in range(tens * 10, tens * 10 + 10):
-        world, settings = World(), Settings(retry=Retry(maximum=20))
-        settings.parallel.limit = LIMIT
-        with FakeEventInjector(world.registry, settings, seed=seed) as op:
-            history(op, random.Random(seed))
-            op.settle(within=3600)
-            said = f"seed {seed}\n{op.timeline()}"
-            wanted = {web.name: web.spec["n"] for web in op.list("webapps")}
-            statuses = {web.name: web.status.get("n") for web in op.list("webapps")}
-            copies = {copy.name: int(copy["data"]["n"]) for copy in op.list("configmaps")}
-            assert not any(web.metadata.deletion_timestamp for web in op.list("webapps")), said
-        assert not world.doubled, said
-        assert world.most <= LIMIT, said
-        assert statuses == copies == wanted, said
+@pytest.mark.parametrize("seed", range(3))
+def test_the_promises_hold(seed):
+    """Each seed picks a history, an interleaving and all jitter."""
+    world, settings = World(), Settings(retry=Retry(maximum=20))
+    settings.parallel.limit = LIMIT
+    with FakeEventInjector(world.registry, settings, seed=seed) as op:
+        history(op, random.Random(seed))
+        op.settle(within=3600)
+        said = f"seed {seed}\n{op.timeline()}"
+        wanted = {web.name: web.spec["n"] for web in op.list("webapps")}
+        statuses = {web.name: web.status.get("n") for web in op.list("webapps")}
+        copies = {copy.name: int(copy["data"]["n"]) for copy in op.list("configmaps")}
+        assert not any(web.metadata.deletion_timestamp for web in op.list("webapps")), said
+    assert not world.doubled, said
+    assert world.most <= LIMIT, said
+    assert statuses == copies == wanted, said

@@ -2,28 +2,25 @@
 Make the file that tells the simulation what built-in kinds are made of.
 
 Takes a running server's OpenAPI document and what a small Go program reads from the Go types; writes
-`opkit/simulation/builtins/types.json`. Needs `go`, and the binaries of a server in the folder that
-KUBEBUILDER_ASSETS_NEWEST names:
+`opkit/simulation/builtins/types.json`. Needs version 1.37 in KUBEBUILDER_ASSETS:
 
+    python tests/e2e/prepare.py go-types
     python -m tests.e2e.kube.builtin_types.make
 """
 
 from __future__ import annotations
 
 import json
-import os
-import pwd
 import ssl
 import subprocess
 import urllib.request
-from pathlib import Path
 
 from opkit.simulation.builtins.types import go_name
 from opkit.simulation.kinds.builtin_kinds import builtin_kinds
 from opkit.testing.kube import KubeServer
+from tests.e2e.requirements import cached
 from tests.support import ROOT
 
-FOLDER = Path(__file__).parent
 TARGET = ROOT / "opkit" / "simulation" / "builtins" / "types.json"
 
 # What clients send beside the objects of kinds that are served.
@@ -76,13 +73,7 @@ def kinds():
 
 def go_types():
     """The kinds, and the fields of their types."""
-    # The account's own home, whatever HOME says: there Go keeps what it has compiled, which takes minutes.
-    environment = {**os.environ, "HOME": pwd.getpwuid(os.getuid()).pw_dir}
-    made = subprocess.run(
-        ["go", "run", "."],
-        cwd=FOLDER, env=environment, input="\n".join(kinds()), stdout=subprocess.PIPE, text=True, check=True,
-    )  # fmt: skip
-    return json.loads(made.stdout)
+    return json.loads(subprocess.check_output([cached("go-types") / "types"], input="\n".join(kinds()), text=True))
 
 
 def schemas(server):
@@ -174,5 +165,5 @@ def make(server):
 
 
 if __name__ == "__main__":
-    with KubeServer(os.environ["KUBEBUILDER_ASSETS_NEWEST"]) as newest:
+    with KubeServer() as newest:
         TARGET.write_text(make(newest))

@@ -312,7 +312,7 @@ def test_only_uids_are_told_to_the_server(replicas, by):
 # Whatever happens.
 
 
-@pytest.mark.opkit_interleavings(60)
+@pytest.mark.opkit_interleavings(3)
 def test_nobody_overlaps_and_nothing_is_left_alone(replicas):
     """Two minutes of trouble, with API servers that can't agree on shards."""
     handlers = operator()

@@ -54,13 +54,13 @@ def operator():
     return registry
 
 
-@pytest.mark.opkit_interleavings(200)
+@pytest.mark.opkit_interleavings(3)
 def test_nobody_overlaps_and_nothing_is_left_alone(replicas):
     """Two minutes of trouble; then what is there is as the handlers want it, and what was deleted is cleaned up."""
     play(replicas, "single")
 
 
-@pytest.mark.opkit_interleavings(100)
+@pytest.mark.opkit_interleavings(3)
 def test_nobody_overlaps_where_all_share_the_objects(replicas):
     """The same, with several replicas at work."""
     play(replicas, "scoped")

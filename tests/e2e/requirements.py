@@ -1,0 +1,42 @@
+"""Find what `prepare.py` has prepared. Tests never download or build anything themselves."""
+
+import functools
+import os
+import re
+import subprocess
+
+import pytest
+
+from tests.e2e.prepare import RECIPES, configured_assets
+
+
+def missing(reason):
+    """Skip the test, or fail it in CI, where a skip would go unnoticed."""
+    if os.environ.get("CI"):
+        pytest.fail(reason, pytrace=False)
+    pytest.skip(reason)
+
+
+def cached(name):
+    """Return the cache directory of a program."""
+    folder = RECIPES[name].folder
+    if not folder.exists():
+        missing(f"{name} is not prepared: run `python3 tests/e2e/prepare.py {name}`")
+    return folder
+
+
+def unpacked(package):
+    """Return the root of an unpacked Debian package."""
+    return cached(package) / "package"
+
+
+def assets():
+    """Return the directory with kube-apiserver and etcd."""
+    return configured_assets() or cached("kubernetes") / "env/bin"
+
+
+@functools.cache
+def kube_version():
+    """Return the major and minor version of kube-apiserver, such as "1.37"."""
+    output = subprocess.check_output([assets() / "kube-apiserver", "--version"], text=True)
+    return re.search(r"v?(\d+\.\d+)", output)[1]

@@ -1,0 +1,11 @@
+"""Select the API server of the conformance suite."""
+
+import pytest
+
+from opkit.testing.embedded import EmbeddedCluster
+
+
+@pytest.fixture(scope="session")
+def server_class():
+    """Run `behaviour` against the embedded server."""
+    return EmbeddedCluster

@@ -1,0 +1,50 @@
+"""Run the randomized tests with many seeds. The unit tier runs the first three."""
+
+import pytest
+
+from tests.unit.backlog import test_histories as shared_queue
+from tests.unit.flow.leadership import test_cold as partial_cache
+from tests.unit.flow.leadership import test_histories as election
+from tests.unit.lease import test_histories as leases
+from tests.unit.testing import test_histories as one_replica
+from tests.unit.testing import test_promises as runtime
+
+
+@pytest.mark.opkit_interleavings(200)
+def test_single_leader(replicas):
+    election.test_nobody_overlaps_and_nothing_is_left_alone(replicas)
+
+
+@pytest.mark.opkit_interleavings(100)
+def test_sharded_replicas(replicas):
+    election.test_nobody_overlaps_where_all_share_the_objects(replicas)
+
+
+@pytest.mark.opkit_interleavings(60)
+def test_sharded_replicas_with_partial_caches(replicas):
+    partial_cache.test_nobody_overlaps_and_nothing_is_left_alone(replicas)
+
+
+@pytest.mark.opkit_interleavings(30)
+def test_one_replica(replicas):
+    one_replica.test_one_replica_comes_through_everything(replicas)
+
+
+@pytest.mark.parametrize("seed", range(150))
+def test_single_lease(seed):
+    leases.test_single(seed)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_shard_leases(seed):
+    leases.test_ring(seed)
+
+
+@pytest.mark.parametrize("seed", range(24))
+def test_shared_queue(seed):
+    shared_queue.test_nothing_is_lost_or_run_twice_at_once(seed)
+
+
+@pytest.mark.parametrize("seed", range(200))
+def test_runtime_guarantees(seed):
+    runtime.test_the_promises_hold(seed)
