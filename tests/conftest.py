@@ -16,6 +16,9 @@ from opkit.flow.informer import bodies
 # stays the one that is tested.
 sys.path.append(str(Path(__file__).parents[1]))
 
+# The recorded projects in it have tests of their own, which run in a subprocess.
+collect_ignore = ["compat"]
+
 
 @pytest.fixture
 def write_pair():

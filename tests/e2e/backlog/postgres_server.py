@@ -116,6 +116,11 @@ class PostgresServer:
         where = ["-h", "127.0.0.1", "-p", self._port, "-U", "opkit", "-d", database]
         return self._run(self._bin / "psql", "-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", *where, "-c", statement)
 
+    def dump(self, schema):
+        """Return SQL that recreates a schema with its data, without comments and version-specific settings."""
+        text = self._run(self._bin / "pg_dump", "--no-owner", "--column-inserts", "-n", schema, self.url())
+        return "".join(f"{line}\n" for line in text.splitlines() if line and not line.startswith(("--", "SET", "\\")))
+
     def log(self):
         return (self._folder / "log").read_text()
 

@@ -1,0 +1,33 @@
+"""
+Fixtures for the two compatibility promises: released programs keep working, and stored data stays readable.
+
+Each folder in `releases` was written by that release, with `python -m tests.compat.record`. Never edit or regenerate
+one to make a test pass. The tests are in the `compat` folder of each tier.
+"""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+RELEASES = Path(__file__).with_name("releases")
+ENVIRONMENT = {key: value for key, value in os.environ.items() if not key.startswith(("OPKIT_", "KUBE"))}
+
+each_release = pytest.mark.parametrize(
+    "release", [pytest.param(path, id=path.name) for path in sorted(RELEASES.iterdir()) if path.is_dir()]
+)
+
+
+def read_json(path):
+    return json.loads(path.read_bytes())
+
+
+def run_module(*arguments, cwd, **variables):
+    """Run `python -m ...` and return its output."""
+    command = [sys.executable, "-m", *map(str, arguments)]
+    done = subprocess.run(command, cwd=cwd, env=ENVIRONMENT | variables, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout

@@ -1,0 +1,87 @@
+"""Produce shared queues with an entry in every state."""
+
+import contextlib
+import time
+
+from opkit import Trigger
+from opkit.backlog import Entry, from_url
+from opkit.queue import Request
+
+RESOURCE, CONTROLLER = "widgets.example.com", "reconcile"
+
+# Due times are stored as dates. About 25 years either way keep the fixtures valid on any plausible clock.
+FAR = 8e8
+
+
+def entry(name, due, *triggers, namespace="shop", returns=0, **fields):
+    request = Request(f"uid-{name}", due, frozenset(triggers), **fields)
+    return Entry(RESOURCE, CONTROLLER, namespace, name, request, returns)
+
+
+def entries():
+    """Return entries that together use every stored field, trigger and priority."""
+    return [
+        entry("changed", -FAR + 2000, Trigger.MODIFIED, generation=7),
+        entry("listed", -FAR + 1000, Trigger.ADDED, listed=True, namespace=None),
+        entry("resync", -FAR, Trigger.RESYNC, listed=True),
+        entry("delayed", FAR, *Trigger, afresh=True),
+        entry("retrying", FAR, Trigger.RETRY, attempt=3, conflicts=2, retry_due=FAR + 600, overtaken=True, returns=1),
+        entry("running", -FAR, Trigger.MANUAL),
+    ]
+
+
+def describe(entry, now):
+    """Return the stored fields of an entry, with times counted from `now`."""
+    request = entry.request
+    fields = ("key", "attempt", "generation", "overtaken", "conflicts", "afresh", "listed")
+    return {
+        **{name: getattr(entry, name) for name in ("resource", "controller", "namespace", "name", "returns")},
+        **{name: getattr(request, name) for name in fields},
+        "triggers": " ".join(sorted(trigger.name for trigger in request.triggers)),
+        "due": now + request.due,
+        "retry_due": request.retry_due and now + request.retry_due,
+    }
+
+
+@contextlib.asynccontextmanager
+async def opened(url):
+    queue = from_url(url)
+    await queue.open()
+    try:
+        yield queue
+    finally:
+        await queue.close()
+
+
+async def contents(queue):
+    """Describe all entries, by their names and holders."""
+    return {f"{one.entry.name}/{one.holder or ''}": describe(one.entry, time.time()) for one in await queue.waiting()}
+
+
+async def fill(url):
+    """Store the entries and two claimed ones, of which one has expired. Return what the queue then reports."""
+    async with opened(url) as queue:
+        await queue.identity()
+        for name, seconds in (("running", FAR), ("abandoned", -FAR)):
+            await queue.put([entry(name, -FAR, Trigger.ADDED)])
+            (hold,) = (await queue.take(RESOURCE, CONTROLLER, 1, holder="old-worker", hold=seconds)).holds
+        await queue.put(entries())
+        return {"entries": await contents(queue), "token": hold.token}
+
+
+def dump_redis(client):
+    """Return commands that recreate the data. Unlike an RDB file, they work with any Redis version."""
+    commands = []
+    for key in sorted(client.keys()):
+        match client.type(key):
+            case "string":
+                commands.append(["SET", key, client.get(key)])
+            case "set":
+                commands.append(["SADD", key, *client.smembers(key)])
+            case "hash":
+                commands += [["HSET", key, *pair] for pair in client.hgetall(key).items()]
+            case "zset":
+                commands += [["ZADD", key, int(due), uid] for uid, due in client.zrange(key, 0, -1, withscores=True)]
+            case other:
+                raise ValueError(f"cannot dump {key}, which is a {other}")
+    return commands

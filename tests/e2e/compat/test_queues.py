@@ -1,0 +1,51 @@
+"""Check that the PostgreSQL and Redis queues of a release can still be used."""
+
+import asyncio
+
+import pytest
+
+from opkit.backlog import End
+from tests.compat import each_release, read_json
+from tests.compat.queues import CONTROLLER, RESOURCE, contents, entries, opened
+from tests.e2e.backlog.postgres_server import postgres_server
+from tests.e2e.backlog.redis_server import redis_server
+
+pytestmark = each_release
+
+
+async def check(url, stored):
+    async with opened(url) as queue:
+
+        async def drain():
+            names = []
+            while holds := (await queue.take(RESOURCE, CONTROLLER, 1, holder="new-worker", hold=60)).holds:
+                assert holds[0].token > stored["token"]
+                assert not await queue.done([End(holds[0])])
+                names.append(holds[0].entry.name)
+            return names
+
+        assert await queue.identity()
+        assert await contents(queue) == {key: pytest.approx(one, abs=30) for key, one in stored["entries"].items()}
+        assert sorted(await drain()) == ["changed", "listed", "resync"]
+        assert [entry.name for entry in await queue.reclaim(lambda _: 0)] == ["abandoned"]
+        assert await drain() == ["abandoned"]
+
+        # New entries are merged into the stored ones.
+        await queue.put(entries())
+        assert sorted(await drain()) == ["changed", "listed", "resync"]
+        left = sorted(one.entry.name for one in await queue.waiting())
+        assert left == ["delayed", "retrying", "running", "running"]
+
+
+def test_postgres(release):
+    with postgres_server() as server:
+        server.execute((release / "postgres.sql").read_text())
+        asyncio.run(check(server.url(), read_json(release / "postgres.json")))
+
+
+def test_redis(release, tmp_path):
+    stored = read_json(release / "redis.json")
+    with redis_server(tmp_path) as server:
+        for command in stored["commands"]:
+            server.ask(*command)
+        asyncio.run(check(server.url, stored))
