@@ -108,12 +108,13 @@ class Recipe:
     remedy: str
     installed: Callable[[], str | Path | None] = lambda: None
     sources: tuple[Path, ...] = ()
+    version: str = ""
 
     @property
     def folder(self) -> Path:
-        """Return the cache directory, whose name changes with the sources."""
+        """Return the cache directory, whose name changes with the version or the sources."""
         digest = hashlib.sha256(b"".join(path.read_bytes() for path in sorted(self.sources))).hexdigest()
-        return CACHE / f"{self.name}-{digest[:12]}"
+        return CACHE / f"{self.name}-{self.version or digest[:12]}"
 
     def prepare(self) -> str | Path:
         """Return the program's location, after downloading or building it if necessary."""
@@ -150,12 +151,14 @@ RECIPES = {
             functools.partial(from_conda, [f"kubernetes-server={CONDA_KUBERNETES}", "etcd"]),
             "Set KUBEBUILDER_ASSETS to a directory with the envtest binaries, or unset it and install micromamba.",
             configured_assets,
+            version=CONDA_KUBERNETES,
         ),
         Recipe(
             "kubectl",
             functools.partial(from_conda, [f"kubernetes-client={CONDA_KUBERNETES}"]),
             "Install kubectl or micromamba.",
             installed_kubectl,
+            version=CONDA_KUBERNETES,
         ),
         Recipe(
             "kubectl-debian",

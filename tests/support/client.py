@@ -5,6 +5,7 @@ from __future__ import annotations
 import http.client
 import itertools
 import json
+import select
 import ssl
 import time
 import urllib.parse
@@ -83,6 +84,9 @@ class Api:
         if query:
             path += "?" + urllib.parse.urlencode(query, doseq=True)
         data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
+        # An idle connection is readable only if the server has closed it, as kube-apiserver does after 90 s.
+        if self._connection and self._connection.sock and select.select([self._connection.sock], [], [], 0)[0]:
+            self.close()
         if self._connection is None:
             self._connection = self.connect()
         try:

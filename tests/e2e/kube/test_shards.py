@@ -74,6 +74,8 @@ def test_they_divide_the_objects(site):
     server, api, does = site
     namespace = unique("shards")
     api.post("/api/v1/namespaces", {"metadata": {"name": namespace}}).ok(201)
+    # Without the Lease, the replicas would first wait for a whole lease duration.
+    api.post(f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases", {"metadata": {"name": "op"}}).ok(201)
     things = Things(api, namespace)
     secrets = f"/api/v1/namespaces/{namespace}/secrets"
 

@@ -14,7 +14,7 @@ from pydantic.alias_generators import to_camel
 
 import opkit
 from opkit import schema
-from tests.support.client import GROUP, eventually
+from tests.support.client import eventually
 
 from .definitions import CRDS
 
@@ -82,6 +82,8 @@ class Status(Model):
     conditions: Annotated[list[opkit.Condition], schema.conditions()] = []
 
 
+# A separate group, so that its versions do not show in the discovery tests.
+GROUP = "typed.opkit.dev"
 REGISTRY = opkit.Registry()
 
 

@@ -140,7 +140,7 @@ def test_malformed_version_is_rejected(api, widgets):
 
 def test_label_selector_entering_is_added_and_leaving_is_deleted(api, widgets):
     """What leaves is shown as it was before, with the version of the change."""
-    with widgets.watch(labelSelector="k=in") as watch:
+    with widgets.watch(labelSelector="k=in", resourceVersion=widgets.version()) as watch:
         widgets.create("other", {})
         widgets.create("a", {"x": 1}, metadata={"labels": {"k": "out"}})
         entered = widgets.patch("a", {"metadata": {"labels": {"k": "in"}}})

@@ -38,7 +38,8 @@ def session(pytester, monkeypatch):
         pytester.makepyfile(test_it=test)
         how = pytester.runpytest_subprocess if apart else pytester.runpytest_inprocess
         scope = "asyncio_default_fixture_loop_scope=function"  # else pytest-asyncio warns, which is an error here
-        return how("-p", "no:cacheprovider", "-p", "no:hypothesispytest", "-o", scope, "-W", "error", *options)
+        plain = "--assert=plain"  # an editable opkit is already imported, and pytest warns that it cannot rewrite it
+        return how(plain, "-p", "no:cacheprovider", "-p", "no:hypothesispytest", "-o", scope, "-W", "error", *options)
 
     return run
 
