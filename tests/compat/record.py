@@ -12,6 +12,7 @@ import redis
 from tests.compat import RELEASES, objects, queues, run_module, state_file, surface
 from tests.e2e.backlog.postgres_server import postgres_server
 from tests.e2e.backlog.redis_server import redis_server
+from tests.e2e.prepare import RECIPES
 from tests.support import ROOT
 
 
@@ -49,6 +50,9 @@ def main():
         parser.error(f"{name!r} is not a commit hash; use the output of `git rev-parse --short HEAD`")
     if (RELEASES / name).exists():
         parser.error(f"{name} is already recorded, and the fixtures of a release must not change")
+    for recipe in (RECIPES["postgresql"], RECIPES["redis-server"]):
+        if not (recipe.installed() or recipe.folder.exists()):
+            parser.error(f"{recipe.name} is not prepared: run `python3 tests/e2e/prepare.py {recipe.name}`")
     with tempfile.TemporaryDirectory() as scratch:
         (folder := Path(scratch, "release")).mkdir()
         record(folder, Path(scratch))

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from tests.e2e.prepare import RECIPES, configured_assets
+from tests.e2e.prepare import RECIPES, PrepareError, configured_assets
 
 
 def missing(reason):
@@ -32,7 +32,11 @@ def unpacked(package):
 
 def assets():
     """Return the directory with kube-apiserver and etcd."""
-    return configured_assets() or cached("kubernetes") / "env/bin"
+    try:
+        return configured_assets() or cached("kubernetes") / "env/bin"
+    except PrepareError as error:
+        reason = f"{error}. {RECIPES['kubernetes'].remedy}"
+    pytest.fail(reason, pytrace=False)
 
 
 @functools.cache

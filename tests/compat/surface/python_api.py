@@ -18,7 +18,20 @@ import opkit
 RESOURCE = ("example.com", "v1", "webapps")
 DUNDERS = "call enter exit aenter aexit iter len getitem setitem contains bool and or invert int float".split()  # noqa: SIM905
 # Members of public classes whose values are internal objects: only their existence is recorded.
-OPAQUE = {"clock", "cluster", "declarations", "exchange", "handlers", "history", "loop", "meters", "process", "store"}
+OPAQUE = {
+    "clock",
+    "cluster",
+    "declarations",
+    "exchange",
+    "handlers",
+    "history",
+    "layout",
+    "loop",
+    "meters",
+    "process",
+    "rooms",
+    "store",
+}
 MACHINE_DEPENDENT = {"settings.parallel.limit"}
 
 
@@ -44,7 +57,12 @@ def shown(value):
 
 def read_documents(checkout):
     """Collect the names in the docs and samples. The snapshot stores them, so editing the docs hides nothing."""
-    files = [*checkout.glob("*.md"), *checkout.glob("docs/*.md"), *checkout.glob("samples/**/*.py")]
+    files = [
+        checkout / "README.md",
+        checkout / "CHANGELOG.md",
+        *checkout.glob("docs/*.md"),
+        *checkout.glob("samples/**/*.py"),
+    ]
     texts = {file: file.read_text() for file in files}
     code = "\n".join(
         text if file.suffix == ".py" else "\n".join(re.findall(r"```.*?```|`[^`\n]+`", text, re.DOTALL))

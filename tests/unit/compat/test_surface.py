@@ -13,7 +13,8 @@ from tests.compat.surface import breaks, snapshot
 def test_nothing_public_was_removed_or_narrowed(release):
     released = read_json(release / "surface.json")
     if found := breaks(released, snapshot(released["documents"])):
-        pytest.fail("\n".join([f"These changes break programs written for {release.name}:", *found]), pytrace=False)
+        heading = f"These changes break programs written for {release.name}. Keep the old forms working:"
+        pytest.fail("\n".join([heading, *found, 'See "Two promises" in CONTRIBUTING.md.']), pytrace=False)
 
 
 SUCCESS = "surface|imports|opkit.success|parameters"
