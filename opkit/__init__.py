@@ -89,6 +89,7 @@ from opkit.decorators.decorators import (
 from opkit.decorators.registry import Registry
 from opkit.errors import (
     AlreadyExists,
+    AlreadyOwned,
     ApiError,
     Conflict,
     CredentialsError,
@@ -97,6 +98,7 @@ from opkit.errors import (
     InvalidObject,
     LeadershipLost,
     NotFound,
+    NotSynced,
     OpkitError,
     PermanentError,
     Problem,
@@ -125,6 +127,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "AlreadyExists",
+    "AlreadyOwned",
     "ApiError",
     "BlockingCluster",
     "Body",
@@ -147,6 +150,7 @@ __all__ = [
     "Memo",
     "Meta",
     "NotFound",
+    "NotSynced",
     "Object",
     "OnLeave",
     "OnStuck",

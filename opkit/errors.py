@@ -9,8 +9,9 @@ The errors that opkit raises, and the two that handlers raise to steer it.
     ├── InvalidObject        an object does not fit the types of its class
     ├── BacklogError         the engine of a shared queue refuses its address, password or version
     │   └── BacklogUnavailable   it can't be reached: to be tried again
+    ├── NotSynced            a secondary resource has not been listed yet; also a TemporaryError
     └── ApiError             the API server refused, or did not answer
-        ├── Forbidden  NotFound  Conflict  AlreadyExists  Invalid  TooManyRequests
+        ├── Forbidden  NotFound  Conflict  AlreadyExists  AlreadyOwned  Invalid  TooManyRequests
         └── Unreachable      no answer: the request may or may not have been carried out
 
     TemporaryError           raised by handlers: fail now, come back after a delay of your own
@@ -174,7 +175,7 @@ class Forbidden(ApiError):
 
 
 class NotFound(ApiError):
-    """404: the object does not exist, or the server does not serve its kind."""
+    """404: the object does not exist. This includes objects of a kind whose CRD is not installed."""
 
     status, reason = 404, "NotFound"
 
@@ -198,6 +199,12 @@ class AlreadyExists(ApiError):
     """409: an object with this name already exists."""
 
     status, reason = 409, "AlreadyExists"
+
+
+class AlreadyOwned(ApiError):
+    """409: the object that was written with `owner=` is controlled by another object, and was left unchanged."""
+
+    status, reason = 409, "AlreadyOwned"
 
 
 class Invalid(ApiError):
@@ -247,6 +254,10 @@ class TemporaryError(Exception):
     def __init__(self, message: str = "", delay: float | None = None) -> None:
         super().__init__(message)
         self.delay = delay
+
+
+class NotSynced(OpkitError, TemporaryError):
+    """Raised by `secondary()` until the resource has been listed. The object is reconciled when the list arrives."""
 
 
 class PermanentError(Exception):
