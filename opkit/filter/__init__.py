@@ -22,6 +22,9 @@ the function unchanged:
 The values that they make are those of `opkit.filters.expressions`.
 """
 
+# This must stay a package: the former distribution `opkit` installed one here, which pip leaves in place and which
+# would hide a module of the same name.
+
 from __future__ import annotations
 
 from collections.abc import Callable
