@@ -9,6 +9,7 @@ lost in a crash. One line of JSON for the header, then one for each object.
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 import logging
 import os
@@ -17,14 +18,18 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from types import TracebackType
 
+from opkit.apiserver.state_migration import Migration
+from opkit.cluster.body import Raw
 from opkit.errors import OpkitError
+from opkit.simulation.kinds import definitions
 from opkit.simulation.kinds.kind import Kind
 from opkit.simulation.storage.records import Record
 from opkit.simulation.store import Store
 
 logger = logging.getLogger(__name__)
 
-_FORMAT = 1
+# New defaults or merge rules of built-in kinds change the format too, and need a migration.
+_FORMAT = 2
 # Seconds for which changes are collected: they come in bursts, and each save writes the whole state.
 _DELAY = 0.2
 
@@ -43,24 +48,58 @@ def load(path: Path, store: Store) -> bool:
     Versions go on from where they were; watching from an older one is answered with 410.
     """
     try:
-        lines = path.read_bytes().splitlines()
+        text = path.read_bytes()
     except FileNotFoundError:
         return False
     except OSError as error:
         raise StateError(f"the state file {path} can't be read: {error.strerror}") from None
+    migration = Migration()
     try:
-        header = json.loads(lines[0])
-        if header["opkit-state"] != _FORMAT or header["objects"] != len(lines) - 1:
-            raise ValueError("another format, or a part of it is missing")
-        for line in lines[1:]:
-            entry = json.loads(line)
-            store.restore((entry["group"], entry["plural"]), entry["object"], entry["version"])
-        store.version = header["version"] + _VERSION_GAP
-    except (ValueError, KeyError, IndexError, TypeError) as error:
-        raise StateError(f"the file {path} is not a state of the embedded API server: {error}") from None
-    # The file holds no history, so clients that watch from an earlier version have to list again.
-    store.compact()
+        header, entries = _parse(path, text)
+        for entry in entries:
+            key, body = (entry["group"], entry["plural"]), entry["object"]
+            store.restore(key, migration.migrate(key, body) if header["opkit-state"] == 1 else body, entry["version"])
+        store.resume(header["version"] + _VERSION_GAP)
+    except (ValueError, KeyError, IndexError, TypeError, AttributeError) as error:
+        raise StateError(
+            f"the file {path} is not a state of the embedded API server, or is damaged: {error}; "
+            "restore it from a backup, or give --data another path"
+        ) from None
+    if migration.changed:
+        backup = _back_up(path, text)
+        logger.warning("Migrated %d objects of the state file %s; the original is %s", migration.changed, path, backup)
     return True
+
+
+def _parse(path: Path, text: bytes) -> tuple[Raw, list[Raw]]:
+    """Return the header and the entries of a state file, with CRDs first."""
+    first, _, rest = text.partition(b"\n")
+    header, lines = json.loads(first), rest.splitlines()
+    number = header["opkit-state"]
+    if type(number) is not int or number < 1:
+        raise ValueError(f"{number!r} is not a format number")
+    if number > _FORMAT:
+        raise StateError(
+            f"the state file {path} was written by a newer opkit (format {number}; this one reads up to {_FORMAT}) "
+            "and is left unchanged; upgrade opkit, or give --data another path"
+        )
+    if header["objects"] != len(lines):
+        raise ValueError(f"it has {len(lines)} objects instead of {header['objects']}")
+    entries = [json.loads(line) for line in lines]
+    return header, sorted(entries, key=lambda entry: (entry["group"], entry["plural"]) != definitions.KEY)
+
+
+def _back_up(path: Path, text: bytes) -> Path:
+    """Copy a state file to a name derived from its content, so that no other backup is overwritten."""
+    backup = path.with_name(f"{path.name}.{hashlib.sha256(text).hexdigest()[:8]}.bak")
+    try:
+        _replace(backup, text)
+    except OSError as error:
+        raise StateError(
+            f"the state file {path} needs a migration, but its backup {backup} can't be written: {error.strerror}; "
+            "move the file to a writable directory with free space"
+        ) from None
+    return backup
 
 
 def open_store(path: Path | None, make: Callable[[bool], Store]) -> Store:

@@ -228,15 +228,25 @@ class Store:
                 yield kind, record
 
     def restore(self, key: Key, body: Raw, version: int) -> None:
-        """Put an object back as it was, without a rule applied. Only into a store made with `is_empty`."""
+        """Load a stored object without validation, after its CRD. Call `resume` after the last one."""
         kind = self._catalog[key]
         record = Record.of(body, version)
         if definitions.is_definition(kind):
-            self._catalog.install(definitions.kind_of(body))
+            # Objects older than an edited CRD may lack the defaults of its schema.
+            revised = version if body["metadata"].get("generation", 1) > 1 else 0
+            self._catalog.install(dataclasses.replace(definitions.kind_of(body), revised=revised))
         self._storage.put_back(kind.key, record)
-        # Only the garbage collector is told: it has to know the owners. Establishment would write statuses again.
+        # Nothing is collected yet, because the owner may be restored later.
         if self._garbage is not None:
-            self._garbage.notice(Commit(kind.key, record, body))
+            self._garbage.track(Commit(kind.key, record, body))
+
+    def resume(self, version: int) -> None:
+        """Continue at this resource version once all objects are restored."""
+        self.version = version
+        # No history was restored, so clients that watch from an earlier version have to list again.
+        self.compact()
+        if self._garbage is not None:
+            self._garbage.collect()
 
 
 def _check_fields(endpoint: Endpoint, selection: Selection) -> None:

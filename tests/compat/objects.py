@@ -23,7 +23,7 @@ def restore(cluster, stored):
             fields = {key: value for key, value in body.items() if key not in ("apiVersion", "kind")}
             cluster.store.restore((body["apiVersion"].rpartition("/")[0], plural), fields, version)
             cluster.store.version = max(cluster.store.version, version)
-    cluster.store.compact()
+    cluster.store.resume(cluster.store.version)
 
 
 def parent_operator():

@@ -35,6 +35,11 @@ class Garbage:
 
     def notice(self, commit: Commit) -> None:
         """Take note of a change, and collect what it makes collectable."""
+        self.track(commit)
+        self.collect()
+
+    def track(self, commit: Commit) -> None:
+        """Record a change for the next `collect`."""
         record = commit.record
         place = (commit.key, record.namespace, record.name)
         if commit.body is None:
@@ -45,9 +50,9 @@ class Garbage:
             owners = commit.body["metadata"].get("ownerReferences") or ()
             self._ownership.put(place, record.uid, frozenset(str(owner.get("uid")) for owner in owners))
             self._due.append(place)
-        self._run()
 
-    def _run(self) -> None:
+    def collect(self) -> None:
+        """Delete the objects that the tracked changes have left without an owner or a namespace."""
         # Called from one of its own writes: what follows from that is in the queue already.
         if self._is_running:
             return

@@ -33,6 +33,10 @@ def save(path, store):
     state.save(path, store.version, store.all_records())
 
 
+def reopen(path):
+    return state.open_store(path, lambda is_empty: new_store(is_empty=is_empty, collect_garbage=True))
+
+
 def test_state_comes_back(store, tmp_path):
     """
     All objects are as they were, with uid and version; custom resources are served and go on being checked.
@@ -44,6 +48,58 @@ def test_state_comes_back(store, tmp_path):
     shops = restored.endpoint("example.com", "v1", "shops")
     after = restored.patch(shops, "corner", "default", {"spec": {"size": 2}})
     assert after.version > store.version and after.body()["metadata"]["generation"] == 2
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["saved-order", "reversed"])
+def test_children_survive_a_restart_and_still_follow_their_owners(store, tmp_path, order):
+    shops, secrets = store.endpoint("example.com", "v1", "shops"), store.endpoint("", "v1", "secrets")
+
+    def child(name, *owners):
+        references = [{key: one[key] for key in ("apiVersion", "kind")} for one in owners]
+        for reference, owner in zip(references, owners, strict=True):
+            reference.update(name=owner["metadata"]["name"], uid=owner["metadata"]["uid"])
+        body = {"metadata": {"name": name, "ownerReferences": references}}
+        return secrets.decode(store.create(secrets, body, "default"))
+
+    shop = shops.decode(store.get(shops, "corner", "default"))
+    child("c", shop, child("a", child("b", shop)))
+    expected = everything(store)
+    child("orphan", shop | {"metadata": {"name": "gone", "uid": "gone"}})
+    state.save(tmp_path / "state", store.version, list(store.all_records())[::order])
+    restored = reopen(tmp_path / "state")
+    assert everything(restored) == expected
+    restored.delete(shops, "corner", "default")
+    assert restored.records(secrets) == []
+
+
+def test_a_terminating_namespace_still_waits_for_its_objects(tmp_path):
+    store = new_store(collect_garbage=True)
+    namespaces, secrets = store.endpoint("", "v1", "namespaces"), store.endpoint("", "v1", "secrets")
+    store.create(namespaces, {"metadata": {"name": "shop"}})
+    store.create(secrets, {"metadata": {"name": "a", "finalizers": ["example.com/a"]}}, "shop")
+    store.delete(namespaces, "shop", None)
+    save(tmp_path / "state", store)
+    restored = reopen(tmp_path / "state")
+    assert everything(restored) == everything(store)
+    restored.patch(secrets, "a", "shop", {"metadata": {"finalizers": None}})
+    assert restored.find(namespaces, "shop") is None
+
+
+def test_a_default_that_was_added_to_a_crd_survives_a_restart(store, tmp_path):
+    edited = DEFINITION.replace("color: {type: string}", "floor: {type: integer, default: 2}")
+    asyncio.run(manifests.apply(store, list(load_all(edited))))
+    save(tmp_path / "state", store)
+    for one in (store, reopen(tmp_path / "state")):
+        shops = one.endpoint("example.com", "v1", "shops")
+        assert shops.decode(one.get(shops, "corner", "default"))["spec"] == {"size": 1, "floor": 2}
+
+
+def test_a_newer_format_is_rejected_and_left_unchanged(tmp_path):
+    path, text = tmp_path / "state", b'{"opkit-state": 3}\n\xff'
+    path.write_bytes(text)
+    with pytest.raises(state.StateError, match=r"newer opkit \(format 3.*upgrade opkit"):
+        reopen(path)
+    assert path.read_bytes() == text and os.listdir(tmp_path) == ["state"]
 
 
 def test_versions_of_before_are_too_old(store, tmp_path):
@@ -67,7 +123,7 @@ def test_without_a_file_the_store_is_new(tmp_path):
     [
         pytest.param("", id="empty"),
         pytest.param("hello", id="text"),
-        pytest.param('{"opkit-state": 99, "objects": 0, "version": 1}', id="other-format"),
+        pytest.param('{"opkit-state": "x", "objects": 0, "version": 1}', id="no-format"),
         pytest.param('{"opkit-state": 1, "objects": 2, "version": 1}\n{}', id="cut"),
     ],
 )
@@ -75,7 +131,7 @@ def test_file_that_is_no_state_is_refused(tmp_path, text):
     """It is named, and left as it is."""
     path = tmp_path / "state"
     path.write_text(text)
-    with pytest.raises(state.StateError, match="state"):
+    with pytest.raises(state.StateError, match=r"not a state .* or is damaged"):
         state.open_store(path, lambda is_empty: new_store(is_empty=is_empty))
     assert path.read_text() == text
 
