@@ -35,7 +35,7 @@ class Argument:
 
 _ALL = (
     Argument("body", "opkit.Body", "The whole object: a dict with shortcuts such as `body.spec` and `body.name`. "
-             "You can also name it after the resource, as in `def reconcile(webapp)`.", Group.OBJECT),
+             "One parameter with a name of your choice receives it too, as in `def reconcile(webapp)`.", Group.OBJECT),
     Argument("spec", "dict[str, Any]", "Its `spec`; empty if there is none.", Group.OBJECT),
     Argument("status", "dict[str, Any]", "Its last known `status`; empty if there is none. To change it, use "
              "`patch.status`.", Group.OBJECT),

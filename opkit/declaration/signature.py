@@ -11,17 +11,20 @@ import dis
 import enum
 import functools
 import inspect
-import sys
+import logging
 import types
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from opkit.declaration.annotations import client_library, evaluated
 from opkit.declaration.arguments import Group, names
+from opkit.declaration.binding import bound_names, keeps_default, parameters_of
 from opkit.declaration.typed import Misfit, TypedArgument, joined, typed_argument
 from opkit.filters.expressions import FilterKind, FunctionFilter, function_name
 from opkit.schema.objects import Object
 from opkit.slotted import slotted
+
+logger = logging.getLogger("opkit.operator")
 
 _EDGE_TRIGGERED = frozenset({"old", "new", "diff", "type"})
 
@@ -49,9 +52,6 @@ _KNOWN_ELSEWHERE = {
     "client": "did you mean 'cluster'?",
     "api": "did you mean 'cluster'?",
     "log": "did you mean 'logger'?",
-    "obj": "did you mean 'body'?",
-    "object": "did you mean 'body'?",
-    "raw": "did you mean 'body'?",
     "metadata": "did you mean 'meta'?",
 }
 
@@ -142,8 +142,8 @@ def read_signature(
     """
     Read what a handler asks for, and find what is wrong with it.
 
-    A parameter of an unknown name receives the object if the name is one of the `words` for it; without them,
-    whatever its name is. `local` are the names of the function around it, if it stands in one.
+    One required parameter of an unknown name receives the object. A warning is logged if the name looks like a mistake
+    and is not one of the `words` for the object. `local` are the names of the enclosing function, if there is one.
     """
     if not callable(function):
         return Signature(problems=(f"{function!r} is not a function",))
@@ -153,7 +153,7 @@ def read_signature(
     # It is asked inside of the stream, where nothing may wait.
     if role is Role.SECONDARY and is_async(function):
         problems.append(f"{name}() is async; a {role.value} is called for each event and must be synchronous")
-    parameters = _parameters(function)
+    parameters = parameters_of(function)
     if parameters is None:
         return Signature(problems=(*problems, f"the parameters of {name}() can't be read; wrap it in a def"))
     reading = _Reading(function, role, words, local)
@@ -225,19 +225,6 @@ def _form(function: Any) -> str | None:
     return None
 
 
-def _parameters(function: Callable[..., Any]) -> list[inspect.Parameter] | None:
-    options: dict[str, Any] = {}
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        # Names that are only imported for type checkers must not keep a handler from being read.
-        options["annotation_format"] = annotationlib.Format.FORWARDREF
-    try:
-        return list(inspect.signature(function, **options).parameters.values())
-    except (TypeError, ValueError):
-        return None
-
-
 class _Reading:
     """The reading of one signature, a parameter at a time."""
 
@@ -247,6 +234,7 @@ class _Reading:
         self.local = local
         self.name = function_name(function)
         self.role = role
+        self.bound = bound_names(function)
         self.arguments: list[str] = []
         self.clients: list[tuple[str, str]] = []
         self.typed: list[TypedArgument] = []
@@ -260,6 +248,8 @@ class _Reading:
             self.reads_rest = _mentions(self.function, parameter.name)
         elif parameter.kind is parameter.VAR_POSITIONAL:
             pass  # handlers are called by name: nothing will be in it
+        elif parameter.name in self.bound:
+            pass  # the user's value stays, whatever the name and the annotation are
         elif parameter.kind is parameter.POSITIONAL_ONLY:
             self._problem(f"has the positional-only parameter {parameter.name!r}; arguments are passed by name")
         elif not self._take_annotation(parameter):
@@ -298,7 +288,7 @@ class _Reading:
 
     def _take_name(self, parameter: inspect.Parameter) -> None:
         name, optional = parameter.name, parameter.default is not parameter.empty
-        if name in self.role.known:
+        if name in self.role.known and not keeps_default(parameter):
             self.arguments.append(name)
         elif name in _EDGE_TRIGGERED and self.role is not Role.ACTIVITY:
             self._problem(
@@ -316,35 +306,43 @@ class _Reading:
                 f"takes {name!r}: decorate a function, a static method or the method of an instance,"
                 " as in opkit.reconcile(...)(instance.method)"
             )
-        elif self.words is not None and self.role.has_object and name not in self.words:
-            self._problem(
-                f"asks for {name!r}, which is neither an argument nor a name for {self.words.resource};"
-                f" {self._advice(name, self.words)}"
-            )
         else:
             self.others.append(name)
 
-    def _advice(self, name: str, words: ObjectWords) -> str:
-        """What an author may have meant."""
+    def _advice(self, name: str) -> str | None:
+        """Suggest a fix for a parameter name that looks like a mistake."""
+        if self.words is None or name in self.words:
+            return None
         if name in _KNOWN_ELSEWHERE:
             return _KNOWN_ELSEWHERE[name]
-        import difflib  # only mistakes need it
+        import difflib  # few handlers need it
 
-        plain = name.lower().replace("_", "")
-        by_plain = {known.replace("_", ""): known for known in sorted({*self.role.known, *words.words})}
-        if close := difflib.get_close_matches(plain, by_plain, n=1, cutoff=_ALIKE):
-            return f"did you mean {by_plain[close[0]]!r}?"
-        return f"the object is called 'body' or {words.shown!r}; {self._known()}"
+        close = difflib.get_close_matches(name.lower(), sorted(self.role.known), n=1, cutoff=_ALIKE)
+        return f"did you mean {close[0]!r}?" if close else None
 
     def finish(self) -> list[str]:
         if self.others and not self.role.has_object:
             self._problem(f"asks for {_listed(self.others)}, which is not available here; {self._known()}")
         elif len(self.others) > 1:
+            hints = [f"for {name!r}, {advice}" for name in self.others if (advice := self._advice(name))]
             self._problem(
                 f"asks for {_listed(self.others)}, but only one parameter may receive the object under a"
-                f" custom name; {self._known()}"
+                f" custom name; {'; '.join(hints) or self._known()}"
             )
+        elif self.others and self.words is not None:
+            self._check_object_name(self.others[0], self.words)
         return self.problems
+
+    def _check_object_name(self, name: str, words: ObjectWords) -> None:
+        """Warn about a parameter that receives the object, but is probably meant for something else."""
+        if name in words:
+            return
+        advice = self._advice(name)
+        if advice or "body" in self.arguments or any(not one.part for one in self.typed):
+            logger.warning(
+                "%s() receives the %s object as %r. If that is intended, name the parameter 'body' or %r; otherwise %s",
+                self.name, words.resource, name, words.shown, advice or self._known(),
+            )  # fmt: skip
 
     def _known(self) -> str:
         return f"the available arguments are {' '.join(sorted(self.role.known))}"

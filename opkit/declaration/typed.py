@@ -1,13 +1,14 @@
 """
 Typed arguments: parameters whose annotation is a model of the author's.
 
-Takes a parameter's annotation and what the handler is for; gives how its value is read, or what is wrong. Nothing here
-imports pydantic: an author who annotates with a model of it has imported it.
+Takes a parameter's annotation and what the handler is for; gives how its value is read, or what is wrong. pydantic is
+imported only to check a TypedDict.
 """
 
 from __future__ import annotations
 
 import dataclasses
+import logging
 import types
 import typing
 from collections.abc import Iterable
@@ -15,6 +16,8 @@ from typing import Any
 
 from opkit.schema.objects import Object, is_model
 from opkit.slotted import slotted
+
+logger = logging.getLogger("opkit.operator")
 
 _PARTS = ("spec", "status")
 
@@ -53,6 +56,11 @@ def typed_argument(
     own. `is_lenient` tells that the function is also called for objects that don't fit. Raises `Misfit`.
     """
     wanted, has_none = _without_none(annotation)
+    if cls is None and is_model(wanted) and issubclass(wanted, dict):
+        # A TypedDict also describes the plain dict, which is passed wherever it cannot serve as a model.
+        may_be_model = parameter in _PARTS and (has_none or not is_lenient)
+        if not (may_be_model and _can_validate(parameter, wanted)):
+            return None
     if isinstance(wanted, type) and issubclass(wanted, Object):
         if cls is not None and wanted is not cls:
             raise Misfit(f"annotated with {wanted.__name__}, but is called for objects of {cls.__name__}")
@@ -87,6 +95,19 @@ def joined(found: Iterable[TypedArgument]) -> tuple[TypedArgument, ...]:
         else one
         for one in found
     )
+
+
+def _can_validate(parameter: str, typed_dict: type) -> bool:
+    """Return whether pydantic is installed and supports a TypedDict, and log a warning if not."""
+    try:
+        from opkit.schema.models import adapter
+
+        adapter(typed_dict)
+    except (ImportError, TypeError) as error:
+        why = "install opkit-k8s[models] to validate it" if isinstance(error, ImportError) else error
+        logger.warning("`%s: %s` receives the plain dict, without validation: %s", parameter, typed_dict.__name__, why)
+        return False
+    return True
 
 
 def _part(parameter: str, cls: type[Object] | None) -> str | None:

@@ -15,6 +15,7 @@ import types
 from collections.abc import Callable
 from typing import Any, cast
 
+from opkit.declaration.binding import Kept, kept_arguments
 from opkit.flow.handlers.forks import end_child_of
 from opkit.flow.handlers.run import Run, current_run
 from opkit.flow.handlers.source import ObjectSource, Source, typed_values
@@ -30,6 +31,7 @@ class Invoker:
         self.pool = pool
         self._clients = clients
         self._runs: set[Run] = set()
+        self._kept: dict[Handler, Kept] = {}
 
     async def call(self, handler: Handler, source: Source, timeout: float | None = None) -> Any:
         """
@@ -83,16 +85,20 @@ class Invoker:
 
     def _bind(self, handler: Handler, function: Callable[..., Any], source: Source) -> dict[str, Any]:
         """What the signature asks for."""
+        kept = self._kept.get(handler)
+        if kept is None:
+            kept = self._kept[handler] = kept_arguments(handler.function)
         names = handler.arguments
         # Most `**_` are never looked at: nothing is made for them.
         if handler.takes_all and handler.wants_all(function):
-            names = frozenset(source.names())
+            names = frozenset(source.names()) - kept.always
         made, makers = source.__dict__, source.makers
         arguments = {}
         for name in names:
             if name not in made:
                 made[name] = makers[name](source)
-            arguments[name] = made[name]
+            if made[name] is not None or name not in kept.without_value:
+                arguments[name] = made[name]
         if handler.object_argument is not None:
             arguments[handler.object_argument] = source.body
         for parameter, library in handler.clients:

@@ -65,9 +65,10 @@ def problems(resource, name, **options):
         (("cronjobs.batch",), "cronjob"),
     ],
 )
-def test_the_resources_own_words_mean_the_object(resource, name):
+def test_the_resources_own_words_mean_the_object(resource, name, caplog):
     """Plural, singular, kind and kubectl's other names, with underscores or without."""
-    (found,) = plan_of(resource, name).resources
+    (found,) = plan_of(resource, f"body, {name}").resources
+    assert not caplog.messages
     assert found.controllers[0].reconcile.object_argument == name
 
 
@@ -78,7 +79,6 @@ def test_the_resources_own_words_mean_the_object(resource, name):
         ("sepc", "'spec'"),
         ("statsu", "'status'"),
         ("loger", "'logger'"),
-        ("webap", "'webapp'"),
         ("annotation", "'annotations'"),
         ("param", "functools.partial"),
         ("started", "'attempt'"),
@@ -86,14 +86,23 @@ def test_the_resources_own_words_mean_the_object(resource, name):
         ("dryrun", "admission"),
         ("stopped", "'stopping'"),
         ("api", "'cluster'"),
-        ("cm", "'body' or 'webapp'"),
-        ("x", "'body' or 'webapp'"),
     ],
 )
-def test_any_other_name_is_a_problem_that_helps(name, said):
-    """An argument of another name is told, with the nearest known one, or what there is instead."""
-    (message,) = problems(WEB, name)
-    assert f"'{name}'" in message and said in message and "webapps.v1.example.com" in message and "\n" not in message
+def test_a_name_that_looks_like_a_mistake_gets_advice(name, said, caplog):
+    """It is a problem next to another name for the object. Alone it receives the object, with a warning."""
+    (message,) = problems(WEB, f"webapp, {name}")
+    assert f"'{name}'" in message and said in message and "\n" not in message
+    assert plan_of(WEB, name).resources[0].controllers[0].reconcile.object_argument == name
+    (warning,) = caplog.messages
+    assert f"'{name}'" in warning and said in warning
+
+
+@pytest.mark.parametrize("name", ["obj", "object", "app", "cr", "db", "x", "_"])
+def test_the_object_parameter_may_have_any_name(name, caplog):
+    assert plan_of(WEB, name).resources[0].controllers[0].reconcile.object_argument == name
+    assert not caplog.messages
+    plan_of(WEB, f"body, {name}")
+    assert f"object as {name!r}" in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -107,9 +116,10 @@ def test_any_other_name_is_a_problem_that_helps(name, said):
     ids=["finalizer", "delete", "secondary", "poll"],
 )
 def test_every_decorator_with_objects(declare, right, wrong):
-    """Mappers are given the secondary, by its words; polls of each object the primary."""
+    """One parameter of any name receives the object, and a second one is a problem."""
     plan_of(WEB, right, declare=declare)
-    (message,) = problems(WEB, wrong, declare=declare)
+    plan_of(WEB, "obj", declare=declare)
+    (message,) = problems(WEB, f"{wrong}, {right}", declare=declare)
     assert f"asks for {wrong!r}" in message
 
 
