@@ -44,6 +44,7 @@ What authors import from here, and all others use:
     settings       what startup handlers may change
     settings_group a branch of them
     choices        the words that they take
+    operator_name  valid Lease and Event names, derived from `settings.name`
     queue          what an author needs for a queue of their own
     backlog        the same, for one that several processes share
     observer       and for one who looks on

@@ -17,9 +17,11 @@ from typing import TYPE_CHECKING, Any
 from opkit.choices import LeaderElectionMode
 from opkit.clock import Clock, WakefulClock
 from opkit.cluster.protocol import Cluster
+from opkit.declaration.binding import protect_bound
 from opkit.flow.assembly.leading import Leading
 from opkit.flow.leadership.lead import Lead
 from opkit.flow.observe.meters import Meters
+from opkit.operator_name import lease_name
 from opkit.plan.plan import Plan
 from opkit.settings import Settings
 from opkit.slotted import slotted
@@ -76,7 +78,7 @@ class Connections:
 
         cluster = RemoteCluster(
             settings=settings.touched_kopf,
-            logins=[handler.function for handler in self._plan.logins],
+            logins=[protect_bound(handler.function) for handler in self._plan.logins],
             chunk_size=settings.watch.chunk_size,
             server_timeout=settings.watch.server_timeout,
             keep_managed_fields=settings.watch.keep_managed_fields,
@@ -118,7 +120,7 @@ class Connections:
             return CustomElection(elector, self._clock(), leading.hear, leading.call_last)
         candidate = Candidate(
             settings=election,
-            lease=election.lease_name or settings.name,
+            lease=election.lease_name or lease_name(settings.name),
             whereabouts=self._given.whereabouts or Whereabouts.here(),
             random=self._random,
             shards=(election.scope or Shards()) if election.mode is LeaderElectionMode.SCOPED else None,

@@ -9,7 +9,6 @@ from __future__ import annotations
 import dataclasses
 import math
 import os
-import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -28,13 +27,6 @@ from opkit.settings_group import Group
 
 # Characters of a message that are shown to the outside.
 _LONGEST_SHOWN = 300
-
-
-# What servers take as the source of an Event.
-_QUALIFIED_NAME = re.compile(
-    r"((?=.{1,253}/)[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?"
-    r"(?=.{1,63}$)([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
-)
 
 
 @dataclasses.dataclass(eq=False, repr=False)
@@ -117,7 +109,8 @@ class LeaderElectionSettings(Group):
     """Whether one replica works, and who decides on that."""
 
     lease_name: str | None = None
-    """The Lease that replicas compete for; `None` means the operator's `name`."""
+    """The Lease that replicas compete for; `None` means the operator's `name`. If that is not a valid Lease name, it
+    is converted to lower case with dashes, and a hash is appended."""
 
     lease_namespace: str | None = None
     """The namespace of the Lease; `None` means that of the pod, or of the kubeconfig."""
@@ -247,11 +240,8 @@ class Settings(Group):
             raise ValueError(f"watch.chunk_size must be at least 1, not {self.watch.chunk_size}")
         if not self.name:
             raise ValueError("name must not be empty: it is the field manager of the operator's writes")
-        if not _QUALIFIED_NAME.fullmatch(self.name):
-            raise ValueError(
-                "name must be letters, digits, '-', '_' and '.', as in my-operator or example.com/my-operator, or no "
-                f"server takes the operator's Events, not {self.name!r}"
-            )
+        if not self.name.isprintable():
+            raise ValueError(f"name is a field manager, so it must have only printable characters, not {self.name!r}")
         times = {
             "reconcile.resync": self.reconcile.resync,
             "reconcile.timeout": self.reconcile.timeout,

@@ -74,23 +74,6 @@ def test_only_who_shares_by_shards_can_keep_less(mode, scope):
 
 
 @pytest.mark.parametrize(
-    ("name", "is_taken"),
-    [
-        ("opkit", True), ("Shop_1.x", True), ("example.com/shop", True), ("s" * 63, True),
-        ("my shop", False), ("shop-", False), ("Example.com/shop", False), ("s" * 64, False), ("a/b/c", False),
-    ],
-)  # fmt: skip
-def test_the_name_must_be_one_that_events_can_have(name, is_taken):
-    """Servers refuse Events from anybody else, and nobody would notice."""
-    settings = opkit.Settings(name=name)
-    if is_taken:
-        settings.check()
-    else:
-        with pytest.raises(ValueError, match="name must be letters"):
-            settings.check()
-
-
-@pytest.mark.parametrize(
     ("group", "name", "value", "said"),
     [
         ("parallel", "limit", "4", "the setting 'limit' must be an integer, not '4'"),

@@ -133,10 +133,10 @@ class Event(Protocol):
     """
     Posts a Kubernetes Event about the handled object, or `about` another one. Returns at once.
 
-    `reason` is one word in CamelCase, `type` is `Normal` or `Warning`, and a message of more than 1024 bytes is cut.
-    `action` is what was done or tried, one word too, by default the name of the handler; `related` is a second object
-    that plays a part. Objects are typed ones, or bodies with their kind and name. Raises `ValueError` for what no
-    server would take.
+    `type` is `Normal` or `Warning`. `action` is what was done or tried, by default the name of the handler. `reason`
+    and `action` are by convention one word in CamelCase; they are truncated to 128 bytes, and the message to 1024.
+    `related` is a second object that plays a part. Objects are typed ones, or bodies with their kind and name. Raises
+    `ValueError` for another type, an empty reason or action, or an object without a kind or a name.
     """
 
     def __call__(

@@ -62,11 +62,10 @@ def event(
     is_ours: bool = False,
     on_loss: Callable[[], None] | None = None,
 ) -> Event:
-    """Make one. A message that is too long is cut; anything else that no server would take raises `ValueError`."""
+    """Build an Event, truncating long strings. Raise `ValueError` for anything else that a server would reject."""
     if type not in _TYPES:
         raise ValueError(f"the type of an event must be Normal or Warning, not {type!r}")
-    _check_word("reason", reason)
-    _check_word("action", action)
+    reason, action = _required("a reason", reason), _required("an action", action)
     return Event(
         reference_to(about), identity(dict(about)), type, reason, action, cut(str(message)),
         reference_to(related) if related is not None else None, is_ours, on_loss,
@@ -108,10 +107,9 @@ def cut(text: str, longest: int = _LONGEST_MESSAGE) -> str:
     return text.encode("utf-8", "replace")[:longest].decode("utf-8", "ignore")
 
 
-def _check_word(what: str, word: str) -> None:
-    if not isinstance(word, str) or not word:
-        raise ValueError(f"an event needs {'an' if what == 'action' else 'a'} {what}: one word in CamelCase")
-    if len(word.split()) != 1 or word != word.strip():
-        raise ValueError(f"the {what} of an event must be one word in CamelCase, without spaces, not {word!r}")
-    if len(word.encode("utf-8", "replace")) > _LONGEST_WORD:
-        raise ValueError(f"the {what} of an event must not be longer than {_LONGEST_WORD} bytes")
+def _required(what: str, value: object) -> str:
+    """Return a reason or an action within the server's length limit."""
+    if not value:
+        raise ValueError(f"an event needs {what}, by convention one word in CamelCase")
+    # `str()` would turn a member of a string enum into its name.
+    return cut(value if isinstance(value, str) else str(value), _LONGEST_WORD)

@@ -28,6 +28,7 @@ from opkit.flow.writer.event import Event, cut, event
 from opkit.flow.writer.event_backlog import Backlog
 from opkit.flow.writer.event_series import Series, SeriesBook
 from opkit.flow.writer.writer import Writer
+from opkit.operator_name import reporting_component
 
 logger = logging.getLogger("opkit.events")
 
@@ -39,6 +40,7 @@ _PAUSE = 60.0
 # Seconds until a server that had no time, or gave no answer, is asked again, +-25 %; and how often it is.
 _RETRY, _TRIES = 10.0, 12
 
+_LONGEST_MANAGER = 128
 _LONGEST_INSTANCE = 128
 
 
@@ -64,6 +66,8 @@ class EventRecorder:
         self._own_writer = writer.unobserved()
         self._clock = clock
         self._source = source
+        self._component = reporting_component(source)
+        self._manager = cut(source, _LONGEST_MANAGER)
         self._instance = cut(os.environ.get("POD_NAME") or platform.node() or source, _LONGEST_INSTANCE)
         self._random = random or _RANDOM
         self._book = SeriesBook(source)
@@ -158,7 +162,7 @@ class EventRecorder:
                 series.written = 0  # Events expire, an hour after the last change by default
         count, body = series.count, self._body(series)
         try:
-            await self._writer_of(series).create(_EVENTS, body, series.event.namespace, manager=self._source)
+            await self._writer_of(series).create(_EVENTS, body, series.event.namespace, manager=self._manager)
         except AlreadyExists:
             await self._adopt(series, body)
         else:
@@ -185,7 +189,7 @@ class EventRecorder:
 
     async def _patch(self, series: Series, patch: Raw) -> Raw:
         return await self._writer_of(series).patch(
-            _EVENTS, series.name, series.event.namespace, patch, manager=self._source
+            _EVENTS, series.name, series.event.namespace, patch, manager=self._manager
         )
 
     def _writer_of(self, series: Series) -> Writer:
@@ -223,7 +227,7 @@ class EventRecorder:
             "lastTimestamp": _seconds(series.last),
             "count": series.count,
             "source": {"component": self._source},
-            "reportingComponent": self._source,
+            "reportingComponent": self._component,
             "reportingInstance": self._instance,
         }
         if told.related is not None:

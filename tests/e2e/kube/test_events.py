@@ -41,6 +41,25 @@ def events(things, group="api/v1", namespace=None):
     return things.api.get(f"/{group}/namespaces/{namespace or things.namespace}/events").ok(200)["items"]
 
 
+def test_an_operator_name_and_a_reason_may_have_spaces(kube, things, registry):
+    @opkit.startup(registry=registry)
+    def configure(settings):
+        settings.name = "Shop Operator"
+        settings.leader_election.mode = "single"
+        settings.leader_election.lease_namespace = things.namespace
+
+    @opkit.reconcile(*TALES, registry=registry)
+    async def reconcile(event):
+        event("Scaled up", "to 3 replicas", action="Scale up")
+
+    things.create("a")
+    with Running(registry, kube.kubeconfig, namespaces=[things.namespace]):
+        eventually(lambda: any(one["reason"] == "Scaled up" for one in events(things)), 20)
+    (event,) = [one for one in events(things) if one["reason"] == "Scaled up"]
+    assert event["source"]["component"] == event["metadata"]["managedFields"][0]["manager"] == "Shop Operator"
+    assert event["reportingComponent"] == "shop-operator"
+
+
 def test_ten_thousand_equal_events_are_hardly_any_writes(kube, things, registry, kubectl):
     """And their exact count is there when the operator has stopped, for readers of both APIs and for people."""
 

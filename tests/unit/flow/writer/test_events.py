@@ -29,12 +29,7 @@ def told(reason="A", message="text", type="Normal", action="Act", uid="u1", **op
     [
         ({"type": "Error"}, "Normal or Warning"),
         ({"reason": ""}, "needs a reason"),
-        ({"reason": "all is well"}, "without spaces"),
-        ({"reason": "Well\n"}, "without spaces"),
-        ({"reason": "R" * 129}, "128 bytes"),
-        ({"reason": "ä" * 65}, "128 bytes"),
         ({"action": ""}, "needs an action"),
-        ({"action": "to act"}, "without spaces"),
         ({"related": {"kind": "Web"}}, "a kind and a name"),
         ({"related": "web"}, "a kind and a name"),
     ],
@@ -45,6 +40,12 @@ def test_what_no_server_would_take_is_refused(wrong, text):
     with pytest.raises(ValueError, match=text) as raised:
         told(**wrong)
     assert "\n" not in str(raised.value)
+
+
+@pytest.mark.parametrize(("given", "sent"), [("Scaled up", "Scaled up"), ("ä" * 65, "ä" * 64), (404, "404")])
+def test_reason_and_action_may_have_spaces_and_are_truncated(given, sent):
+    made = told(reason=given, action=given)
+    assert made.reason == made.action == sent
 
 
 def test_a_long_message_is_cut_between_characters():

@@ -1,0 +1,27 @@
+"""Derive the names that Kubernetes restricts from the operator's name, which can be any printable string."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+
+_SUBDOMAIN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"
+_QUALIFIED_NAME = rf"((?=.{{1,253}}/){_SUBDOMAIN}/)?(?=.{{1,63}}$)([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
+
+
+def lease_name(operator: str) -> str:
+    """Return the default name of an operator's Lease. It must never change: replicas of two releases share it."""
+    if len(operator) <= 253 and re.fullmatch(_SUBDOMAIN, operator):
+        return operator
+    # The hash keeps operators with similar names from competing for one Lease.
+    return f"{_dns_label(operator)}-{hashlib.sha256(operator.encode()).hexdigest()[:8]}"
+
+
+def reporting_component(operator: str) -> str:
+    """Return the `reportingComponent` of an operator's Events, which must be a qualified name."""
+    return operator if re.fullmatch(_QUALIFIED_NAME, operator) else _dns_label(operator)
+
+
+def _dns_label(name: str) -> str:
+    """Convert a name to a DNS label that leaves space for a hash."""
+    return "-".join(re.findall("[a-z0-9]+", name.lower()))[:54].rstrip("-") or "operator"
