@@ -317,7 +317,9 @@ class _Reading:
             return _KNOWN_ELSEWHERE[name]
         import difflib  # few handlers need it
 
-        close = difflib.get_close_matches(name.lower(), sorted(self.role.known), n=1, cutoff=_ALIKE)
+        # With another first letter it is more likely another word: `item` is not a misspelled `term`.
+        candidates = sorted(known for known in self.role.known if known[0] == name[0].lower())
+        close = difflib.get_close_matches(name.lower(), candidates, n=1, cutoff=_ALIKE)
         return f"did you mean {close[0]!r}?" if close else None
 
     def finish(self) -> list[str]:

@@ -97,7 +97,7 @@ def test_a_name_that_looks_like_a_mistake_gets_advice(name, said, caplog):
     assert f"'{name}'" in warning and said in warning
 
 
-@pytest.mark.parametrize("name", ["obj", "object", "app", "cr", "db", "x", "_"])
+@pytest.mark.parametrize("name", ["obj", "object", "app", "cr", "db", "item", "batch", "x", "_"])
 def test_the_object_parameter_may_have_any_name(name, caplog):
     assert plan_of(WEB, name).resources[0].controllers[0].reconcile.object_argument == name
     assert not caplog.messages
