@@ -36,14 +36,17 @@ def by_resource_version(new: Raw, old: Raw, finalizers: Collection[str] = ()) ->
 
 def by_generation(new: Raw, old: Raw, finalizers: Collection[str] = ()) -> bool:
     """
-    Changes of what the author of the object wants: its spec, its deletion, and our finalizers on it.
+    Accept changes of an object's spec, its deletion, and our finalizers on it.
 
-    Kinds without a generation (Pods, ConfigMaps, ...) don't tell such changes from others: all are accepted.
+    Every update is accepted for Pods, and for kinds without a generation, such as ConfigMaps.
     """
     now, before = new.get("metadata") or {}, old.get("metadata") or {}
     generation, earlier = now.get("generation"), before.get("generation")
     # A lower one is news too: the database was restored, and holds another spec than the one that was seen.
     if generation is None or earlier is None or generation != earlier:
+        return True
+    # Only newer servers give Pods a generation, and it does not count changes of the phase.
+    if new.get("kind") == "Pod" and new.get("apiVersion") == "v1":
         return True
     # The run will put a lost finalizer back.
     if _misses_any(now, finalizers) or _misses_any(before, finalizers):
