@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from opkit.choices import QueueStrategy
 from opkit.cluster.resource import ResourceSelector
 from opkit.declaration.declarations import (
     Activity,
@@ -62,26 +61,19 @@ def compile_plan(
     """
     Compile all declarations of a registry; `mistakes` are what its decorators could not make one of.
 
-    `settings` decide what a plan may hold: a queue of the author's own serves one controller per resource.
+    `settings` decide what a plan may hold: a custom queue serves only one controller.
     Raises `RegistrationError` with every problem.
     """
     compiler = _Compiler(declarations)
     for mistake in mistakes:
         compiler.problems.add(mistake.place, mistake.message)
-    queue = (settings or Settings()).queue
-    # One object can't be the queue of two controllers: each has to know its own. One that is shared does.
-    plan = compiler.plan(one_controller=not (_is_ours(queue.strategy) or queue.is_shared))
+    plan = compiler.plan()
     if found := [*compiler.problems, *find_problems(plan.resources, settings or Settings())]:
         raise RegistrationError(found)
     # An operator without handlers would start, do nothing, and look healthy.
     if not plan.resources:
         raise RegistrationError([_nothing_to_reconcile(declarations)])
     return plan
-
-
-def _is_ours(queue: object) -> bool:
-    """Whether it is a queue of opkit's, of which every controller gets one."""
-    return isinstance(queue, str) and queue in tuple(QueueStrategy)
 
 
 def _nothing_to_reconcile(declarations: tuple[Declaration, ...]) -> Problem:
@@ -100,7 +92,7 @@ class _Compiler:
         self._groups: list[Group] = []
         self._strays: list[Group] = []
 
-    def plan(self, *, one_controller: bool) -> Plan:
+    def plan(self) -> Plan:
         self._name_resources()
         self._make_groups()
         for declaration in self._declarations:
@@ -112,7 +104,7 @@ class _Compiler:
             strays.plan()
         definitions = compile_definitions(declared_classes(self._declarations), self.problems)
         return Plan(
-            resources=named_for_metrics([group.plan(one_controller=one_controller) for group in self._groups]),
+            resources=named_for_metrics([group.plan() for group in self._groups]),
             startup=self._activities(Activity.STARTUP),
             shutdown=self._activities(Activity.SHUTDOWN),
             logins=self._activities(Activity.LOGIN),

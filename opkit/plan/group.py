@@ -57,8 +57,8 @@ class Group:
             case PollDeclaration():
                 self.polls.append(declaration)
 
-    def plan(self, *, one_controller: bool = False) -> ResourcePlan:
-        """Compile the group. `one_controller` refuses a second one, as a queue of the author's own does."""
+    def plan(self) -> ResourcePlan:
+        """Compile the group."""
         names = [self._name(declaration) for declaration in self.reconciles]
         filters = [one for one in self.filters if self._knows(one, f"filter.{one.kind}", names)]
         for one in self.filters:
@@ -75,8 +75,6 @@ class Group:
             for declaration, name in zip(self.reconciles, names, strict=True)
         )
         self._find_duplicates(controllers)
-        if one_controller:
-            self._find_second_controller()
         return ResourcePlan(
             resource=self.resource,
             controllers=controllers,
@@ -188,14 +186,6 @@ class Group:
                         " name this one with controller=",
                     )
                     break
-
-    def _find_second_controller(self) -> None:
-        for declaration in self.reconciles[1:]:
-            self.problems.add(
-                declaration.place,
-                f"a second controller for {self.resource} (besides {self.reconciles[0].place}) needs a queue"
-                " of its own, but settings.queue.strategy is one object; use opkit.QueueStrategy.IN_MEMORY",
-            )
 
     def _finalizers(self) -> tuple[Finalizer, ...]:
         found: dict[str, FinalizerDeclaration] = {}

@@ -1,24 +1,22 @@
-"""
-Shared queues: what can't be done by workers that read an object, run its handler and forget it.
-
-Takes compiled resources; gives the problems.
-"""
+"""Find the handlers that cannot work with a shared or custom queue."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from opkit.choices import ReconcileStrategy, Role
+from opkit.choices import QueueStrategy, ReconcileStrategy, Role
 from opkit.errors import Problem
 from opkit.plan.parts import ControllerPlan, Handler, ResourcePlan
 from opkit.settings import Settings
 
 
 def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iterator[Problem]:
-    """What a shared queue can't tell apart, and what needs a watch where the handler runs, if only others watch."""
+    """Check the resources against the queue settings, which startup handlers can change after compilation."""
     resources = list(resources)
     if settings.queue.is_shared:
         yield from _of_versions(resources)
+    elif settings.queue.strategy not in tuple(QueueStrategy):
+        yield from _of_custom_queue(resources)
     if settings.queue.role is Role.ALL:
         return
     for resource in resources:
@@ -26,6 +24,19 @@ def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iter
             yield from _of_handler(finalizer.handler)
         for controller in resource.controllers:
             yield from _of_controller(controller, settings)
+
+
+def _of_custom_queue(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
+    """Reject all controllers but the first: requests name no controller, so each would drop those of the others."""
+    controllers = [(one, resource.resource) for resource in resources for one in resource.controllers]
+    for controller, resource in controllers[1:]:
+        first, first_resource = controllers[0]
+        yield Problem(
+            controller.reconcile.file, controller.reconcile.line,
+            f"a second controller for {resource} (besides {first.name!r} for {first_resource}) needs a queue of its "
+            "own, but settings.queue.strategy is one object; use opkit.QueueStrategy.IN_MEMORY, or run each "
+            "controller in a separate operator",
+        )  # fmt: skip
 
 
 def _of_controller(controller: ControllerPlan, settings: Settings) -> Iterator[Problem]:
