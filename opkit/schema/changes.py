@@ -20,13 +20,13 @@ from opkit.schema.structural import Structure
 Schema = dict[str, Any]
 
 
-def changes(stored: Any, wanted: Any) -> dict[str, Any]:
+def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any]:
     """
-    A merge patch from the stored part to a model of it; empty if nothing differs.
+    Return a merge patch from the stored part to a model of it; empty if nothing differs.
 
-    What the author has set is written also where it is the default, since nobody fills in a status. Conditions are
-    changed by the handler's `conditions`, so an empty list of them says nothing. Raises `ValueError` for what no API
-    server would take.
+    With `defaults`, fields that the stored part lacks are written with their default, because the server fills in
+    none under `status`. Otherwise only those that were set explicitly are. An empty list of conditions is ignored:
+    the handler's `conditions` changes them. Raises `ValueError` for a value that no API server would accept.
     """
     type_: Any = type(wanted)
     after = models.written(type_, wanted)
@@ -42,7 +42,10 @@ def changes(stored: Any, wanted: Any) -> dict[str, Any]:
     except models.Mismatch:
         before = stored  # of an older release perhaps: what is known of it by now has to go
     before = {key: value for key, value in before.items() if key in after or key not in left_alone}
-    return _of_objects(before, after, stored, models.given(type_, wanted), _schema(type_))
+    given = after if defaults else models.given(type_, wanted)
+    # Conditions may belong to other controllers, so their optional fields are not filled in.
+    given = {key: value for key, value in given.items() if key not in _conditions(type_) or key not in stored}
+    return _of_objects(before, after, stored, given, _schema(type_))
 
 
 @functools.cache
@@ -58,7 +61,7 @@ def _conditions(type_: Hashable) -> tuple[str, ...]:
 
 
 def _of_objects(before: Schema, after: Schema, stored: Schema, given: Schema, schema: Schema) -> dict[str, Any]:
-    """`given` is what the author has set by name, with what was set in it."""
+    """Return the patch for one object. The fields in `given` must be stored even if they equal their default."""
     known = schema.get("properties", before)
     patch: dict[str, Any] = {key: None for key in before if key not in after and key in stored and key in known}
     for key, value in after.items():
@@ -71,9 +74,18 @@ def _of_objects(before: Schema, after: Schema, stored: Schema, given: Schema, sc
             changed = _of_objects(old, value, stored[key], inner if isinstance(inner, dict) else {}, field)
             if changed:
                 patch[key] = changed
-        elif key not in before or old != value or (key in given and key not in stored):
+        elif key not in before or old != value or _lacks(stored.get(key), given.get(key)):
             patch[key] = _kept(value, stored.get(key), field)
     return patch
+
+
+def _lacks(stored: Any, given: Any) -> bool:
+    """Return whether a given value, or a field at any depth of it, is not stored."""
+    if isinstance(given, dict) and isinstance(stored, dict):
+        return any(_lacks(stored.get(key), one) for key, one in given.items())
+    if isinstance(given, list) and isinstance(stored, list):
+        return any(map(_lacks, stored, given))
+    return stored is None and given is not None
 
 
 def _kept(value: Any, stored: Any, schema: Schema) -> Any:

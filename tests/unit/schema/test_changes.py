@@ -1,6 +1,7 @@
 """From a stored object to a model: only what differs is written, and unknown fields stay."""
 
 import copy
+import dataclasses
 import datetime
 from typing import Annotated, Any
 
@@ -66,8 +67,8 @@ class Status(BaseModel):
     ],
 )
 def test_changes(stored, change, patch):
-    """The merge patch for a status that is as a model says."""
-    assert changes(stored, Status(**change)) == patch
+    """Without defaults, the patch has only what differs or was set explicitly."""
+    assert changes(stored, Status(**change), defaults=False) == patch
 
 
 def test_a_stored_part_that_does_not_fit():
@@ -96,7 +97,7 @@ def test_conditions_are_left_to_those_who_set_them():
     stored = {"ready": 1, "conditions": [one]}
     assert changes(stored, Ready(ready=2)) == {"ready": 2}
     assert changes(stored, read(Ready, stored, "status")) == {}
-    assert changes({}, Ready(conditions=[opkit.Condition(**one)])) == {"conditions": [one]}
+    assert changes({}, Ready(conditions=[opkit.Condition(**one)])) == {"ready": 0, "conditions": [one]}
 
 
 def test_a_time_without_its_zone():
@@ -188,3 +189,29 @@ def test_there_and_back(data):
 def test_what_is_read_is_the_authors_own(type_, is_shared):
     """Where pydantic would hand on a part of the stored object, it is copied before."""
     assert may_share(type_) is is_shared
+
+
+@dataclasses.dataclass
+class Progress:
+    phase: str = "Pending"
+    message: str | None = None
+
+
+class Rollout(BaseModel):
+    ready: bool = False
+    progress: Progress = Progress()
+    ports: list[Port] = []
+
+
+@pytest.mark.parametrize("stored", [None, {}, {"ready": None, "progress": {}, "ports": [{"name": "a"}]}])
+def test_defaults_are_written_once(stored):
+    wanted = Rollout(ports=[Port(name="a")])
+    after = merge(stored or {}, changes(stored, wanted))
+    assert after == {"ready": False, "progress": {"phase": "Pending"}, "ports": [{"name": "a", "port": 80}]}
+    assert changes(after, wanted) == {}
+
+
+def test_an_assigned_status_has_its_defaults():
+    patch = opkit.Patch()
+    patch.status = Progress(message="waiting")
+    assert patch == {"status": {"phase": "Pending", "message": "waiting"}}
