@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from opkit.cluster.placeholder import Placeholder
+
 Raw = dict[str, Any]
 """A decoded JSON object. Treated as read-only everywhere inside opkit."""
 
@@ -71,6 +73,14 @@ def is_deleting(raw: Raw) -> bool:
     return bool((raw.get("metadata") or {}).get("deletionTimestamp"))
 
 
+def _map_at(parent: Raw, key: str) -> Raw:
+    """Return the map in a field, or a placeholder if the field is absent or null."""
+    found = parent.get(key)
+    if found is None:
+        return Placeholder.at(parent, key)
+    return found if isinstance(found, dict) else found or {}
+
+
 class Meta(dict[str, Any]):
     """An object's metadata: a plain dict with kopf's shortcuts."""
 
@@ -88,11 +98,11 @@ class Meta(dict[str, Any]):
 
     @property
     def labels(self) -> dict[str, str]:
-        return self.get("labels") or {}
+        return _map_at(self, "labels")
 
     @property
     def annotations(self) -> dict[str, str]:
-        return self.get("annotations") or {}
+        return _map_at(self, "annotations")
 
     @property
     def creation_timestamp(self) -> str | None:
@@ -103,11 +113,16 @@ class Meta(dict[str, Any]):
         return self.get("deletionTimestamp")
 
 
+class _AbsentMeta(Placeholder, Meta):
+    """Represent the metadata of a body that has none yet."""
+
+
 class Body(dict[str, Any]):
     """
     An object: a plain dict with kopf's shortcuts.
 
-    What is absent or null reads as empty: `body.spec`, `body.labels` and the like are always dicts.
+    What is absent or null reads as empty: `body.spec`, `body.labels` and the like are always dicts. Editing
+    them changes the body; reading them does not.
     """
 
     @classmethod
@@ -126,34 +141,38 @@ class Body(dict[str, Any]):
     @property
     def metadata(self) -> Meta:
         meta = self.get("metadata")
-        return meta if isinstance(meta, Meta) else Meta(meta or {})
+        if meta is None:
+            return _AbsentMeta.at(self, "metadata")
+        if not isinstance(meta, Meta):
+            meta = self["metadata"] = Meta(meta)
+        return meta
 
     meta = metadata
 
     @property
     def spec(self) -> dict[str, Any]:
-        return self.get("spec") or {}
+        return _map_at(self, "spec")
 
     @property
     def status(self) -> dict[str, Any]:
-        return self.get("status") or {}
+        return _map_at(self, "status")
 
     @property
     def name(self) -> str | None:
-        return self.metadata.name
+        return metadata(self).get("name")
 
     @property
     def namespace(self) -> str | None:
-        return self.metadata.namespace
+        return metadata(self).get("namespace")
 
     @property
     def uid(self) -> str | None:
-        return self.metadata.uid
+        return metadata(self).get("uid")
 
     @property
     def labels(self) -> dict[str, str]:
-        return self.metadata.labels
+        return _map_at(self.get("metadata") or self.metadata, "labels")
 
     @property
     def annotations(self) -> dict[str, str]:
-        return self.metadata.annotations
+        return _map_at(self.get("metadata") or self.metadata, "annotations")
