@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit.clock import Clock, LoopClock, moment, time_of
+from opkit.cluster import namespace_patterns
 from opkit.cluster.protocol import Cluster
 from opkit.cluster.resource import Resource, ResourceSelector
 from opkit.connections import Connections, Given
@@ -75,7 +76,7 @@ class Operator:
     """
     An operator that runs the handlers of a registry.
 
-    `namespaces` are names or patterns (as in kopf: `shop-*,!shop-test`); without any, or with `clusterwide`, all
+    `namespaces` are names, lists (`a,b`) or patterns (`shop-*,!shop-test`); without any, or with `clusterwide`, all
     namespaces are served. Startup handlers may still change the settings given here; after that they are frozen.
     """
 
@@ -114,7 +115,7 @@ class Operator:
             raise TypeError(f"namespaces must be a collection of names, as in [{namespaces!r}]")
         self.settings = settings or Settings()
         self.plan: Plan = (registry or default_registry()).compile(self.settings)
-        self._namespaces = frozenset(namespaces)
+        self._namespaces = frozenset(namespace_patterns.split(namespaces))
         # As kopf, but without its warning: no namespace means all of them.
         self._clusterwide = clusterwide or not namespaces
         self._clock = clock

@@ -20,6 +20,7 @@ and what they are made of:
 
     failure        errors as one line and an exit status
     connecting     which cluster is meant
+    namespaces     the values of -n
     doors          what is served to the outside, and where
     dev_page       where the page of `opkit dev` is, and who opens it
     installing     how an operator is put into a cluster

@@ -11,6 +11,7 @@ from opkit.cli.asking import Unknown
 from opkit.cli.connecting import chosen_cluster
 from opkit.cli.failure import told_plainly
 from opkit.cli.kopf_traces import FINALIZER, PREFIXES, Names, Traces, other_prefixes
+from opkit.cli.namespaces import namespace_names
 from opkit.cluster.body import Raw, is_deleting, metadata, reference
 from opkit.cluster.remote import RemoteCluster
 from opkit.cluster.resource import Resource, ResourceSelector
@@ -23,7 +24,14 @@ _TRIES = 10
 @click.command("adopt-from-kopf")
 @click.argument("resource")
 @click.argument("names", metavar="[NAME]...", nargs=-1)
-@click.option("-n", "--namespace", "namespaces", multiple=True, help="A namespace. May be repeated.")
+@click.option(
+    "-n",
+    "--namespace",
+    "namespaces",
+    multiple=True,
+    callback=namespace_names,
+    help="Namespaces, separated by commas. May be repeated.",
+)
 @click.option("-A", "--all-namespaces", "everywhere", is_flag=True, help="The objects of all namespaces.")
 @click.option("--yes", is_flag=True, help="Remove it. Without this, it is only shown.")
 @click.option("--finalizer", "finalizers", multiple=True, help="Another finalizer, if settings.persistence had one.")

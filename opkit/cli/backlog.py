@@ -11,6 +11,7 @@ import click
 
 from opkit.backlog import Backlog, Counts, Waiting
 from opkit.cli.failure import told_plainly
+from opkit.cli.namespaces import namespace_names
 from opkit.cli.queueing import backlog_options
 from opkit.state.words import duration, one_line, table
 
@@ -18,14 +19,21 @@ from opkit.state.words import duration, one_line, table
 @click.command()
 @click.argument("resource", required=False)
 @click.argument("name", required=False)
-@click.option("-n", "--namespace", metavar="NS", help="Only objects of this namespace.")
+@click.option(
+    "-n",
+    "--namespace",
+    metavar="NS",
+    multiple=True,
+    callback=namespace_names,
+    help="Only objects in these namespaces, separated by commas. May be repeated.",
+)
 @click.option("--limit", type=click.IntRange(min=1), default=20, show_default=True, help="Show so many entries.")
 @click.option("--forget", metavar="CONTROLLER", help="Remove what waits for a controller that there is no more.")
 @click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True)
 @click.option("--json", "output", flag_value="json", help="The same as --output json.")
 @backlog_options
 def backlog(
-    backlog: Backlog | None, resource: str | None, name: str | None, namespace: str | None, limit: int,
+    backlog: Backlog | None, resource: str | None, name: str | None, namespace: tuple[str, ...], limit: int,
     forget: str | None, output: str,
 ) -> None:  # fmt: skip
     """
@@ -40,7 +48,7 @@ def backlog(
     def is_chosen(one: Waiting) -> bool:
         entry = one.entry
         is_of_kind = resource is None or _means(resource, entry.resource)
-        return is_of_kind and name in (None, entry.name) and namespace in (None, entry.namespace)
+        return is_of_kind and name in (None, entry.name) and (not namespace or entry.namespace in namespace)
 
     async def ask() -> tuple[Mapping[tuple[str, str], Counts], Sequence[Waiting]]:
         await backlog.open()
@@ -50,7 +58,7 @@ def backlog(
             counts = await backlog.counts()
             kinds = sorted({kind for kind, _ in counts if resource is None or _means(resource, kind)})
             # A name is not what an engine finds entries by: all of the kind are looked through.
-            some = limit + 1 if name is None and namespace is None else sum(map(_total, counts.values())) + 1
+            some = limit + 1 if name is None and not namespace else sum(map(_total, counts.values())) + 1
             found = [one for kind in kinds for one in await backlog.waiting(kind, limit=some)]
             return {place: one for place, one in counts.items() if place[0] in kinds}, found
         finally:

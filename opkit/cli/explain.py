@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from opkit.cli.asking import Running, asking
+from opkit.cli.namespaces import one_namespace
 from opkit.state.told import told
 from opkit.state.words import because, duration, moment, one_line
 
@@ -18,7 +19,12 @@ from opkit.state.words import because, duration, moment, one_line
 @click.command()
 @click.argument("resource")
 @click.argument("name")
-@click.option("-n", "--namespace", help="Its namespace; can be left out if there is only one object of that name.")
+@click.option(
+    "-n",
+    "--namespace",
+    callback=one_namespace,
+    help="Its namespace; can be left out if there is only one object of that name.",
+)
 @click.option("-f", "--follow", is_flag=True, help="Go on with what happens from now on.")
 @click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True)
 @asking

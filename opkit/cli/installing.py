@@ -16,6 +16,7 @@ import click
 
 from opkit.choices import LeaderElectionMode
 from opkit.cli.failure import told_plainly
+from opkit.cli.namespaces import namespace_list
 from opkit.generate.image import Source
 from opkit.generate.installation import Installation
 from opkit.loading import checked_plan, load
@@ -34,7 +35,14 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
     @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
     @click.option("--name", help="The operator's name in the cluster.  [default: that of its resource, with -operator]")
     @click.option("--namespace", metavar="NS", help="The operator's own namespace.  [default: its name, with -system]")
-    @click.option("-n", "served", metavar="NS", multiple=True, help="A namespace or pattern to serve. May be repeated.")
+    @click.option(
+        "-n",
+        "served",
+        metavar="NS",
+        multiple=True,
+        callback=namespace_list,
+        help="Namespaces or patterns to serve, separated by commas. May be repeated.",
+    )
     @click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Serve all namespaces, as without -n.")
     @click.option("--leader-election", "mode", type=click.Choice(_MODES), help="How replicas agree on who works.")
     @click.option(

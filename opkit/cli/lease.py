@@ -13,6 +13,7 @@ import click
 from opkit.cli.asking import Unknown
 from opkit.cli.connecting import chosen_cluster
 from opkit.cli.failure import Failure, told_plainly
+from opkit.cli.namespaces import one_namespace
 from opkit.cli.replicas import shown, shown_owner
 from opkit.clock import time_of_day
 from opkit.cluster.body import Raw, reference
@@ -33,7 +34,7 @@ from opkit.lease.trial import LEASES
     "--lease-namespace", "home", metavar="NS", help="Its namespace.  [default: the pod's, or the kubeconfig's]"
 )
 @click.option("--owner", "wanted", nargs=2, metavar="RESOURCE NAME", help="Tell which replica has this object.")
-@click.option("-n", "--namespace", metavar="NS", help="The namespace of that object.")
+@click.option("-n", "--namespace", callback=one_namespace, metavar="NS", help="The namespace of that object.")
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
 @click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True)

@@ -22,6 +22,7 @@ from opkit.cli.failure import told_plainly
 from opkit.cli.fork_signals import children_hear_their_own_signals
 from opkit.cli.kopf_options import kopf_options
 from opkit.cli.logs import LogFormat, configure, take_turns
+from opkit.cli.namespaces import namespace_list
 from opkit.cli.queueing import QueueOptions, queue_options
 from opkit.cli.signals import Signals, leave_behind, leave_to_others
 from opkit.development.successor import this_version
@@ -82,7 +83,14 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
 @click.command()
 @click.argument("paths", nargs=-1)
 @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
-@click.option("-n", "--namespace", "namespaces", multiple=True, help="A namespace or pattern. May be repeated.")
+@click.option(
+    "-n",
+    "--namespace",
+    "namespaces",
+    multiple=True,
+    callback=namespace_list,
+    help="Namespaces or patterns, separated by commas. May be repeated.",
+)
 @click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Serve all namespaces.")
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")

@@ -2,6 +2,7 @@
 Namespace patterns: which namespaces an author means, in kopf's syntax.
 
     shop              a name
+    shop,blog         both
     shop-*            all that begin like this; `?` stands for one letter
     shop-*, !*-test   but not those
     !kube-*           all but those
@@ -12,7 +13,50 @@ Takes names and patterns. Pure.
 from __future__ import annotations
 
 import fnmatch
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Iterator
+
+
+def split(values: Iterable[str]) -> tuple[str, ...]:
+    """
+    Expand comma-separated lists into names and kopf patterns: `a,b-*,!b-test` becomes `a` and `b-*,!b-test`.
+
+    Raises `ValueError` if there are only commas, because an empty result would select all namespaces.
+    """
+    values = tuple(values)
+    found = tuple(dict.fromkeys(one for value in values for one in (_split(value) if "," in value else [value])))
+    if values and not found:
+        raise ValueError(f"{values[0]!r} names no namespace; use a list such as 'shop,blog'")
+    return found
+
+
+def _split(value: str) -> Iterator[str]:
+    globs = [glob for part in value.split(",") if (glob := part.strip())]
+    exclusions = [index for index, glob in enumerate(globs) if glob.startswith("!")]
+    if exclusions[:1] == [0]:
+        yield ",".join(globs)
+        return
+    included: list[str] = []
+    for index, glob in enumerate(globs):
+        if index in exclusions:
+            continue
+        # As in kopf, a glob after an exclusion only restores part of what was included before.
+        if exclusions and index > exclusions[0] and any(_may_overlap(glob, one) for one in included):
+            continue
+        included.append(glob)
+        rest = next((globs[one:] for one in exclusions if one > index), [])
+        pattern = ",".join([glob, *rest])
+        # A plain name needs no permission to watch namespaces.
+        yield glob if exact([glob]) and matches(glob, pattern) else pattern
+
+
+def _may_overlap(one: str, other: str) -> bool:
+    """Return whether a name could match both globs, judging by their literal prefixes and suffixes."""
+    if exact([one, other]):
+        return fnmatch.fnmatchcase(one, other) or fnmatch.fnmatchcase(other, one)
+    left, right = (re.split(r"[][*?]", glob) for glob in (one, other))
+    same_start = left[0].startswith(right[0]) or right[0].startswith(left[0])
+    return same_start and (left[-1].endswith(right[-1]) or right[-1].endswith(left[-1]))
 
 
 def matches(name: str, pattern: str) -> bool:
@@ -36,4 +80,4 @@ def matches(name: str, pattern: str) -> bool:
 
 def exact(patterns: Iterable[str]) -> frozenset[str]:
     """Those of the patterns that are just names."""
-    return frozenset(pattern for pattern in patterns if not set(pattern) & set("!*?,"))
+    return frozenset(pattern for pattern in patterns if not set(pattern) & set("!*?,["))

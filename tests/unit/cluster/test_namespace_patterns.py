@@ -2,7 +2,8 @@
 
 import pytest
 
-from opkit.cluster.namespace_patterns import exact, matches
+import opkit
+from opkit.cluster.namespace_patterns import exact, matches, split
 
 
 @pytest.mark.parametrize(
@@ -27,3 +28,36 @@ def test_patterns(pattern, name, expected):
 def test_names_are_told_from_patterns():
     """They need no permission to watch namespaces."""
     assert exact(["a", "b*", "!c", "d,e", "f?"]) == {"a"}
+
+
+@pytest.mark.parametrize(
+    ("value", "served"),
+    [
+        ("a,b", "a b"),
+        (" a, b,,a,", "a b"),
+        ("app-*,b", "app-1 app-test b"),
+        ("app-*,!app-test", "app-1"),
+        ("app-*,web-*,!*-test", "app-1 web-1"),
+        ("app-*,!app-test,b", "app-1 b"),
+        ("app-*,!app-test,web-*,!web-1", "app-1 web-test"),
+        ("app-*,!*-*,*-test", "app-test"),
+        ("!*-*,app-1", "a app-1 b"),
+        ("a,!a", ""),
+    ],
+)
+def test_every_namespace_of_a_list_is_served(event_injector, value, served):
+    registry, seen = opkit.Registry(), set()
+
+    @opkit.reconcile("v1", "configmaps", registry=registry)
+    async def reconcile(namespace):
+        seen.add(namespace)
+
+    op = event_injector(registry, namespaces=[value])
+    for namespace in ("a", "b", "app-1", "app-test", "web-1", "web-test"):
+        op.add("configmaps", "one", namespace=namespace)
+    op.settle()
+    assert sorted(seen) == served.split()
+
+
+def test_names_in_a_list_need_no_namespace_watch():
+    assert exact(split(["a,b", "c,d-*,!d-test"])) == {"a", "b", "c"}
