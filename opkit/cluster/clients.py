@@ -9,11 +9,14 @@ imported when first asked for.
 from __future__ import annotations
 
 import contextlib
+import io
 import threading
+import urllib.parse
 from collections.abc import Callable, MutableMapping
 from typing import TYPE_CHECKING, Any, Protocol
 
 from opkit.cluster.fence import Fence, is_write
+from opkit.cluster.secret_errors import is_secret_path, redacted_response
 from opkit.errors import CredentialsError
 
 if TYPE_CHECKING:
@@ -98,7 +101,7 @@ def _kubernetes(followed: _Followed) -> Any:
 
     info = followed.info
     configuration: Any = client.Configuration()
-    configuration.host = info.server
+    configuration.host = _server(info)
     configuration.verify_ssl = not info.insecure
     configuration.ssl_ca_cert = followed.authority
     configuration.cert_file = followed.certificate
@@ -119,16 +122,18 @@ def _kubernetes(followed: _Followed) -> Any:
     rest: Any = api.rest_client
     plain = rest.request
 
-    def request(method: str, *arguments: Any, **options: Any) -> Any:
+    def request(method: str, url: str, *arguments: Any, **options: Any) -> Any:
         def send(info: ConnectionInfo) -> Any:
             headers = dict(options.get("headers") or {})
             _authorize(headers, info)
             try:
-                return plain(method, *arguments, **{**options, "headers": headers})
+                return plain(method, url, *arguments, **{**options, "headers": headers})
             except client.ApiException as error:
                 return error
 
         answer = followed.sent(method, send, lambda answer: answer.status == 401)
+        if answer.status >= 400 and is_secret_path(url):
+            _redact_kubernetes(answer, options.get("body"))
         if isinstance(answer, client.ApiException):
             raise answer
         return answer
@@ -136,6 +141,30 @@ def _kubernetes(followed: _Followed) -> Any:
     rest.request = request
     followed.forget = rest.pool_manager.clear
     return api
+
+
+def _redact_kubernetes(answer: Any, payload: Any) -> None:
+    """Redact a failure, which is an exception in older versions of the library and an unread response in newer ones."""
+    import urllib3
+
+    if hasattr(answer, "body"):
+        text = redacted_response(answer.body or "", payload)
+        answer.body = text.encode() if isinstance(answer.body, bytes) else text
+        return
+    body = redacted_response(answer.read(), payload).encode()
+    headers = answer.response.headers.copy()
+    for name in ("Content-Length", "Content-Encoding", "Transfer-Encoding"):
+        headers.discard(name)
+    answer.data = body
+    answer.response = urllib3.HTTPResponse(
+        io.BytesIO(body), headers, answer.status, reason=answer.reason, preload_content=False
+    )
+
+
+def _server(info: ConnectionInfo) -> str:
+    """Return the server's URL without user and password, because the libraries quote it in their errors."""
+    parts = urllib.parse.urlsplit(info.server)
+    return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
 
 
 def _pykube(followed: _Followed) -> Any:
@@ -151,7 +180,11 @@ def _pykube(followed: _Followed) -> Any:
                 _authorize(again.headers, info)
                 return super(Adapter, self).send(again, **options)
 
-            return followed.sent(request.method or "", send, lambda answer: answer.status_code == 401)
+            response = followed.sent(request.method or "", send, lambda answer: answer.status_code == 401)
+            if response.status_code >= 400 and is_secret_path(request.url):
+                # requests has no public way to replace the body from which pykube builds its error.
+                response._content = redacted_response(response.content, request.body).encode()
+            return response
 
     info = followed.info
     user: dict[str, Any] = {}
@@ -161,7 +194,7 @@ def _pykube(followed: _Followed) -> Any:
         user["username"], user["password"] = info.username, info.password
     if followed.certificate and followed.key:
         user["client-certificate"], user["client-key"] = followed.certificate, followed.key
-    cluster: dict[str, Any] = {"server": info.server}
+    cluster: dict[str, Any] = {"server": _server(info)}
     if info.insecure:
         cluster["insecure-skip-tls-verify"] = True
     elif followed.authority:
@@ -177,6 +210,8 @@ def _pykube(followed: _Followed) -> Any:
     )
     adapter = Adapter(config)
     api = pykube.HTTPClient(config, http_adapter=adapter)
+    if (url := urllib.parse.urlsplit(info.server)).password is not None:
+        api.session.auth = urllib.parse.unquote(url.username or ""), urllib.parse.unquote(url.password)
     if info.proxy_url:
         api.session.proxies = {"http": info.proxy_url, "https": info.proxy_url}
         api.session.trust_env = False  # the environment's would win

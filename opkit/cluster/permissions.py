@@ -1,7 +1,7 @@
 """
 What a 403 wants: the verb, the resource and the rule to add to a Role, in the words of the error.
 
-Takes an error and the request that was refused; gives the error with what is missing, in one line. Pure. Leaves alone
+Takes an error and the request that was refused; gives the error with what is missing, in one line. Leaves alone
 what is no matter of rights: quotas, admission webhooks, namespaces that are being deleted.
 """
 
@@ -12,6 +12,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from opkit.cluster.secret_errors import is_secret_path, redact_error
 from opkit.errors import ApiError, Forbidden
 from opkit.slotted import slotted
 
@@ -58,7 +59,10 @@ def explained(
     error: ApiError, method: str, path: str, *, params: Mapping[str, str] | None = None, media_type: str | None = None,
     payload: Any = None,
 ) -> ApiError:  # fmt: skip
-    """The same error; one that lacks rights says which."""
+    """Return the error without the data of a Secret, and with the RBAC rule to add if one is missing."""
+    if is_secret_path(path):
+        # The authorizer never sees the payload, and the rule needs its words even if a value equals one of them.
+        redact_error(error, None if _RESOURCE.search(error.message) else payload)
     if error.status != 403 or error.reason != Forbidden.reason:
         return error
     hint = _hint(error.message, _asked(method, path, params or {}), media_type == _APPLY, payload)

@@ -17,6 +17,7 @@ from typing import TypeVar
 from opkit.cluster.body import Raw, clone
 from opkit.cluster.protocol import Batch, EventType, Mark, PatchType, Propagation, Topology, WatchEvent, WatchScope
 from opkit.cluster.resource import Resource, ResourceSelector
+from opkit.cluster.secret_errors import redact_error
 from opkit.cluster.selector import FieldSelector, LabelSelector
 from opkit.errors import ApiError
 from opkit.simulation import errors, topology
@@ -99,7 +100,7 @@ class SimulatedCluster:
             options = dataclasses.replace(_options(manager), dry_run=dry_run)
             return endpoint.decode(self.store.create(endpoint, _typed(endpoint, sent), namespace, options))
 
-        return await self._request("create", resource, None, request)
+        return await self._write("create", resource, None, request, sent)
 
     async def apply(
         self,
@@ -118,7 +119,7 @@ class SimulatedCluster:
             record, _ = self.store.apply(endpoint, name, namespace, _typed(endpoint, sent), options)
             return endpoint.decode(record)
 
-        return await self._request("apply", resource, None, request)
+        return await self._write("apply", resource, None, request, sent)
 
     async def patch(
         self,
@@ -138,7 +139,7 @@ class SimulatedCluster:
             place = namespace if resource.namespaced else None  # as in a path
             return endpoint.decode(self.store.patch(endpoint, name, place, sent, type, options))
 
-        return await self._request("patch", resource, subresource, request)
+        return await self._write("patch", resource, subresource, request, sent)
 
     async def replace(
         self,
@@ -155,7 +156,7 @@ class SimulatedCluster:
             given = _typed(endpoint, sent)
             return endpoint.decode(self.store.replace(endpoint, name, namespace, given, _options(manager)))
 
-        return await self._request("update", resource, None, request)
+        return await self._write("update", resource, None, request, sent)
 
     async def delete(
         self,
@@ -257,6 +258,17 @@ class SimulatedCluster:
         finally:
             for watcher in watchers:
                 watcher.close()
+
+    async def _write(
+        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], _T], payload: object
+    ) -> _T:
+        """Send a request with a body, and redact its error as the HTTP client does."""
+        try:
+            return await self._request(verb, resource, subresource, request)
+        except ApiError as error:
+            if (resource.group, resource.plural) == ("", "secrets"):
+                redact_error(error, payload)
+            raise
 
     async def _request(
         self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], _T]
