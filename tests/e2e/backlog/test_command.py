@@ -49,7 +49,7 @@ def test_what_waits_and_who_has_what(ask):
 
 def test_some_of_it(ask):
     """By resource with or without its group, name and namespace; what nobody waits for is no failure."""
-    (later,) = json.loads(ask("webapps", "later", "-n", "default", "--json"))["entries"]
+    (later,) = json.loads(ask("webapps", "later", "-n", "other,default", "--json"))["entries"]
     assert (later["uid"], later["attempt"], later["holder"]) == ("later", 3, None)
     assert 3500 < later["due_in"] <= 3600
     assert "and more: see --limit" in ask("webapps.example.com", "--limit", "1")

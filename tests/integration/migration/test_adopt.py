@@ -55,7 +55,7 @@ def test_what_a_real_one_leaves(side, adopt):
         side.await_sight(status={"shop": {"waits": True}})
     finalizers, annotations = left(side)
     assert finalizers == ["example.com/a", FINALIZER] and len(annotations) > 1
-    status, lines, summary = adopt("-n", side.namespace)
+    status, lines, summary = adopt("-n", f"kube-public,{side.namespace}")
     assert (status, summary) == (0, ["Nothing is changed yet. To remove this from 1 of 1, add --yes."])
     (line,) = lines
     assert line.startswith(f"webapps {side.namespace}/shop: the finalizer {FINALIZER}; the annotation")
