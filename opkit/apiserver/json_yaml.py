@@ -44,7 +44,7 @@ _MOST_FROM_ALIASES = 100_000
 
 
 class _Error(yaml.MarkedYAMLError):
-    """What is wrong, at a line of the text."""
+    """Report a problem by its line. Values, tags and anchors are not quoted: each may be an unquoted password."""
 
 
 def load_all(text: str | bytes) -> list[Any]:
@@ -156,9 +156,9 @@ class _Reader:
         if not self._aliases:
             raise _error(event, "aliases are not supported")
         if event.anchor in self._open:
-            raise _error(event, f"the value of the anchor {event.anchor!r} contains itself")
+            raise _error(event, "the value of the anchor contains itself")
         if event.anchor not in self._anchors:
-            raise _error(event, f"there is no anchor {event.anchor!r}")
+            raise _error(event, "the alias has no anchor; quote a value that starts with *")
         return self._copied(self._anchors[event.anchor], event)
 
     def _copied(self, value: Any, event: Any) -> Any:
@@ -208,10 +208,10 @@ def _scalar(event: Any, binary: bool) -> Any:
             raise _error(event, "the value of !!binary is not base64") from None
     fits: Callable[[Any], bool] | None = _TAGGED.get(tag or "")
     if fits is None:
-        raise _error(event, f"the tag {event.tag.replace(_TAG, '!!')} is unknown")
+        raise _error(event, "the tag is unknown; quote a value that starts with !")
     value = _plain(text)
     if not fits(value) or (tag == "int" and _integer(text.replace("_", "")) is None):
-        raise _error(event, f"{text!r} is no {tag}")
+        raise _error(event, f"the value is not a valid {tag}")
     return _checked(value, event)
 
 
@@ -271,7 +271,7 @@ def _checked(value: Any, event: Any) -> Any:
 
 def _expect_tag(event: Any, kind: str) -> None:
     if event.tag not in (None, "!", f"{_TAG}{kind}"):
-        raise _error(event, f"the tag {event.tag.replace(_TAG, '!!')} is unknown")
+        raise _error(event, "the tag is unknown; quote a value that starts with !")
 
 
 def _error(event: Any, problem: str) -> _Error:

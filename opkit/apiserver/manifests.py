@@ -72,7 +72,12 @@ def _read(path: Path) -> list[Raw]:
         raise ManifestError(f"{path} can't be read: {error.strerror}") from None
     except (yaml.YAMLError, ValueError, RecursionError) as error:
         raise ManifestError(not_yaml(path, error)) from None
-    return [body for document in documents if document is not None for body in _objects(path, document)]
+    return [
+        body
+        for number, document in enumerate(documents, 1)
+        if document is not None
+        for body in _objects(f"{path}: document {number}", document)
+    ]
 
 
 def not_yaml(path: Path, error: Exception, first_line: int = 1) -> str:
@@ -83,12 +88,20 @@ def not_yaml(path: Path, error: Exception, first_line: int = 1) -> str:
     return f"{path} is not YAML: {' '.join(str(error).split())}"
 
 
-def _objects(path: Path, document: Any) -> list[Raw]:
-    if isinstance(document, dict) and str(document.get("kind")).endswith("List") and "items" in document:
-        return [body for item in document["items"] or () for body in _objects(path, item)]
-    meta = document.get("metadata") if isinstance(document, dict) else None
-    if not isinstance(meta, dict) or not meta.get("name") or not document.get("apiVersion") or not document.get("kind"):
-        raise ManifestError(f"{path} has something without apiVersion, kind or metadata.name: {str(document)[:80]}")
+def _objects(where: str, document: Any) -> list[Raw]:
+    """Return the objects of a document. Errors give its position and never its content, which may be a Secret."""
+    if not isinstance(document, dict):
+        raise ManifestError(f"{where} is not an object; write a mapping with apiVersion, kind and metadata.name")
+    if str(document.get("kind")).endswith("List") and "items" in document:
+        items = document["items"] or []
+        if not isinstance(items, list):
+            raise ManifestError(f"{where}: items must be a list of objects")
+        return [body for number, item in enumerate(items, 1) for body in _objects(f"{where}, item {number}", item)]
+    missing = [field for field in ("apiVersion", "kind") if not document.get(field)]
+    if not isinstance(meta := document.get("metadata"), dict) or not meta.get("name"):
+        missing.append("metadata.name")
+    if missing:
+        raise ManifestError(f"{where} has no {' or '.join(missing)}, which every object needs")
     return [document]
 
 

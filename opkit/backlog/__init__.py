@@ -17,6 +17,8 @@ Backlogs: a work queue that several processes share, kept by PostgreSQL, Redis o
 
 from __future__ import annotations
 
+import re
+
 from opkit.errors import BacklogError, BacklogUnavailable
 from opkit.flow.workqueue.backlog import (
     Backlog,
@@ -92,6 +94,6 @@ def from_url(url: str, *, name: str = "opkit") -> Backlog:
         return postgres(url, name=name)
     if scheme in ("redis", "rediss", "valkey", "valkeys"):
         return redis(url, name=name)
-    raise BacklogError(
-        f"{scheme or 'nothing'}:// is no queue: use postgresql://user:password@host/database or redis://host"
-    )
+    # Anything but a scheme may contain a password, as libpq's `host=... password=...` does.
+    problem = f"{scheme}:// is no queue" if re.match(r"[\w+.-]+://", url) else "the address is not a URL"
+    raise BacklogError(f"{problem}: use postgresql://user:password@host/database or redis://host")

@@ -191,8 +191,10 @@ class Connections:
     @property
     def _where(self) -> str:
         """The server, without what is secret."""
-        _, at, host = urlsplit(self._url).netloc.rpartition("@")
-        return f"PostgreSQL at {host}" if host and (at or "@" not in self._url) else "PostgreSQL"
+        netloc = urlsplit(self._url).netloc
+        host = netloc.rpartition("@")[2]
+        # With a later @, what was parsed as the host may be a part of the password.
+        return f"PostgreSQL at {host}" if host and netloc.count("@") == self._url.count("@") else "PostgreSQL"
 
 
 def _line(error: BaseException) -> str:

@@ -67,6 +67,8 @@ class Connections:
     def __init__(self, url: str, name: str, tell: Callable[[str | None], None]) -> None:
         self._name, self._tell = f"{{{name}}}", tell
         try:
+            if re.match(r"(?!unix:)\w+://[^/?#]*(/[^?]*|\?[^=]*|#.*)@", url):
+                raise ValueError("the driver would use a part of the password as the host, and quote it")
             # A request that is sent twice would take entries for nobody, so that the caller alone tries again.
             self._client = Redis.from_url(
                 re.sub("^valkey", "redis", url),

@@ -30,6 +30,7 @@ and what they are made of:
     kopf_traces    what kopf leaves on objects
     asking         how a running operator is reached
     replicas       who works, as text
+    output         text without control characters
     logs           the formats of logs
     signals        the first one asks to stop, the second ends everything
     signal_thread  hears them while the main thread can't
@@ -51,6 +52,8 @@ from collections.abc import Sequence
 from typing import Any
 
 import click
+
+from opkit.cli.output import echo
 
 _COMMANDS = {
     "init": "Make a new operator.",
@@ -117,10 +120,10 @@ class _Commands(click.Group):
             sys.exit(error.exit_code)
         except click.ClickException as error:
             # Without the usage lines that click puts before it: what is wrong is in this one.
-            click.echo(f"Error: {error.format_message()}", err=True)
+            echo(f"Error: {error.format_message()}", err=True)
             sys.exit(error.exit_code)
         except click.Abort:
-            click.echo("Aborted.", err=True)
+            echo("Aborted.", err=True)
             sys.exit(1)
         sys.exit(status if isinstance(status, int) else 0)
 

@@ -12,6 +12,7 @@ from opkit.cli.connecting import chosen_cluster
 from opkit.cli.failure import told_plainly
 from opkit.cli.kopf_traces import FINALIZER, PREFIXES, Names, Traces, other_prefixes
 from opkit.cli.namespaces import namespace_names
+from opkit.cli.output import echo
 from opkit.cluster.body import Raw, is_deleting, metadata, reference
 from opkit.cluster.remote import RemoteCluster
 from opkit.cluster.resource import Resource, ResourceSelector
@@ -118,21 +119,21 @@ class _Adoption:
                     await self._remove(raw)
             except ApiError as error:
                 failures += 1
-                click.echo(f"{self._kind.plural} {reference(raw)}: {error}", err=True)
+                echo(f"{self._kind.plural} {reference(raw)}: {error}", err=True)
             else:
-                click.echo(f"{self._kind.plural} {reference(raw)}: {traces}.{ends}")
+                echo(f"{self._kind.plural} {reference(raw)}: {traces}.{ends}")
         self._summarize(len(objects), count, failures, is_meant)
         for prefix in sorted({one for raw in objects for one in other_prefixes(raw, self._names)}):
-            click.echo(f"Note: an operator has annotations with a prefix of its own; add --prefix {prefix}", err=True)
+            echo(f"Note: an operator has annotations with a prefix of its own; add --prefix {prefix}", err=True)
         return 1 if failures else 0
 
     def _summarize(self, total: int, count: int, failures: int, is_meant: bool) -> None:
         if not count:
-            click.echo(f"kopf has left nothing on {total} {'object' if total == 1 else 'objects'}.", err=True)
+            echo(f"kopf has left nothing on {total} {'object' if total == 1 else 'objects'}.", err=True)
         elif is_meant:
-            click.echo(f"Removed from {count - failures} of {total}.", err=True)
+            echo(f"Removed from {count - failures} of {total}.", err=True)
         else:
-            click.echo(f"Nothing is changed yet. To remove this from {count} of {total}, add --yes.", err=True)
+            echo(f"Nothing is changed yet. To remove this from {count} of {total}, add --yes.", err=True)
 
     async def _remove(self, raw: Raw) -> None:
         """Remove what is left; again with what there is by then, if somebody has written in between."""

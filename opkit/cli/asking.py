@@ -19,6 +19,7 @@ from typing import Any
 import click
 
 from opkit.cli.failure import Failure, UsageFailure
+from opkit.safe_text import without_credentials
 from opkit.state import sockets
 
 # Seconds for an answer. A loop that needs longer is blocked, and that is worth to be told.
@@ -112,6 +113,7 @@ def asking(function: Callable[..., Any]) -> Callable[..., Any]:
 
 def at_url(url: str, token_file: str | None) -> Running:
     """The operator that serves its state at this URL."""
+    shown = without_credentials(url)
     try:
         parts = urllib.parse.urlsplit(url if "://" in url else f"http://{url}")
         host, port = parts.hostname or "127.0.0.1", parts.port
@@ -120,11 +122,11 @@ def at_url(url: str, token_file: str | None) -> Running:
         token = Path(token_file).read_text(encoding="utf-8").strip() if token_file is not None else ""
     except OSError as error:
         raise click.UsageError(f"the token can't be read from {token_file}: {error.strerror}") from error
-    except ValueError as error:
-        raise click.UsageError(f"--url needs a URL like http://127.0.0.1:8080, not {url!r}") from error
+    except ValueError:
+        raise click.UsageError(f"--url needs a URL like http://127.0.0.1:8080, not {shown!r}") from None
     kind = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
     connect = functools.partial(kind, host, port, timeout=_PATIENCE)
-    return Running(f"the operator at {url}", connect, parts.path.rstrip("/"), token)
+    return Running(f"the operator at {shown}", connect, parts.path.rstrip("/"), token)
 
 
 def _here(pid: int | None) -> Running:

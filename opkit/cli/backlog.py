@@ -12,6 +12,7 @@ import click
 from opkit.backlog import Backlog, Counts, Waiting
 from opkit.cli.failure import told_plainly
 from opkit.cli.namespaces import namespace_names
+from opkit.cli.output import echo
 from opkit.cli.queueing import backlog_options
 from opkit.state.words import duration, one_line, table
 
@@ -54,7 +55,7 @@ def backlog(
         await backlog.open()
         try:
             if forget is not None:
-                click.echo(f"{await _forget(backlog, forget, is_chosen)} entries of {forget} were removed.", err=True)
+                echo(f"{await _forget(backlog, forget, is_chosen)} entries of {forget} were removed.", err=True)
             counts = await backlog.counts()
             kinds = sorted({kind for kind, _ in counts if resource is None or _means(resource, kind)})
             # A name is not what an engine finds entries by: all of the kind are looked through.
@@ -68,9 +69,9 @@ def backlog(
         counts, found = asyncio.run(ask())
     chosen = sorted(filter(is_chosen, found), key=lambda one: (one.holder is None, one.entry.request.due))
     if output == "json":
-        click.echo(json.dumps(_as_json(counts, chosen[:limit]), indent=2))
+        echo(json.dumps(_as_json(counts, chosen[:limit]), indent=2))
     else:
-        click.echo("\n\n".join(_shown(counts, chosen, limit)))
+        echo("\n\n".join(_shown(counts, chosen, limit)))
 
 
 async def _forget(backlog: Backlog, controller: str, is_chosen: Callable[[Waiting], bool]) -> int:

@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from opkit.cli.failure import shown, told_plainly
+from opkit.cli.output import echo
 from opkit.errors import Problem, RegistrationError
 from opkit.loading import LoadError, checked_plan, left_to_kopf, load
 
@@ -35,11 +36,11 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
             raise
     notes = [note for note in [left_to_kopf()] if note]
     if form == "json":
-        click.echo(json.dumps({"plan": plan.as_dict(), "problems": [], "notes": notes}, indent=2))
+        echo(json.dumps({"plan": plan.as_dict(), "problems": [], "notes": notes}, indent=2))
     else:
-        click.echo(str(plan))
+        echo(str(plan))
         for note in notes:
-            click.echo(f"Note: {note}", err=True)
+            echo(f"Note: {note}", err=True)
     return 0
 
 
@@ -47,10 +48,10 @@ def _tell(problems: Iterable[Problem], form: str) -> int:
     """Print the problems, which are what was asked for and so go to the standard output."""
     problems = list(problems)
     if form == "json":
-        click.echo(json.dumps({"plan": None, "problems": [_as_dict(problem) for problem in problems]}, indent=2))
+        echo(json.dumps({"plan": None, "problems": [_as_dict(problem) for problem in problems]}, indent=2))
     else:
-        click.echo("\n".join(str(problem) for problem in problems))
-        click.echo(f"{len(problems)} {'problem' if len(problems) == 1 else 'problems'}", err=True)
+        echo("\n".join(str(problem) for problem in problems))
+        echo(f"{len(problems)} {'problem' if len(problems) == 1 else 'problems'}", err=True)
     return 1
 
 

@@ -15,6 +15,7 @@ import click
 from opkit.cli.connecting import chosen_cluster, embedded_environment
 from opkit.cli.dev_page import free_address, has_viewer, opened
 from opkit.cli.failure import told_plainly
+from opkit.cli.output import echo
 from opkit.cli.run import run
 from opkit.development.versions import Install, Versions
 
@@ -77,7 +78,7 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
 
 
 def _say(text: str) -> None:
-    click.echo(text, err=True)
+    echo(text, err=True)
 
 
 async def _nothing(_: object) -> None:

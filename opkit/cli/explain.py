@@ -12,6 +12,7 @@ import click
 
 from opkit.cli.asking import Running, asking
 from opkit.cli.namespaces import one_namespace
+from opkit.cli.output import echo
 from opkit.state.told import told
 from opkit.state.words import because, duration, moment, one_line
 
@@ -38,11 +39,11 @@ def explain(running: Running, resource: str, name: str, namespace: str | None, f
     if not (resource and name):
         raise click.UsageError("name an object, as in `opkit explain webapps shop`")
     found = running.get("objects", resource, namespace or "-", name)
-    click.echo(json.dumps(found, indent=2) if output == "json" else "\n".join(_shown(found)))
+    echo(json.dumps(found, indent=2) if output == "json" else "\n".join(_shown(found)))
     if follow:
         with contextlib.suppress(KeyboardInterrupt):  # which is how it ends
             for one in _news(running, found):
-                click.echo(json.dumps(one) if output == "json" else "\n".join(_told([one])))
+                echo(json.dumps(one) if output == "json" else "\n".join(_told([one])))
 
 
 def _news(running: Running, found: dict[str, Any]) -> Iterator[dict[str, Any]]:

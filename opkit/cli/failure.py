@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 import click
 
+from opkit.cli.output import echo
 from opkit.errors import OpkitError, Problem, RegistrationError
 from opkit.loading import LoadError
 from opkit.plan.printing import short_path
@@ -36,7 +37,7 @@ def told_plainly(*, debug: bool = False) -> Iterator[None]:
         yield
     except OpkitError as error:
         if debug:
-            traceback.print_exception(error)
+            echo("".join(traceback.format_exception(error)).rstrip(), err=True)
         failure = UsageFailure if isinstance(error, LoadError) and error.is_usage else Failure
         raise failure(_message(error)) from error
 

@@ -14,6 +14,7 @@ from opkit.cli.asking import Unknown
 from opkit.cli.connecting import chosen_cluster
 from opkit.cli.failure import Failure, told_plainly
 from opkit.cli.namespaces import one_namespace
+from opkit.cli.output import echo
 from opkit.cli.replicas import shown, shown_owner
 from opkit.clock import time_of_day
 from opkit.cluster.body import Raw, reference
@@ -64,9 +65,9 @@ def lease(
     with told_plainly(), chosen_cluster(kubeconfig, context):
         found = asyncio.run(ask())
     if output == "json":
-        click.echo(json.dumps(found, indent=2))
+        echo(json.dumps(found, indent=2))
     else:
-        click.echo("\n".join(shown_owner(found) if wanted else shown(found)))
+        echo("\n".join(shown_owner(found) if wanted else shown(found)))
 
 
 async def _leases(cluster: RemoteCluster, name: str, namespace: str | None) -> tuple[Raw, Sequence[Raw]]:

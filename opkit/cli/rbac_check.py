@@ -10,6 +10,7 @@ import click
 
 from opkit.cli.connecting import chosen_cluster
 from opkit.cli.installing import installation_options
+from opkit.cli.output import echo
 from opkit.cluster.access import is_allowed
 from opkit.cluster.remote import RemoteCluster
 from opkit.generate.image import Source
@@ -38,7 +39,7 @@ def rbac_check(
     with chosen_cluster(kubeconfig, context):
         missing = asyncio.run(_missing(rules, kubeconfig, context))
     for line in missing:
-        click.echo(line)
+        echo(line)
     return 1 if missing else 0
 
 

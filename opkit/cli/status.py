@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from opkit.cli.asking import Running, asking
+from opkit.cli.output import echo
 from opkit.state.words import because, duration, one_line, table
 
 # Rows of each list; `opkit status -o json` has more.
@@ -31,7 +32,7 @@ def status(running: Running, output: str) -> None:
     found = running.get("overview")
     for state in ("running", "failing"):
         found[state] = running.get("objects", state=state)["objects"]
-    click.echo(json.dumps(found, indent=2) if output == "json" else "\n\n".join(shown(found)))
+    echo(json.dumps(found, indent=2) if output == "json" else "\n\n".join(shown(found)))
 
 
 def shown(found: dict[str, Any]) -> Iterator[str]:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from opkit.flow.observe.observer import Observer
 from opkit.flow.observe.report import Call, Outcome
+from opkit.state.words import one_line
 
 
 class Summary(Observer):
@@ -51,4 +52,4 @@ class Summary(Observer):
             message = str(last.error or "") or (last.result.message if last.result is not None else "")
             if last.outcome is Outcome.SUCCESS and last.result is not None and last.result.requeue_after is not None:
                 message = f"again in {last.result.requeue_after:g} s"
-            yield controller, where, handler, str(len(calls)), str(last.outcome or "running"), message
+            yield controller, where, handler, str(len(calls)), str(last.outcome or "running"), one_line(message)

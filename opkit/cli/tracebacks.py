@@ -6,26 +6,41 @@ from __future__ import annotations
 
 import logging
 import os
+import re
 import sysconfig
 import traceback
 from pathlib import Path
 from typing import Any
+
+from opkit.safe_text import escape_controls
 
 _OPKIT = os.path.join(Path(__file__).parent.parent, "")
 _STANDARD = os.path.join(sysconfig.get_path("stdlib"), "")
 
 
 class AuthorsTraceback(logging.Formatter):
-    """Shows nothing but the author's part of a traceback."""
+    """Format records with control characters escaped, and with only the user's part of a traceback."""
 
     is_whole = False
     """Show all frames nevertheless."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return escape_controls(super().format(record))
+
+    def formatMessage(self, record: logging.LogRecord) -> str:  # logging's name for it
+        return _indented(super().formatMessage(record))
 
     def formatException(self, ei: Any) -> str:  # logging's name for it
         shown = traceback.TracebackException(*ei)
         if not self.is_whole:
             shorten(shown)
-        return "".join(shown.format()).rstrip("\n")
+        # Only the separators between chained exceptions start with a line break.
+        return "".join(part if part.startswith("\n") else _indented(part) for part in shown.format()).rstrip("\n")
+
+
+def _indented(text: str) -> str:
+    """Indent continuation lines, so that text from an object cannot pass for a log record."""
+    return re.sub(r"\n(?=\S)", "\n  ", text)
 
 
 def shorten(shown: traceback.TracebackException) -> None:

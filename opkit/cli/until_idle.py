@@ -9,8 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-import click
-
+from opkit.cli.output import echo
 from opkit.cli.summary import Summary
 from opkit.clock import LoopClock
 from opkit.operator import Operator, Pending
@@ -75,9 +74,9 @@ class IdleWatch:
 
     def report(self) -> int:
         """Print what happened; the exit status."""
-        click.echo(str(self._summary))
+        echo(str(self._summary))
         for problem in self.problems:
-            click.echo(f"Failed: {problem}")
+            echo(f"Failed: {problem}")
         return 1 if self._summary.failed or self.problems else 0
 
     def _waiting_for(self, now: float) -> list[str]:

@@ -8,6 +8,7 @@ its end, so that no write is lost.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import logging
 import ssl
@@ -45,10 +46,8 @@ class Sessions:
     def open(self, infos: Infos) -> None:
         """Begin with these credentials. Raises `CredentialsError` if they can't be used."""
         self.current = tuple(
-            Session(urllib.parse.urlsplit(info.server).netloc, info.default_namespace,
-                    _transport(info, self._connect, self._fence))
-            for info in infos
-        )  # fmt: skip
+            Session(_host(info), info.default_namespace, _transport(info, self._connect, self._fence)) for info in infos
+        )
 
     def switch(self, infos: Infos) -> None:
         """Go on with these credentials; with those from before, if they can't be used."""
@@ -73,6 +72,19 @@ class Sessions:
         """Close all of them, whatever they are at."""
         await asyncio.gather(*(session.transport.close() for session in (*self.current, *self.retired)))
         self.retired = []
+
+
+def _host(info: ConnectionInfo) -> str:
+    """Return the server's host and port, for metrics. Raises `CredentialsError` for an invalid URL."""
+    # The parser's error is dropped, because it can quote a part of the password.
+    with contextlib.suppress(ValueError):
+        parts = urllib.parse.urlsplit(info.server)
+        _ = parts.port
+        return parts.netloc.rpartition("@")[2]
+    raise CredentialsError(
+        "the credentials can't be used: the server URL must have the form https://HOST[:PORT] or http://HOST[:PORT], "
+        "with special characters in a password percent-encoded"
+    )
 
 
 def _is_same(one: Session, other: Session) -> bool:

@@ -1,0 +1,21 @@
+"""Make URLs and untrusted text safe to print."""
+
+from __future__ import annotations
+
+import re
+
+# C0 and C1 controls except tab and line feed, Unicode line separators, and bidirectional overrides.
+_CONTROLS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
+
+
+def escape_controls(text: str) -> str:
+    """Replace the characters that a terminal would interpret with Python escape sequences."""
+    return _CONTROLS.sub(lambda found: ascii(found[0])[1:-1], text)
+
+
+def without_credentials(url: str) -> str:
+    """Return a URL without user, password and query. It may be malformed, as with an unescaped `/` in the password."""
+    scheme = found[0] if (found := re.match(r"[\w+.-]+://", url)) else ""
+    user, _, address = url.removeprefix(scheme).rpartition("@")
+    # After a `?`, the `@` may be part of a password in the query.
+    return scheme + ("..." if "?" in user else address.partition("?")[0])

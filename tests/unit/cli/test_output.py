@@ -1,0 +1,67 @@
+"""Test that text output has no passwords and no control characters."""
+
+import json
+import logging
+
+import pytest
+
+from opkit.apiserver.manifests import ManifestError, load
+from opkit.cli import asking, logs
+
+UNSAFE, ESCAPED = "é\x1b[2J\r\x9b\u202e", r"é\x1b[2J\r\x9b\u202e"
+
+
+@pytest.mark.parametrize("log_format", [logs.LogFormat.PLAIN, logs.LogFormat.FULL])
+def test_text_logs_escape_control_characters(capsys, monkeypatch, log_format):
+    monkeypatch.setattr(logging.getLogger(), "handlers", [])
+    logs.configure(log_format=log_format)
+    logging.getLogger("shop").error("%s\nforged", UNSAFE, exc_info=ValueError(f"{UNSAFE}\nforged"))
+    assert capsys.readouterr().err.count(f"{ESCAPED}\n  forged\n") == 2
+
+
+def test_json_logs_keep_the_message(capsys):
+    logs.configure(log_format=logs.LogFormat.JSON)
+    logging.getLogger("shop").error("%s\nmore", UNSAFE)
+    line = capsys.readouterr().err.strip()
+    assert line.isprintable() and json.loads(line)["message"] == f"{UNSAFE}\nmore"
+
+
+def test_explain_escapes_the_names_of_owners(opkit_command, monkeypatch):
+    found = dict.fromkeys(("namespace", "generation", "finalizers", "deleted", "gone", "elsewhere"))
+    found |= {"resource": "pods", "name": "web", "owners": [UNSAFE], "decisions": [], "controllers": []}
+    monkeypatch.setattr(asking.Running, "get", lambda *_: found)
+    assert f"owned by {ESCAPED}" in opkit_command("explain", "pods", "web", "--url", "127.0.0.1").stdout
+
+
+@pytest.mark.parametrize(
+    ("command", "address", "message"),
+    [
+        ("backlog --queue", "host=db password=hunter2", "not a URL"),
+        ("backlog --queue", "password=hunter2://fish", "not a URL"),
+        ("backlog --queue", "mysql://me:hunter2@db", "mysql://"),
+        ("backlog --queue", "redis://:a@127.0.0.1/hunter2@db", "%40"),
+        ("status --url", "http://me:hunter2/fish@shop", "'http://shop'"),
+        ("status --url", "ftp://shop?password=a@hunter2", "needs a URL"),
+    ],
+)
+def test_a_rejected_address_is_shown_without_its_password(opkit_command, command, address, message):
+    result = opkit_command(*command.split(), address)
+    assert result.exit_code == 2 and message in result.output and "hunter2" not in result.output
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("apiVersion: v1\ndata: {a: swordfish}\nkind: Secret", "document 1 has no metadata.name"),
+        ("kind: List\nitems: [swordfish]", "document 1, item 1 is not an object"),
+        ("a: *swordfish", ":1: not YAML.*quote"),
+        ("a: !swordfish", ":1: not YAML.*quote"),
+        ("a: !!int swordfish", ":1: not YAML"),
+        ("a: swordfish: b", ":1: not YAML"),
+    ],
+)
+def test_a_rejected_manifest_is_not_quoted(tmp_path, text, message):
+    (tmp_path / "db.yaml").write_text(text)
+    with pytest.raises(ManifestError, match=f"db.yaml.*{message}") as caught:
+        load([tmp_path])
+    assert "swordfish" not in str(caught.value)
