@@ -25,6 +25,8 @@ and the protocol over a real server (over a simulated one, it is in `opkit.simul
     scanning      the resources of one API group
     discovery     what is served of what is asked for, while it changes
     namespaces    which namespaces are meant, while they come and go
+    secret_errors  API errors without the data of Secrets
+    placeholder    absent maps of a body, which a write adds
     namespace_patterns  how an author writes which are meant
     pacing        how long to wait before something that has ended is asked for again
     access       whether the server would allow a request

@@ -30,6 +30,7 @@ from opkit.cluster.permissions import explained
 from opkit.cluster.sessions import LiveCredentials, Session, Sessions
 from opkit.cluster.transport import Response
 from opkit.errors import ApiError, CredentialsError, Unreachable
+from opkit.safe_text import without_credentials
 
 logger = logging.getLogger("opkit.cluster")
 
@@ -289,6 +290,6 @@ async def _refused(response: Response) -> ApiError:
     finally:
         response.close()
     if response.status < 400:
-        place = response.headers.get("location", "elsewhere").partition("?")[0]
+        place = without_credentials(response.headers.get("location", "elsewhere"))
         return ApiError(f"the server sends its clients to {place}: use that address instead", status=response.status)
     return refusal(response.status, response.headers, body)

@@ -110,9 +110,9 @@ class FunctionFilter(Filter):
 
     def __init__(self, kind: FilterKind, function: Callable[..., Any]) -> None:
         super().__init__(kind)
-        self.function = function
+        self.function = _plain_partial(function)
         self.name = function_name(function)
-        self._takes = _positional_arguments(kind, function)
+        self._takes = _positional_arguments(kind, self.function)
 
     def accepts(self, *args: Any) -> bool:
         # A part gets the arguments of the whole expression, of which a generic one wants the first only.
@@ -258,6 +258,13 @@ def _operands(part: object, form: type[AllOf] | type[AnyOf]) -> tuple[Filter, ..
         return part.operands
     assert isinstance(part, Filter)
     return (part,)
+
+
+def _plain_partial(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Rebuild a partial without `__wrapped__`, with which its signature would still list the bound arguments."""
+    if type(function) is not functools.partial:
+        return function
+    return functools.partial(_plain_partial(function.func), *function.args, **function.keywords)
 
 
 def _positional_arguments(kind: FilterKind, function: Callable[..., Any]) -> int:

@@ -59,7 +59,7 @@ class Installation:
     @property
     def has_patterns(self) -> bool:
         """Whether namespaces have to be watched to know which are served. The marks are those of kopf's patterns."""
-        return any(mark in name for name in self.served for mark in "*?!,")
+        return any(mark in name for name in self.served for mark in "*?!,[")
 
     @property
     def places(self) -> tuple[str | None, ...]:

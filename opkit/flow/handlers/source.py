@@ -84,11 +84,11 @@ def _body(source: ObjectSource) -> Body:
 _PARTS = frozenset({"spec", "status"})
 
 OBJECT_MAKERS: Makers = {
-    # The author's own copies, each only of what is asked for.
+    # The author's own copies, each only of what is asked for. An empty part comes from the body, to share its edits.
     "body": _body,
-    "spec": lambda source: clone(source.raw.get("spec") or {}),
+    "spec": lambda source: clone(source.raw.get("spec")) or source.body.spec,
     "meta": lambda source: Meta(clone(metadata(source.raw))),
-    "status": lambda source: clone(source.raw.get("status") or {}),
+    "status": lambda source: clone(source.raw.get("status")) or source.body.status,
     "name": lambda source: metadata(source.raw).get("name"),
     "namespace": lambda source: metadata(source.raw).get("namespace"),
     "uid": lambda source: metadata(source.raw).get("uid"),

@@ -75,7 +75,8 @@ class Patch(dict[str, Any]):
         from opkit.schema.changes import changes
 
         self.pop(part, None)
-        if changed := changes(self._stored.get(part), value):
+        # The server fills in the defaults of a spec, except those that are meant to stay absent.
+        if changed := changes(self._stored.get(part), value, defaults=part == "status"):
             self[part] = changed
 
     @property

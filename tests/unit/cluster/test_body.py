@@ -7,6 +7,7 @@ import pickle
 import pytest
 import yaml
 
+import opkit
 from opkit import Body
 
 SHORTCUTS = ["spec", "status", "labels", "annotations", "meta.labels", "metadata.annotations", "metadata"]
@@ -34,6 +35,21 @@ def test_an_edit_changes_the_body_and_a_read_does_not(raw, shortcut):
         assert body == raw
         edit(read(body))
         assert read(Body.of(body))["a"] == "b"
+
+
+def test_edits_to_empty_arguments_reach_the_body(event_injector):
+    registry, bodies = opkit.Registry(), []
+
+    @opkit.reconcile("example.com", "v1", "widgets", registry=registry)
+    async def reconcile(spec, status, labels, body):
+        spec["a"] = status["a"] = labels["a"] = "b"
+        bodies.append(body)
+
+    op = event_injector(registry)
+    op.add("widgets", "one", spec={})
+    op.drain()
+    (body,) = bodies
+    assert body["spec"] == body["status"] == body["metadata"]["labels"] == {"a": "b"}
 
 
 def test_two_references_to_an_absent_map_share_their_edits():

@@ -246,3 +246,12 @@ def test_parts_are_the_functions_from_left_to_right():
     """All functions of an expression can be looked at."""
     expression = yes("a") & ~(yes("b") | yes("c")) & yes("d")
     assert [part.name for part in expression.parts()] == ["a", "b", "c", "d"]
+
+
+def test_a_filter_keeps_its_bound_arguments():
+    def is_tier(body, tier):
+        return body["tier"] == tier
+
+    bound = functools.partial(is_tier, tier="gold")
+    assert opkit.filter.delete(bound)({"tier": "gold"}, True)
+    assert opkit.filter.delete(functools.update_wrapper(bound, is_tier))({"tier": "gold"}, True)

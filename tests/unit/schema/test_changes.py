@@ -211,6 +211,12 @@ def test_defaults_are_written_once(stored):
     assert changes(after, wanted) == {}
 
 
+def test_an_assigned_spec_leaves_its_defaults_to_the_server():
+    patch = opkit.Patch()
+    patch.spec = Progress(message="waiting")
+    assert patch == {"spec": {"message": "waiting"}}
+
+
 def test_an_assigned_status_has_its_defaults():
     patch = opkit.Patch()
     patch.status = Progress(message="waiting")
