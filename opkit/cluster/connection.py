@@ -27,6 +27,7 @@ from opkit.cluster.decoding import decode
 from opkit.cluster.fence import Fence
 from opkit.cluster.kopf_logins import ask_handlers
 from opkit.cluster.permissions import explained
+from opkit.cluster.retries import has_unknown_outcome, is_repeatable
 from opkit.cluster.sessions import LiveCredentials, Session, Sessions
 from opkit.cluster.transport import Response
 from opkit.errors import ApiError, CredentialsError, Unreachable
@@ -192,9 +193,8 @@ class Connection:
         """
         Send one request; return the response, which the caller must close. Raises `ApiError`.
 
-        With other credentials if the server refuses those that it was sent with, and again after each of the
-        `backoffs` if the server can't answer at this time. What it has refused for good is sent once. The answer has
-        to be over within `total` seconds, and may never pause for longer than `read_timeout` seconds.
+        A 401 is retried with new credentials. A temporary failure is retried after each of the `backoffs`, unless that
+        could apply a write twice. `total` limits the whole response and `read_timeout` each wait for data, in seconds.
         """
         target = f"{path}?{_query(tuple(params.items()))}" if params else path
         body = None if payload is None else _encode(payload).encode()
@@ -214,7 +214,8 @@ class Connection:
                 if error.status == 401 and logins < _LOGINS_OF_A_REQUEST and await self._log_in_again(used):
                     logins += 1
                     continue
-                pause = next(pauses, None) if may_pass(error) else None
+                is_safe = is_repeatable(method, payload) or not has_unknown_outcome(error)
+                pause = next(pauses, None) if may_pass(error) and is_safe else None
                 if pause is None:
                     self._note_refusal(error, path)
                     raise explained(

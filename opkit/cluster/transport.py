@@ -22,6 +22,7 @@ from aiohttp.http import HttpProcessingError, StreamWriter
 from opkit.cluster.answers import words
 from opkit.cluster.credentials.connection_info import ConnectionInfo
 from opkit.cluster.fence import Fence, is_write
+from opkit.cluster.retries import ConnectFailed
 from opkit.errors import ApiError
 
 # The API server uses this as the field manager of a write that names none.
@@ -96,6 +97,8 @@ class Transport:
                 timeout=_timeout(total, self._connect_timeout, read_timeout),
                 allow_redirects=self._allow_redirects,
                 raise_for_status=False,
+                # This argument replaces the session's middlewares, which have no public accessor.
+                middlewares=(_no_resend, *getattr(self.session, "_middlewares", ())) if method == "DELETE" else None,
             )
         except BaseException as error:
             if payload is not None:
@@ -217,6 +220,16 @@ class _AbortingResponse(aiohttp.ClientResponse):
         super().close()
 
 
+async def _no_resend(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """Stop aiohttp from sending a request again after a disconnect, which it considers safe for DELETE."""
+    try:
+        return await send(request)
+    except aiohttp.ClientConnectorError:
+        raise
+    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
+        raise aiohttp.ClientConnectionError("the connection was closed") from error
+
+
 def _abort(transport: asyncio.Transport | None) -> None:
     """Close a connection at once. A TLS shutdown would wait for the server, and could outlive the event loop."""
     if transport is not None:
@@ -276,7 +289,7 @@ def _os_error(error: Exception, server: str) -> OSError:
         return TimeoutError(f"the request to {host} timed out")
     if isinstance(error, aiohttp.ClientConnectorError):
         peer = f"the proxy {error.host}:{error.port}" if isinstance(error, aiohttp.ClientProxyConnectionError) else host
-        return ConnectionError(f"can't connect to {peer}: {error.strerror or words(error.__cause__ or error)}")
+        return ConnectFailed(f"can't connect to {peer}: {error.strerror or words(error.__cause__ or error)}")
     if isinstance(error, aiohttp.ClientHttpProxyError):
         return ConnectionError(f"can't connect to {host}: the proxy responded with {error.status} {error.message}")
     if isinstance(error, aiohttp.InvalidURL | UnicodeError):

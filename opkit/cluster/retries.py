@@ -1,0 +1,31 @@
+"""Decide which failed requests can be sent again without the risk of applying a write twice."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from opkit.errors import ApiError, is_not_leading
+
+
+class ConnectFailed(ConnectionError):
+    """Report that no connection was established, so that the request was not sent."""
+
+
+def has_unknown_outcome(error: ApiError) -> bool:
+    """Return whether the server may have processed a request that failed with this error."""
+    if isinstance(error.__cause__, ConnectFailed):
+        return False
+    # A 5xx can come from a proxy or an etcd timeout, after the write. Losing leadership aborts requests in flight.
+    return error.status == 0 or error.status >= 500 or is_not_leading(error)
+
+
+def is_repeatable(method: str, payload: Any) -> bool:
+    """Return whether a request is idempotent, or has a precondition that fails once it has been applied."""
+    if method == "DELETE":
+        # By name alone, the second request could delete a replacement, such as a StatefulSet's new Pod.
+        return isinstance(payload, dict) and bool(payload.get("preconditions"))
+    if method == "PATCH" and isinstance(payload, list | tuple):
+        # Other tests can pass twice: the UID stays, and equal list items move up to the same index.
+        return any(isinstance(one, dict) and one.get("path") == "/metadata/resourceVersion" and one.get("value")
+                   for one in payload)  # fmt: skip
+    return method != "POST"
