@@ -219,7 +219,7 @@ def _results() -> Iterator[str]:
     yield "## Results and errors\n\nA handler returns `None` or one of these:"
     yield _table(("result", "meaning"), [(f"`opkit.{one}(...)`", _doc(opkit, one)) for one in ("success", "failure")])
     yield "It may raise:"
-    errors = ("TemporaryError", "PermanentError")
+    errors = ("TemporaryError", "PermanentError", "NotSynced")
     yield _table(("error", "meaning"), [(f"`opkit.{one}`", _doc(opkit, one)) for one in errors])
     yield """Failed requests to the API server raise `opkit.ApiError` or a subclass, with `status`, `reason` and
 `message`:"""

@@ -42,6 +42,8 @@ def success(requeue_after: float | datetime.timedelta | None = None) -> Result:
     """
     The object is in the desired state. `requeue_after`, in seconds or as a timedelta, schedules another run.
 
+    A finalizer that sets it is not finished: it stays on the object and is called again.
+
     Zero means at once, but after everything that is already due. Negative or infinite values raise an error.
     """
     return Result(ok=True, requeue_after=seconds(requeue_after, "requeue_after"))

@@ -2,6 +2,7 @@
 The cluster, as the rest of opkit sees it: a small protocol, the names of resources, bodies of objects.
 
     resource      what a resource is, and how an author names one
+    resolution    the error for a name that does not resolve
     selector      label and field selectors, parsed and matched
     body          bodies: raw dicts inside, copies with shortcuts for handlers
     merging       merge patches: what one would change
@@ -12,6 +13,7 @@ and the protocol over a real server (over a simulated one, it is in `opkit.simul
 
     remote        the protocol over HTTP: reads, writes, lists, watches
     connection    authenticated requests: when to log in again, and what to try again
+    retries       which requests are safe to send again
     sessions      connections, one for each of the credentials in use
     transport     HTTP requests with aiohttp: TLS, proxies and timeouts
     fence         whether a write may leave this process

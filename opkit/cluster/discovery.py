@@ -17,6 +17,7 @@ from opkit.cluster.body import Raw
 from opkit.cluster.namespaces import PATIENCE, PAUSE, Watchable, watch_namespaces
 from opkit.cluster.pacing import Pacing, Spacing
 from opkit.cluster.protocol import Mark, Topology, WatchScope
+from opkit.cluster.resolution import resolution_error, unresolved
 from opkit.cluster.resource import Resource, ResourceSelector
 from opkit.cluster.scanning import Found
 from opkit.errors import ApiError, NotFound
@@ -77,6 +78,7 @@ class Discovery:
         self._followers: set[asyncio.Event] = set()
         self._definitions: dict[str, str] | None = None
         self._is_blind = False
+        self._has_groups = False
 
     # For those who ask once.
 
@@ -87,15 +89,19 @@ class Discovery:
             return resolved[1]
         # The second time with a new scan: a definition may have been added since the last one.
         for fresh in (False, True):
-            found = selector.select(await self._find(selector, fresh=fresh))
+            known, failed = await self._find(selector, fresh=fresh)
+            found = selector.select(known)
             if len(found) == 1:
                 if selector.group is not None:
                     self._resolved[selector] = (self._known[selector.group], found[0])
                 return found[0]
             if len(found) > 1:
-                names = ", ".join(sorted(map(str, found)))
-                raise NotFound(f"{selector} is ambiguous ({names}): name the group and version too", reason="Ambiguous")
-        raise NotFound(f"the server does not serve {selector}: its CustomResourceDefinition may be missing")
+                break
+        raise resolution_error(selector, known, failed | self._incomplete())
+
+    def _incomplete(self) -> set[str]:
+        """Return the groups of which some version could not be discovered."""
+        return {group for group, found in self._known.items() if isinstance(found, Found) and found.failed}
 
     def doubt(self, group: str) -> None:
         """The server did not know a path of this group: what is known of it may not be true any more."""
@@ -104,7 +110,9 @@ class Discovery:
             for changed in self._followers:
                 changed.set()
 
-    async def _find(self, selector: ResourceSelector, fresh: bool) -> list[Resource]:
+    async def _find(self, selector: ResourceSelector, fresh: bool) -> tuple[list[Resource], set[str]]:
+        """Return the resources of all groups that a selector can mean, and the groups that could not be scanned."""
+        failed: set[str] = set()
         groups = await self._cluster.groups() if selector.group is None else [selector.group]
         found: list[Resource] = []
         for group in groups:
@@ -115,9 +123,10 @@ class Discovery:
                 except ApiError as error:
                     if known is None and selector.group is not None:
                         raise
+                    failed.add(group)
                     self._note(group, f"The group {group} can't be discovered and is skipped: {error}")
             found += known or ()
-        return found
+        return found, failed
 
     def _may_renew(self, group: str) -> bool:
         return self._renewals.setdefault(group, Spacing(*_RENEW_AGAIN)).passes(_now())
@@ -150,7 +159,8 @@ class Discovery:
             looks, settle = iter(_LOOK_AGAIN), _SETTLE
             while True:
                 changed.clear()
-                current = Topology.of(await self._served(selectors), namespaces)
+                claims = await self._served(selectors)
+                current = Topology.of(claims, namespaces, self._unresolved(selectors - claims.keys()))
                 if current != last:
                     last = current
                     yield current
@@ -171,9 +181,14 @@ class Discovery:
                 watcher.cancel()
             await asyncio.gather(*watchers, return_exceptions=True)
 
+    def _unresolved(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, str]:
+        known = [resource for found in self._known.values() for resource in found]
+        failed = self._failed | self._incomplete() | (set() if self._has_groups else {"/apis"})
+        return unresolved(selectors, known, failed)
+
     def _is_unsettled(self, selectors: Iterable[ResourceSelector]) -> bool:
         """Whether something may come to be served, or change, without anybody telling."""
-        partly = any(isinstance(found, Found) and found.failed for found in self._known.values())
+        partly = bool(self._incomplete())
         return self._is_blind or partly or bool(self._failed) or any(one not in self._claims for one in selectors)
 
     async def _wait(self, event: asyncio.Event, watchers: Sequence[asyncio.Future[None]], within: float | None) -> bool:
@@ -207,6 +222,7 @@ class Discovery:
         if any(selector.group is None for selector in selectors):
             try:
                 groups |= set(await self._cluster.groups())
+                self._has_groups = True
                 self._known = {group: found for group, found in self._known.items() if group in groups}
             except ApiError as error:
                 errors.append(error)

@@ -9,6 +9,7 @@ All requests raise `opkit.ApiError` and nothing else; `Unreachable` when there w
 
 from __future__ import annotations
 
+import contextvars
 import dataclasses
 import enum
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
@@ -22,6 +23,9 @@ PatchType = Literal["merge", "json", "strategic"]
 
 Propagation = Literal["background", "foreground", "orphan"]
 """What becomes of the objects that a deleted one owns."""
+
+is_optional_request = contextvars.ContextVar("opkit_optional_request", default=False)
+"""Set during a request that has a fallback, and so needs no RBAC permission."""
 
 
 class Mark(enum.Enum):
@@ -76,10 +80,15 @@ class Topology:
     """The namespaces to watch; `{None}` means all of them with one watch."""
     claims: Mapping[ResourceSelector, Resource] = dataclasses.field(default_factory=dict)
     """Which of the resources serves whom."""
+    unresolved: Mapping[ResourceSelector, str] = dataclasses.field(default_factory=dict)
+    """The selectors that are not served although objects may exist, each with the reason."""
 
     @classmethod
-    def of(cls, claims: Mapping[ResourceSelector, Resource], namespaces: Iterable[str | None]) -> Topology:
-        return cls(frozenset(claims.values()), frozenset(namespaces), claims)
+    def of(
+        cls, claims: Mapping[ResourceSelector, Resource], namespaces: Iterable[str | None],
+        unresolved: Mapping[ResourceSelector, str] | None = None,
+    ) -> Topology:  # fmt: skip
+        return cls(frozenset(claims.values()), frozenset(namespaces), claims, unresolved or {})
 
     def resource_for(self, selector: ResourceSelector) -> Resource | None:
         """The resource that serves those who name it so."""
@@ -96,14 +105,14 @@ class Topology:
 
     def _shape(self) -> tuple[object, ...]:
         claims = {selector: resource.shape for selector, resource in self.claims.items()}
-        return frozenset(resource.shape for resource in self.resources), self.namespaces, claims
+        return frozenset(resource.shape for resource in self.resources), self.namespaces, claims, self.unresolved
 
 
 class Cluster(Protocol):
     """An API server."""
 
     async def resolve(self, selector: ResourceSelector) -> Resource:
-        """The one resource that is named. Raises `NotFound` if the server serves none, or if several are meant."""
+        """Return the resource that is named. Raises as `opkit.cluster.resolution.resolution_error` describes."""
 
     async def get(self, resource: Resource, name: str, namespace: str | None = None) -> Raw: ...
 

@@ -68,9 +68,11 @@ class RemoteCluster(Connection):
         self._discovery = Discovery(self)
 
     def _note_refusal(self, error: ApiError, path: str) -> None:
-        parts = path.split("/")
-        if isinstance(error, NotFound) and not error.is_about_an_object and parts[1] == "apis" and len(parts) > 4:
-            self._discovery.doubt(parts[2])  # it is not served any more, or not in this version
+        if isinstance(error, NotFound) and not error.is_about_an_object:
+            error.details["path"] = path
+            parts = path.split("/")
+            if parts[1] == "apis" and len(parts) > 4:
+                self._discovery.doubt(parts[2])  # it is not served any more, or not in this version
 
     # Reads and writes.
 

@@ -65,7 +65,8 @@ _ALL = (
              "\"AllReplicasReady\", \"2 of 2 replicas are ready\")`, `get`, `is_true`, `remove`. Sent after the run, "
              "with `patch`.", Group.RUN),
     Argument("secondary", "Callable[[str], list[opkit.Body]]", "`secondary(\"deployments\")` returns copies of the "
-             "secondary objects of this object, from memory; with a typed class, its objects.", Group.RUN),
+             "secondary objects of this object, including the operator's own writes; with a typed class, its "
+             "objects. Raises `opkit.NotSynced` until the resource has been listed.", Group.RUN),
     Argument("cluster", "opkit.Cluster, or opkit.BlockingCluster in a plain def", "The API server: `get`, `list`, "
              "`create`, `apply`, `patch`, `patch_status`, `replace`, `delete`, `attach_finalizer`, "
              "`detach_finalizer`.", Group.API),

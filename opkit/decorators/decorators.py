@@ -171,6 +171,8 @@ def finalizer(
 ) -> Callable[[F], F]:
     """The function is a cleanup that must succeed before an object can be deleted.
 
+    To wait for something, return `opkit.success(requeue_after=...)`: the finalizer stays and is called again.
+
     - `name`: the finalizer's name (default: `<group>/<function-name>`; required for the core group).
     - `when`: a condition that selects the objects that need it.
     - `order`: finalizers are called in ascending order, those with the same number in the order of their declaration.

@@ -20,8 +20,6 @@ def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iter
     if settings.queue.role is Role.ALL:
         return
     for resource in resources:
-        for finalizer in resource.finalizers:
-            yield from _of_handler(finalizer.handler)
         for controller in resource.controllers:
             yield from _of_controller(controller, settings)
 
@@ -41,9 +39,6 @@ def _of_custom_queue(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
 
 def _of_controller(controller: ControllerPlan, settings: Settings) -> Iterator[Problem]:
     handler = controller.reconcile
-    for one in (handler, controller.on_invalid):
-        if one is not None:
-            yield from _of_handler(one)
     if (controller.strategy or settings.reconcile.strategy) is ReconcileStrategy.BY_RESOURCE_VERSION:
         yield _problem(
             handler, "the strategy by-resource-version can't be used with workers, each of whose writes would be taken "
@@ -53,14 +48,6 @@ def _of_controller(controller: ControllerPlan, settings: Settings) -> Iterator[P
         yield _problem(
             delete, f"{delete.name}() is told of objects that are gone, which workers can't read any more; use "
             "@opkit.finalizer",
-        )  # fmt: skip
-
-
-def _of_handler(handler: Handler) -> Iterator[Problem]:
-    if "secondary" in handler.arguments:
-        yield _problem(
-            handler, f"{handler.name}() asks for `secondary`, which workers don't have, since they watch nothing; read "
-            "these objects with `cluster.list(...)`",
         )  # fmt: skip
 
 

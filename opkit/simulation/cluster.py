@@ -16,6 +16,7 @@ from typing import TypeVar
 
 from opkit.cluster.body import Raw, clone
 from opkit.cluster.protocol import Batch, EventType, Mark, PatchType, Propagation, Topology, WatchEvent, WatchScope
+from opkit.cluster.resolution import resolution_error
 from opkit.cluster.resource import Resource, ResourceSelector
 from opkit.cluster.secret_errors import redact_error
 from opkit.cluster.selector import FieldSelector, LabelSelector
@@ -60,10 +61,7 @@ class SimulatedCluster:
         found = selector.select(topology.resources(self.store))
         if len(found) == 1:
             return found[0]
-        if found:
-            names = ", ".join(sorted(map(str, found)))
-            raise ApiError.of(404, "Ambiguous", f"{selector} can mean {names}: name the group and version too")
-        raise ApiError.of(404, message=f"the server does not serve {selector}")
+        raise resolution_error(selector, topology.resources(self.store))
 
     async def get(self, resource: Resource, name: str, namespace: str | None = None) -> Raw:
         def request(endpoint: Endpoint) -> Raw:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import weakref
-from collections.abc import Iterable
+from collections.abc import Collection
 
 from opkit.cluster import namespace_patterns
 from opkit.cluster.protocol import Topology
+from opkit.cluster.resolution import unresolved
 from opkit.cluster.resource import Resource, ResourceSelector
 from opkit.simulation.kinds import definitions
 from opkit.simulation.kinds.kind import Kind
@@ -37,7 +38,7 @@ def resources(store: Store) -> list[Resource]:
 
 def of(
     store: Store,
-    selectors: Iterable[ResourceSelector],
+    selectors: Collection[ResourceSelector],
     patterns: frozenset[str],
     clusterwide: bool,
     before: Topology | None = None,
@@ -51,11 +52,14 @@ def of(
         found = (selector.follow(served, last) if last is not None else None) or _only(selector.select(served))
         if found is not None:
             claims[selector] = found
+    reasons = unresolved([one for one in selectors if one not in claims], served)
     if clusterwide or not patterns:
-        return Topology.of(claims, {None})
+        return Topology.of(claims, {None}, reasons)
     names = [record.name for record in store.records(store.endpoint("", "v1", "namespaces"))]
     return Topology.of(
-        claims, (name for name in names if any(namespace_patterns.matches(name, pattern) for pattern in patterns))
+        claims,
+        (name for name in names if any(namespace_patterns.matches(name, pattern) for pattern in patterns)),
+        reasons,
     )
 
 

@@ -182,7 +182,7 @@ class FakeEventInjector(Observations):
 
     @remembered
     def drain(self) -> None:
-        """Run all that is due now, and all that follows from it at once."""
+        """Run all that is due now, and all that follows from it at once. Raises `Endless` for a reconcile loop."""
         with self._running():
             self._loop.run_now()
 

@@ -20,6 +20,7 @@ from opkit.decorators.registry import Registry
 from opkit.errors import ApiError
 from opkit.flow.assembly.leading import GiveUp
 from opkit.flow.observe.observer import Observer
+from opkit.flow.observe.report import Call
 from opkit.lease.whereabouts import Whereabouts
 from opkit.operator import Operator
 from opkit.settings import Settings
@@ -68,6 +69,17 @@ class Connection(SimulatedCluster):
             raise ApiError.of(0, message="this process is dead")
 
 
+class _LoopGuard(Observer):
+    """Report handler calls to the virtual loop, which detects endless reconciling."""
+
+    def __init__(self, loop: VirtualLoop) -> None:
+        self._loop = loop
+
+    def on_call(self, call: Call) -> None:
+        name = f"{call.namespace}/{call.name}" if call.namespace else call.name
+        self._loop.count_call(f"{call.handler} for {name}", call.trigger)
+
+
 def _copy_of(settings: Settings) -> Settings:
     """Settings of their own, with the same objects of the author's in them."""
     election, queue = settings.leader_election, settings.queue
@@ -96,7 +108,7 @@ class Process:
             cluster=self.cluster,
             clock=self.clock,
             random_source=random.Random(seed),
-            observers=observers,
+            observers=[*observers, _LoopGuard(loop)],
             make_invoker=gates.invoker,
             clients=clients,
             whereabouts=whereabouts or Whereabouts("pod"),

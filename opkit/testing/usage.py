@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from opkit.cluster.protocol import is_optional_request
 from opkit.cluster.resource import Resource
 
 Request = tuple[str, str, str]
@@ -29,7 +30,7 @@ class Requests:
 
     def note(self, verb: str, resource: Resource, subresource: str | None) -> None:
         """An operator has sent a request."""
-        if self.is_on and resource.group not in _OWN_GROUPS:
+        if self.is_on and resource.group not in _OWN_GROUPS and not is_optional_request.get():
             name = f"{resource.plural}/{subresource}" if subresource else resource.plural
             self.seen.update((resource.group, name, one) for one in _VERBS.get(verb, (verb,)))
 

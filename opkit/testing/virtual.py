@@ -24,7 +24,7 @@ import random
 import sys
 import threading
 import time
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any, TypeVar
 
 from opkit.errors import OpkitError
@@ -37,6 +37,9 @@ PATIENCE = 2.0
 # Rounds of the loop at one moment of its time, after which there is no hope that it ends: many times what a hundred
 # thousand objects need.
 MOST_ROUNDS = 300_000
+
+# Calls of one handler for one object at one moment, after which it counts as a reconcile loop.
+MAX_CALLS = 1_000
 
 _REALLY_SLEEP = time.sleep
 
@@ -167,6 +170,8 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._random = random.Random(seed) if seed else None
         self._jobs: set[_Job] = set()
         self._rounds = 0
+        self._calls: collections.Counter[str] = collections.Counter()
+        self._endless: Endless | None = None
         self.idle_threads: list[_Thread] = []
         self.errors: list[BaseException] = []
         """What went wrong in the loop itself, rather than in what it runs."""
@@ -209,6 +214,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
 
     def _run_once(self) -> None:
         """One iteration: everything that can run now, or else a jump of the clock to the next timer."""
+        if self._endless is not None:
+            error, self._endless = self._endless, None
+            raise error
         scheduled, ready = self._scheduled, self._ready
         while scheduled and (scheduled[0]._cancelled or scheduled[0]._when <= self._now):
             timer = heapq.heappop(scheduled)
@@ -219,6 +227,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
             if scheduled and scheduled[0]._when <= self._limit:
                 self._now = scheduled[0]._when
                 self._rounds = 0
+                self._calls.clear()
             else:
                 # Nothing is due before the limit: whoever drives the loop takes over.
                 self._stopping = True
@@ -265,6 +274,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         Works inside of a running loop too: it moves to a thread of its own for as long as it takes.
         """
         self._limit = when
+        self._calls.clear()
         self._rounds = 0
         apart_from_running_loop(self.run_forever)
         self._now = max(self._now, when)
@@ -287,6 +297,17 @@ class VirtualLoop(asyncio.BaseEventLoop):
         while scheduled and scheduled[0]._cancelled:
             heapq.heappop(scheduled)._scheduled = False
         return scheduled[0]._when if scheduled else None
+
+    def count_call(self, call: str, triggers: Iterable[str]) -> None:
+        """Count a call of a handler for an object, and end the current step with `Endless` if it loops."""
+        self._calls[call] += 1
+        # Every other object may trigger this one once.
+        if self._calls[call] > MAX_CALLS + len(self._calls):
+            self._endless = Endless(
+                f"endless reconcile loop: {call} was called {self._calls[call]} times at {self._now:g} s, so time "
+                f"can't advance (last trigger: {', '.join(sorted(triggers))}). Look for a requeue after 0 s, or for "
+                "handlers that keep overwriting each other's changes in op.writes()"
+            )
 
     def fail(self, error: BaseException) -> None:
         """Take note of something that must fail the test."""

@@ -9,18 +9,21 @@ They never cache an object.
 from __future__ import annotations
 
 import builtins
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+import contextlib
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from typing import Any, TypeVar, get_args, overload
 
 from opkit.cluster.body import Body, Raw, finalizers, identity, metadata
 from opkit.cluster.protocol import Cluster as Server
 from opkit.cluster.protocol import PatchType, Propagation
 from opkit.cluster.resource import Resource, ResourceSelector, path_segment
-from opkit.errors import NotFound
+from opkit.errors import ApiError, NotFound
+from opkit.flow.arguments.manifests import add_owner, encode_string_data
 from opkit.flow.handlers.calls import Calls
 from opkit.flow.informer.store import Origin
 from opkit.flow.writer import finalizer_list
 from opkit.flow.writer.delivery import Delivery
+from opkit.flow.writer.ownership import Claim, controller_of
 from opkit.flow.writer.writer import Gone, Writer
 from opkit.schema.objects import Answer, Object, as_json, body_of, words_of
 from opkit.slotted import slotted
@@ -44,6 +47,7 @@ class Handled:
     raw: Raw
     is_wanted: Callable[[Raw], bool]
     """Whether a controller of the resource is for an object."""
+    finalizer_manager: str
 
     def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
         """Its body, if it is the one of this name: then that very object is meant, and no later one of its name."""
@@ -138,15 +142,21 @@ class Cluster:
         return [_given(resource, raw) for raw in found]
 
     def create(self, body: Mapping[str, Any], owner: AnyBody | None = None) -> Coroutine[Any, Any, Body]:
-        """Create an object. Raises `AlreadyExists`. `owner` becomes its controller, so it is deleted with the owner."""
+        """
+        Create an object. Raises `AlreadyExists`.
+
+        `owner` becomes its controller, so it is deleted with the owner. If the existing object has another controller,
+        the error is also an `AlreadyOwned`.
+        """
         return self._calls.note("create", self._create(body, owner))
 
     async def _create(self, body: Mapping[str, Any], owner: AnyBody | None) -> Body:
         target, prepared = await self._prepare(body, owner)
         namespace = metadata(prepared).get("namespace")
-        return Body.of(
-            await self._writer.create(target, prepared, namespace, origin=self._origin, manager=self._manager)
-        )
+        with _known_path():
+            return Body.of(await self._writer.create(
+                target, prepared, namespace, origin=self._origin, manager=self._manager, has_owner=owner is not None
+            ))  # fmt: skip
 
     def apply(
         self,
@@ -160,7 +170,8 @@ class Cluster:
 
         `manager` is the field manager, by default `<operator>/<controller>`. Fields that the same manager applied
         earlier and that are missing now are removed. Raises `Conflict` if another manager owns a field that this would
-        change; `force` takes over its ownership.
+        change; `force` takes over its ownership. With `owner`, raises `AlreadyOwned` if another object controls it,
+        even with `force`. A Secret's `stringData` is sent as `data`, so that dropped keys are removed.
         """
         return self._calls.note("apply", self._apply(body, owner, force, manager))
 
@@ -173,10 +184,24 @@ class Cluster:
         # The answer goes into the stores of what is watched. Else nobody has it but us: the call that most runs make is
         # to cost no copy.
         own = Body.of if self._writer.watches(target) else Body.taking
-        return own(await self._writer.apply(
-            target, meta["name"], meta.get("namespace"), prepared,
-            manager=manager or self._manager, force=force, origin=self._origin,
-        ))  # fmt: skip
+        if target.kind_key == ("", "secrets"):
+            encode_string_data(prepared)
+        claim = self._claim(controller_of(prepared) if owner is not None else None, manager)
+        with _known_path():
+            return own(await self._writer.apply(
+                target, meta["name"], meta.get("namespace"), prepared,
+                manager=manager or self._manager, force=force, origin=self._origin, claim=claim,
+            ))  # fmt: skip
+
+    def _claim(self, owner: Raw | None, manager: str | None) -> Claim:
+        handled = self._handled
+        uid = identity(handled.raw) if handled is not None else None
+
+        async def check_owner() -> None:
+            if handled is not None and owner is not None and owner["uid"] == uid:
+                await self._writer.fresh(handled.resource, handled.raw)
+
+        return Claim(owner, uid if not manager else None, check_owner)
 
     def patch(
         self,
@@ -214,9 +239,10 @@ class Cluster:
     async def _replace(self, body: Mapping[str, Any]) -> Body:
         target, prepared = await self._prepare(body, None)
         meta = metadata(prepared)
-        answer = await self._writer.replace(
-            target, meta["name"], meta.get("namespace"), prepared, origin=self._origin, manager=self._manager
-        )
+        with _known_path():
+            answer = await self._writer.replace(
+                target, meta["name"], meta.get("namespace"), prepared, origin=self._origin, manager=self._manager
+            )
         return Body.of(answer)
 
     def delete(
@@ -247,7 +273,7 @@ class Cluster:
             # By its name, the handled object means that very one, and not whoever has its name by now.
             meant = self._meant(target, name, within) if uid is None else None
             wanted = metadata(meant).get("uid") if meant else uid
-            return self._writer.delete(target, name, within, uid=wanted, propagation=propagation)
+            return self._writer.delete(target, name, within, uid=wanted, propagation=propagation, origin=self._origin)
 
         await self._ask(resource, send)
 
@@ -263,7 +289,7 @@ class Cluster:
             # On what has left its selector it would stay for ever: nobody would take it off again.
             return [name] if name not in finalizers(body) and handled.is_wanted(body) else []
 
-        await finalizer_list.append(self._writer, handled.resource, found, missing, self._manager)
+        await finalizer_list.append(self._writer, handled.resource, found, missing, handled.finalizer_manager)
 
     def detach_finalizer(self, name: str) -> Coroutine[Any, Any, None]:
         """Remove a finalizer from the handled object, for operators that set `finalizers.auto_detach` to false."""
@@ -313,10 +339,11 @@ class Cluster:
             if error.is_about_an_object:
                 raise
             renewed = await self._resolve(resource)
-            # Asked in the same way, the server would say the same.
-            if renewed.shape == target.shape:
-                raise
-            return await request(renewed)
+            with _known_path():
+                # Asked in the same way, the server would say the same.
+                if renewed.shape == target.shape:
+                    raise
+                return await request(renewed)
 
     def _meant(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
         return self._handled.named(resource, name, namespace) if self._handled is not None else None
@@ -335,6 +362,9 @@ class Cluster:
         if namespace is not None:
             path_segment(namespace, "namespace")
             return namespace
+        if self._namespace is None:
+            message = f"{target.kind_name} are namespaced, and this handler has no default namespace; specify one"
+            raise ApiError(message, status=400, reason="BadRequest")
         return self._namespace
 
     async def _prepare(self, body: Mapping[str, Any], owner: AnyBody | None) -> tuple[Resource, Raw]:
@@ -355,7 +385,7 @@ class Cluster:
         if namespace is not None:
             meta["namespace"] = namespace
         if owner is not None:
-            _add_owner(meta, body_of(owner))
+            add_owner(prepared, body_of(owner))
         return target, prepared
 
 
@@ -364,23 +394,13 @@ def _given(resource: AnyResource, raw: Raw) -> Any:
     return resource(Answer(raw)) if isinstance(resource, type) else Body.of(raw)
 
 
-def _add_owner(meta: Raw, owner: Mapping[str, Any]) -> None:
-    """Name the owner as the controller whose deletion takes this object along."""
-    owning = metadata(dict(owner))
-    if owning.get("namespace") is not None and owning["namespace"] != meta.get("namespace"):
-        raise ValueError(
-            f"an owner in namespace {owning['namespace']!r} can't own an object in {meta.get('namespace')!r}: "
-            "Kubernetes would garbage-collect it"
-        )
-    reference = {
-        "apiVersion": owner["apiVersion"],
-        "kind": owner["kind"],
-        "name": owning["name"],
-        "uid": owning["uid"],
-        "controller": True,
-        # Whoever deletes the owner in the foreground waits for this one.
-        "blockOwnerDeletion": True,
-    }
-    # Others stay: an object may have several owners, of which one is the controller.
-    others = [item for item in meta.get("ownerReferences") or [] if item.get("uid") != owning["uid"]]
-    meta["ownerReferences"] = [*others, reference]
+@contextlib.contextmanager
+def _known_path() -> Iterator[None]:
+    """Keep a 404 for an unknown URL path, as from a proxy or a starting server, from passing as a missing object."""
+    try:
+        yield
+    except NotFound as error:
+        if "path" not in error.details:
+            raise
+        message = f"the server does not serve the path {error.details['path']}: {error.message}"
+        raise ApiError(message, status=404, reason="Unsupported") from None

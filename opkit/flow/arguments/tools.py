@@ -12,29 +12,19 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from opkit.cluster.body import Body, Raw, identity
-from opkit.cluster.resource import Resource, ResourceSelector, ServedAs
+from opkit.cluster.resource import ServedAs
 from opkit.conditions import Conditions
 from opkit.flow.arguments.blocking_cluster import BlockingCluster
 from opkit.flow.arguments.cluster import Cluster, Handled
+from opkit.flow.arguments.secondaries import Secondaries
 from opkit.flow.handlers.run import Run
 from opkit.flow.handlers.runtime import Runtime
 from opkit.flow.handlers.values import Event, Memo, Requeue
 from opkit.flow.writer.event import as_word
 from opkit.flow.writer.event import event as make_event
 from opkit.results import seconds
-from opkit.schema.objects import Answer, Object, body_of, words_of
+from opkit.schema.objects import Object, body_of
 from opkit.triggers import Trigger
-
-
-class Dependents(Protocol):
-    """The objects of one secondary resource, as the controller's primaries have them."""
-
-    @property
-    def resource(self) -> Resource:
-        """The secondary resource."""
-
-    def of(self, primary: Raw) -> list[Body]:
-        """Copies of the secondary objects that belong to a primary, in the order of their names."""
 
 
 class Controller(Protocol):
@@ -43,6 +33,8 @@ class Controller(Protocol):
     name: str
     full_name: str
     manager: str
+    finalizer_manager: str
+    secondaries: Secondaries
 
     def schedule(self, uid: str, after: float, trigger: Trigger) -> bool:
         """Ask for a run of a known object; whether it was accepted."""
@@ -62,11 +54,6 @@ class HandlerTools:
         self._resource = resource
         self._runtime = runtime
         self._memos = memos
-        self._dependents: list[Dependents] = []
-
-    def attach(self, dependents: Dependents) -> None:
-        """Let handlers ask for these secondary objects."""
-        self._dependents.append(dependents)
 
     def now(self) -> datetime.datetime:
         """The time of day in UTC."""
@@ -93,29 +80,16 @@ class HandlerTools:
             manager=self._controller.manager,
             namespace=run.namespace,
             origin=(self._controller.full_name, identity(run.raw)),
-            handled=Handled(self._resource.now, run.raw, self._controller.is_wanted),
+            handled=Handled(
+                self._resource.now, run.raw, self._controller.is_wanted, self._controller.finalizer_manager
+            ),
             calls=run.calls,
         )
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
     def secondary(self, run: Run) -> Callable[[str], list[Body]]:
-        """The way for a handler to its secondary objects."""
-        name = self._controller.name
-
-        def secondary(resource: str | type[Object]) -> list[Any]:
-            selector = ResourceSelector.parse(*(words_of(resource) if isinstance(resource, type) else (resource,)))
-            found = [one for one in self._dependents if selector.select([one.resource])]
-            if not self._dependents:
-                raise LookupError(f"{name} watches no secondary resources; name them in owns=[...]")
-            if not found:
-                watched = ", ".join(sorted(str(one.resource.plural) for one in self._dependents))
-                raise LookupError(f"{name} does not watch {resource!r} as secondary; it watches: {watched}")
-            bodies = {str(body.uid): body for one in found for body in self._runtime.in_loop(one.of, run.raw)}
-            if isinstance(resource, type):
-                return [resource(Answer(body)) for body in bodies.values()]
-            return list(bodies.values())
-
-        return secondary
+        """Return the `secondary` argument of a handler."""
+        return self._controller.secondaries.bind(run.handler, run.raw)
 
     def requeue(self, run: Run) -> Requeue:
         """The way for a handler to ask for another run."""
@@ -123,6 +97,8 @@ class HandlerTools:
 
         def requeue(after: float = 0, name: str | None = None, namespace: str | None = None) -> bool:
             wait = seconds(after, "requeue(after=...)") or 0.0
+            if name is None or (name == run.name and namespace in (None, run.namespace)):
+                run.requeue_after = wait
             if name is None:
                 return self._runtime.in_loop(controller.schedule, identity(run.raw), wait, Trigger.REQUEUE)
             # Another object is meant in the same namespace, as with the methods of `cluster`.

@@ -37,6 +37,7 @@ from opkit.flow.leadership.lead import Lead
 from opkit.flow.observe.meters import Meters
 from opkit.flow.observe.observer import Observer
 from opkit.flow.writer.event_recorder import EventRecorder
+from opkit.flow.writer.ownership import Ownership
 from opkit.flow.writer.writer import Writer
 from opkit.plan.plan import Plan
 from opkit.plan.shared_queue import find_problems
@@ -242,7 +243,9 @@ class Assembly:
     async def _rooms(self, cluster: Cluster) -> AsyncIterator[Watches]:
         """The rooms, from the connection on until everything in them has ended."""
         settings, lead = self.settings, self._lead
-        writer = Writer(cluster, self._observer, lead, self._meters.writes)
+        names = [controller.name for plan in self.plan.resources for controller in plan.controllers]
+        names += [poll.handler.name for plan in self.plan.resources for poll in plan.polls]
+        writer = Writer(cluster, self._observer, lead, self._meters.writes, Ownership(cluster, settings.name, names))
         self.runtime = runtime = Runtime(
             clock=self.clock,
             random=self._random,

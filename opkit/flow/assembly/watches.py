@@ -186,6 +186,8 @@ class Watches:
             if place not in self._running:
                 self._start(place, served)
         self._gates.set(self._served, wanted, topology.namespaces)
+        for naming, served in self._served.items():
+            served.follow(topology, is_served=naming in resources)
         self._adjust_polls({} if self._reads else resources)
 
     def _resources(self, topology: Topology) -> dict[Naming, Resource]:
@@ -261,7 +263,8 @@ class Watches:
             sink=functools.partial(served.apply, scope),
             meter=runtime.meters.resource(scope.resource.kind_name),
             on_progress=lambda: self._progress(place, served, stream),
-            goes_on=served.count() > 0,
+            # A list from the server's cache could lack children that the previous process has just created.
+            goes_on=served.count() > 0 or bool(served.progress.listeners),
         )
         task = runtime.loop.create_task(stream.run(), name=f"stream of {scope}")
         self._running[place] = _Running(stream, task)
@@ -272,6 +275,8 @@ class Watches:
         naming, scope = place
         if stream.statistics().listed:
             served.listed(scope)
+        if scope.label_selector is None and scope.field_selector is None:
+            served.progress.set_synced(scope.namespace, stream.is_synced)
         self._gates.settle(naming, scope)
         self._announce()
         if self._portions is not None:

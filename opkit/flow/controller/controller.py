@@ -10,13 +10,15 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Protocol
 
+from opkit.choices import Role
 from opkit.cluster.body import Raw, identity, is_deleting, metadata
 from opkit.cluster.resource import ServedAs
 from opkit.cluster.selector import FieldSelector
 from opkit.declaration.declarations import FromSettings
+from opkit.flow.arguments.secondaries import Secondaries
 from opkit.flow.arguments.tools import HandlerTools
 from opkit.flow.controller.delete_lane import DeleteLane
 from opkit.flow.controller.kind import Kind
@@ -31,12 +33,14 @@ from opkit.flow.observe.observer import Refusal
 from opkit.flow.observe.report import Outcome, Report, Subject
 from opkit.flow.reconcile.failures import Failures
 from opkit.flow.reconcile.finalizers import Finalizers
+from opkit.flow.reconcile.foreign_finalizers import attached_by
 from opkit.flow.reconcile.policy import Policy, logger
 from opkit.flow.reconcile.reconciler import Reconciler, Steps
 from opkit.flow.reconcile.results import Results
 from opkit.flow.workqueue.queue import Added
 from opkit.flow.workqueue.requests import RESYNC_ONLY, Request
-from opkit.flow.writer.writer import field_manager
+from opkit.flow.writer.field_managers import field_manager, finalizer_manager
+from opkit.flow.writer.writer import Gone
 from opkit.plan.parts import ControllerPlan
 from opkit.slotted import slotted
 from opkit.triggers import DeleteReason, Trigger
@@ -67,6 +71,8 @@ class Shared:
     finalizers: Finalizers
     controllers: list[Controller] = dataclasses.field(default_factory=list)
     polls: list[Polls] = dataclasses.field(default_factory=list)
+    kept: dict[str, bool] = dataclasses.field(default_factory=dict)
+    """With `on_leave="keep"`: whether the finalizers of an unselected object (UID) belong to this installation."""
 
 
 class Controller:
@@ -89,6 +95,9 @@ class Controller:
         # With the resource in it: controllers of two resources may have one name, and are origins of different writes.
         self.full_name = f"{plan.name}@{shared.resource.now}"
         self.manager = field_manager(settings.name, plan.name)
+        self.finalizer_manager = finalizer_manager(settings.name, plan.name, plan.label_selector, plan.field_selector)
+        handlers = [plan.reconcile, plan.on_invalid, plan.delete, *(one.handler for one in shared.finalizers.declared)]
+        self.secondaries = Secondaries(self, handlers, runtime)
         self.tools = HandlerTools(self, shared.resource, runtime, shared.kind.memos)
         self.sieve = Sieve(
             controller=self.full_name,
@@ -192,9 +201,11 @@ class Controller:
     def _is_of_another(self, change: Change) -> bool:
         """Whether an object that was seen for its finalizers alone (`on_leave`) is selected by another controller."""
         raw = change.old or change.body
-        return not (self.view.shows_all or self._selects(raw)) and any(
-            controller._selects(raw) for controller in self._shared.controllers
-        )
+        return not (self.view.shows_all or self._selects(raw)) and self.is_selected(raw)
+
+    def is_selected(self, raw: Raw) -> bool:
+        """Return whether the selector of any controller of the resource matches an object."""
+        return any(controller._selects(raw) for controller in self._shared.controllers)
 
     def _selects(self, raw: Raw) -> bool:
         return (self._fields is None or self._fields.matches(raw)) and self.view.selects(raw)
@@ -292,6 +303,7 @@ class Controller:
         self.results.forget(uid)
         self.sieve.forget(uid)
         self._loops.forget(uid)
+        self.secondaries.forget(uid)
 
     def owes_delete(self, uid: str) -> bool:
         """Whether the delete handler is still to be told of this object."""
@@ -367,17 +379,37 @@ class Controller:
         """Whether any controller of the resource is for this object."""
         return any(controller.wants(raw) for controller in self._shared.controllers)
 
-    async def finalize(self, raw: Raw, request: Request) -> Report:
-        """Run the finalizers that stand on an object, and take them off."""
-        return await self._reconciler.finalize(raw, request)
+    def attached(self, raw: Raw) -> list[str]:
+        """Return the finalizers that this installation attached to an object, according to its `managedFields`."""
+        shared = self._shared
+        managers = [controller.finalizer_manager for controller in shared.controllers]
+        return attached_by(managers, [one.name for one in shared.finalizers.of(raw)], raw, shared.resource.now)
 
-    def schedule(self, uid: str, after: float, trigger: Trigger) -> bool:
-        """Ask for a run of a known object; `False` if it is not known or the queue is closed."""
+    async def may_finalize(self, raw: Raw) -> bool:
+        """Return whether the finalizers on an unselected object belong to this installation. Raises `ApiError`."""
+        uid, kept = identity(raw), self._shared.kept
+        if self.is_selected(raw) or kept.get(uid):
+            return True
+        try:
+            # The cache has no managedFields.
+            is_attached = bool(self.attached(await self._runtime.writer.fresh(self._shared.resource.now, raw)))
+        except Gone:
+            return False
+        if uid in self.store and self._runtime.settings.queue.role is not Role.WORK:
+            kept[uid] = is_attached
+        return is_attached
+
+    async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
+        """Call our finalizers on an object, or `only` these, and remove them."""
+        return await self._reconciler.finalize(raw, request, only)
+
+    def schedule(self, uid: str, after: float, trigger: Trigger, *, afresh: bool = False) -> bool:
+        """Queue a run of a cached object, with `afresh` regardless of its backoff. Return whether it was accepted."""
         raw = self.store.get(uid)
         if raw is None or not self.view.matches(raw) or not self.is_ours(raw):
             return False
         generation, now = metadata(raw).get("generation"), self._now()
-        request = Request(uid, now + after, frozenset({trigger}), generation=generation, body=raw)
+        request = Request(uid, now + after, frozenset({trigger}), generation=generation, body=raw, afresh=afresh)
         request.listed = trigger is Trigger.ADDED  # all that is known, or was taken over
         return self.add(request, now)
 

@@ -16,6 +16,7 @@ from opkit.flow.informer.store import Store
 from opkit.flow.observe.journal import Journal
 from opkit.flow.observe.observer import Observers
 from opkit.flow.reconcile.finalizers import Cleanups
+from opkit.flow.reconcile.foreign_finalizers import UnknownFinalizers
 from opkit.flow.workqueue.coordinator import Coordinator
 
 
@@ -46,6 +47,7 @@ class Kind:
         )
         self.memos: dict[str, Memo] = {}
         self.cleanups = Cleanups()
+        self.unknown_finalizers = UnknownFinalizers()
         self._members: list[Member] = []
 
     def join(self, member: Member) -> None:

@@ -9,6 +9,7 @@ so. Also finds, once at the start, those that left while nobody was watching.
 from __future__ import annotations
 
 import logging
+from collections.abc import Collection
 from typing import Protocol
 
 from opkit.choices import OnLeave
@@ -41,8 +42,11 @@ class Controller(Protocol):
     def is_ours(self, raw: Raw) -> bool:
         """Whether this replica has the object, if several share them."""
 
-    async def finalize(self, raw: Raw, request: Request) -> Report:
-        """Run the finalizers that stand on an object, and take them off."""
+    def attached(self, raw: Raw) -> list[str]:
+        """Return the finalizers that this installation attached to an object."""
+
+    async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
+        """Call our finalizers on an object, or `only` these, and remove them."""
 
 
 class Leaving:
@@ -67,55 +71,60 @@ class Leaving:
         self._lane = Lane(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
         coordinator.join(self._lane)
 
-    def note(self, body: Raw) -> None:
-        """An object seems to have left the selector that showed it."""
+    def note(self, body: Raw, *, was_selected: bool = True) -> None:
+        """Check an unselected object. Unless it `was_selected` here, it may belong to another installation."""
         if self._finalizers.of(body) and self._policy is not OnLeave.KEEP and self._controller.is_ours(body):
-            self._add(identity(body), body, 0.0)
+            self._add(identity(body), body, was_selected)
 
     def sweep(self, namespace: str | None) -> None:
         """Look once for objects that left while nobody was watching, in this namespace or everywhere."""
         if self._finalizers.declared and self._policy is not OnLeave.KEEP:
-            self._add(f"{_SWEEP}{namespace or ''}", {}, 0.0)
+            self._add(f"{_SWEEP}{namespace or ''}", {}, False)
 
-    def _add(self, key: str, body: Raw, after: float, attempt: int = 1) -> None:
-        due = self._runtime.clock.now() + after
-        self._coordinator.add(self._lane, Request(key, due, _FINALIZER, attempt=attempt, body=body))
+    def _add(self, key: str, body: Raw, was_selected: bool) -> None:
+        # `listed` survives a merge only if both requests have it.
+        request = Request(key, self._runtime.clock.now(), _FINALIZER, body=body, listed=not was_selected)
+        self._coordinator.add(self._lane, request)
 
     async def _serve(self, request: Request) -> Request | None:
         try:
             if request.key.startswith(_SWEEP):
                 await self._look_around(request.key.removeprefix(_SWEEP) or None)
                 return None
-            done = await self._let_go(request)
+            return await self._let_go(request)
         except ApiError as error:
             logger.warning("Finalizers of unselected %s can't be removed yet: %s", self._resource.now, error)
-            done = False
-        return None if done else self._again(request)
+            return self._again(request, request.attempt + 1)
 
-    def _again(self, request: Request) -> Request:
-        retry = self._runtime.settings.retry
-        delay = retry.delay(request.attempt, self._runtime.random.random())
+    def _again(self, request: Request, attempt: int, delay: float | None = None) -> Request:
+        if delay is None:
+            delay = self._runtime.settings.retry.delay(request.attempt, self._runtime.random.random())
         due = self._runtime.clock.now() + delay
-        return Request(request.key, due, _FINALIZER, attempt=request.attempt + 1, body=request.body)
+        return Request(request.key, due, _FINALIZER, attempt=attempt, body=request.body, listed=request.listed)
 
-    async def _let_go(self, request: Request) -> bool:
-        """Take our finalizers off an object, if it is still there and nobody wants it; whether that is done."""
+    async def _let_go(self, request: Request) -> Request | None:
+        """Remove our finalizers from an object that is still unselected. Return the next request, if there is one."""
         assert request.body is not None
         try:
             raw = await self._runtime.writer.fresh(self._resource.now, request.body)
         except Gone:
-            return True
+            return None
         # It has come back meanwhile, or another controller, or another replica, is for it.
         if self._controller.is_wanted(raw) or not self._controller.is_ours(raw):
-            return True
+            return None
+        only = self._controller.attached(raw) if request.listed else None
+        if only is not None and not only:
+            return None
         if self._policy is OnLeave.FINALIZE:
-            report = await self._controller.finalize(raw, request)
-            return report.outcome in (Outcome.SUCCESS, Outcome.SKIPPED)
+            report = await self._controller.finalize(raw, request, only)
+            if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED):
+                return self._again(request, request.attempt + 1, report.requeue_after)
+            return None if report.requeue_after is None else self._again(request, 1, report.requeue_after)
         logger.info("%s is no longer selected: its finalizers are removed without calling them.", reference(raw))
-        await self._finalizers.strip(raw, self._runtime.settings.name)
-        return True
+        await self._finalizers.strip(raw, self._runtime.settings.name, only)
+        return None
 
     async def _look_around(self, namespace: str | None) -> None:
         for raw in await self._runtime.cluster.list(self._resource.now, namespace):
-            if self._finalizers.of(raw) and not self._controller.is_wanted(raw) and self._controller.is_ours(raw):
-                self._add(identity(raw), raw, 0.0)
+            if not self._controller.is_wanted(raw) and self._controller.is_ours(raw) and self._controller.attached(raw):
+                self._add(identity(raw), raw, False)

@@ -15,14 +15,15 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any, Protocol
 
 from opkit.choices import OnLeave, WatchStrategy
-from opkit.cluster.body import Raw, identity, metadata, reference
-from opkit.cluster.protocol import Batch, Mark, WatchScope
+from opkit.cluster.body import Raw, identity, is_deleting, metadata, reference
+from opkit.cluster.protocol import Batch, Mark, Topology, WatchScope
 from opkit.cluster.resource import Resource, ServedAs
 from opkit.cluster.selector import LabelSelector
 from opkit.flow.controller.controller import Controller, Polls, Shared
 from opkit.flow.controller.kind import Kind
 from opkit.flow.controller.leaving import Leaving
 from opkit.flow.handlers.runtime import Runtime
+from opkit.flow.informer.progress import WatchProgress
 from opkit.flow.informer.store import Change, ChangeType, Origin, Store
 from opkit.flow.informer.view import View
 from opkit.flow.reconcile.finalizers import Finalizers
@@ -71,6 +72,7 @@ class ServedResource:
         self.coordinator = kind.coordinator
         declared = [finalizer for plan in plans for finalizer in plan.finalizers]
         self.finalizers = Finalizers(self.served_as, declared, runtime.writer, kind.cleanups)
+        kind.unknown_finalizers.declared.update(finalizer.name for finalizer in declared)
         self._shared = Shared(self.served_as, runtime, kind, self.finalizers)
         self.stores: dict[Selector, Store] = {}
         self.controllers: list[Controller] = []
@@ -78,6 +80,8 @@ class ServedResource:
         self._dependents: list[Dependents] = []
         self._listed: dict[str | None, float] = {}
         """When the last list of each scope that is watched without a selector was complete."""
+        self.progress = WatchProgress()
+        """The progress of the watches without a selector."""
         planned = [controller for plan in plans for controller in plan.controllers]
         for plan in planned:
             self._add_controller(plan, alone=len(planned) == 1)
@@ -98,6 +102,14 @@ class ServedResource:
     def move(self, resource: Resource) -> None:
         """It is served in another way from now on: all rooms see that. What is under way goes on as it began."""
         self.served_as.move(resource)
+
+    def follow(self, topology: Topology, *, is_served: bool) -> None:
+        """Record where this resource is served, and which of its secondary resources are."""
+        scopes = topology.namespaces if self.resource.namespaced else frozenset({None})
+        self.progress.set_scopes(scopes if is_served else frozenset())
+        mapped = [one.resource for plan in self.plans for one in plan.secondaries]
+        for controller in self.controllers:
+            controller.secondaries.follow([*controller.plan.owns, *mapped], topology)
 
     def _add_controller(self, plan: ControllerPlan, alone: bool) -> None:
         selector = self._watch_of(plan, alone)
@@ -125,7 +137,8 @@ class ServedResource:
         return self.stores.setdefault(selector, Store(self._runtime.settings.watch.keep_managed_fields))
 
     def _keeps(self, raw: Raw) -> bool:
-        return self._runtime.settings.finalizers.on_leave == OnLeave.KEEP and bool(self.finalizers.of(raw))
+        is_kept = self._runtime.settings.finalizers.on_leave == OnLeave.KEEP and bool(self.finalizers.of(raw))
+        return is_kept and self._shared.kept.get(identity(raw), True)
 
     def _make_leaving(self) -> Leaving:
         return Leaving(
@@ -164,8 +177,10 @@ class ServedResource:
         # Most batches are bookmarks and echoes: they end here.
         if changes := self.stores[selector].apply(scope.namespace, batch):
             self._offer(selector, changes)
-        if isinstance(batch, Mark) and selector == EVERYTHING:
-            self._see_list(scope.namespace, batch)
+        if selector == EVERYTHING:
+            self.progress.advance(scope.namespace, batch)
+            if isinstance(batch, Mark):
+                self._see_list(scope.namespace, batch)
         if batch is Mark.END_LIST:
             for controller in self._readers.get(selector, ()):
                 controller.offer_lost()
@@ -208,7 +223,10 @@ class ServedResource:
                 self._see_leaving(change, readers)
             if change.type is ChangeType.DELETED:
                 # Last of all: those before still ask for what is known of it.
+                self._shared.kept.pop(change.uid, None)
                 self.kind.forget(change.uid, reference(change.body))
+            elif readers and is_deleting(change.body) and readers[0].is_selected(change.body):
+                self.kind.unknown_finalizers.check(change.body, self.resource)
 
     def _see_deletion(self, change: Change) -> None:
         """Keep in mind what can't go before our finalizers have let go of it."""
@@ -224,8 +242,13 @@ class ServedResource:
         if change.type is ChangeType.DELETED:
             if any(controller.view.may_leave_unseen for controller in readers):
                 self._leaving.note(change.body)
-        elif not self.controllers[0].is_wanted(change.body):
-            self._leaving.note(change.body)
+        elif change.old is not None and not self.controllers[0].is_selected(change.body):
+            if self.controllers[0].is_selected(change.old):
+                if self._runtime.settings.finalizers.on_leave == OnLeave.KEEP:
+                    self._shared.kept[change.uid] = True
+                self._leaving.note(change.body)
+            elif is_deleting(change.body) and not is_deleting(change.old):
+                self._leaving.note(change.body, was_selected=False)
 
     def owes_delete(self, uid: str) -> bool:
         """Whether a delete handler is still to be told of this object."""
@@ -303,6 +326,8 @@ class ServedResource:
 
     def resume(self) -> None:
         """This process leads: everything that is known is reconciled, and what has left meanwhile is let go of."""
+        for controller in self.controllers:
+            controller.secondaries.invalidate()
         self.coordinator.wake()
         self.reconcile_all()
         self._sweep_again()
@@ -326,6 +351,7 @@ class ServedResource:
         for raw in self.stores[selector].let_go(uids):
             uid = identity(raw)
             self.terminating.pop(uid, None)
+            self._shared.kept.pop(uid, None)
             for one in self._dependents if selector == EVERYTHING else ():
                 one.forget(uid)
             self.kind.forget(uid, reference(raw))
@@ -333,6 +359,7 @@ class ServedResource:
     def take(self, is_new: Callable[[Raw], bool]) -> None:
         """These objects are this replica's from now on: each is reconciled, as if it was new."""
         for controller in self.controllers:
+            controller.secondaries.invalidate()
             for uid in controller.store:
                 if (raw := controller.store.get(uid)) is not None and is_new(raw):
                     if not self.coordinator.is_running(uid):

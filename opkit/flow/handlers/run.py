@@ -30,6 +30,8 @@ class Run(ObjectSource):
 
     handler: Handler
     """What is called: set by whoever calls it."""
+    requeue_after: float | None = None
+    """The delay with which the handler has called `requeue` for its own object."""
     retry: int
     logger: logging.LoggerAdapter[logging.Logger]
     patch: Patch

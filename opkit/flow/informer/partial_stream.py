@@ -60,6 +60,10 @@ class PartialStream(Stream):
         """The slots for which there is nothing more to wait for."""
         return (self._shown or _NOTHING) | self._missed
 
+    @property
+    def is_synced(self) -> bool:
+        return self._shown is not None and self._missed <= self._shown
+
     def adjust(self) -> None:
         """The portion has changed: list anew if there is more in it, as soon as no list is under way."""
         wanted = self.portion.wanted

@@ -108,11 +108,15 @@ class Store:
             return own.latest
         return self._seen.get(uid)
 
-    def find(self, name: str, namespace: str | None = None) -> Raw | None:
-        """The newest body of the object that has this name now."""
+    def find(self, name: str, namespace: str | None = None, *, own_writes: bool = True) -> Raw | None:
+        """Return the newest body with this name; without `own_writes`, the last one that the watch has shown."""
         uid = self._uids.get((namespace, name), "")
-        own = self._own.get(uid)
+        own = self._own.get(uid) if own_writes else None
         return own.latest if own is not None else self._seen.get(uid)
+
+    def holds_events(self, name: str, namespace: str | None) -> bool:
+        """Return whether events of this object are held back until a write ends."""
+        return bool(self._writing.get((namespace, name)))
 
     def names(self) -> Mapping[_Name, str]:
         """The UIDs by namespace and name. It changes with the store."""

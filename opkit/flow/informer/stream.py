@@ -84,7 +84,7 @@ class Stream:
         on_progress: Callable[[], None] = lambda: None,
         goes_on: bool = False,
     ) -> None:
-        """`goes_on`: objects are known already, from a stream that this one takes the place of."""
+        """With `goes_on`, the first list must be current: an older one could undo what is already known."""
         self.scope = scope
         self._cluster = cluster
         self._clock = clock
@@ -104,6 +104,11 @@ class Stream:
         self._problem: str | None = None
         self._lists = 0
         self._watches = 0
+
+    @property
+    def is_synced(self) -> bool:
+        """Return whether the objects that runs can ask for have been listed."""
+        return self._listed
 
     async def run(self) -> None:
         """Stream until cancelled. Nothing else ends it."""

@@ -111,6 +111,11 @@ class Report:
     handler: str = ""
     duration: float = 0.0
 
+    @property
+    def requeue_after(self) -> float | None:
+        """Return the seconds after which the handler wants to be called again."""
+        return self.result.requeue_after if self.result is not None else None
+
     def log_fields(self) -> dict[str, Any]:
         """What a log line about it carries beside its text."""
         return self.subject.log_fields() if self.subject is not None else {}

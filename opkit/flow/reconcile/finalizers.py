@@ -115,11 +115,11 @@ class Finalizers:
         """Whether this cleanup has succeeded, and only its removal is missing."""
         return self._cleanups.is_done(raw, name)
 
-    async def strip(self, raw: Raw, manager: str) -> None:
-        """Take all of ours off without running them. Raises `ApiError`."""
+    async def strip(self, raw: Raw, manager: str, only: Collection[str] | None = None) -> None:
+        """Remove our finalizers, or `only` these, without calling them. Raises `ApiError`."""
         body: Raw | None = raw
         for finalizer in self.of(raw):
-            if body is not None:
+            if body is not None and (only is None or finalizer.name in only):
                 body = await self.detach(body, finalizer.name, manager)
 
     def removals(self) -> Sequence[asyncio.Task[Raw | None]]:

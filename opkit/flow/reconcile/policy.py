@@ -11,7 +11,7 @@ import logging
 import random
 
 from opkit.cluster.body import metadata
-from opkit.errors import ApiError, is_permanent, is_temporary
+from opkit.errors import AlreadyOwned, ApiError, NotSynced, is_permanent, is_temporary
 from opkit.flow.observe.report import Outcome, Report
 from opkit.flow.workqueue.requests import RESYNC_ONLY, Request
 from opkit.results import seconds
@@ -68,7 +68,7 @@ class Policy:
             return _back_to_backoff(request, request.retry_due)
         # A finalizer is never given up: its object could not go any more.
         is_final = report.is_invalid or is_permanent(report.error) or self.retry.exhausted(failures)
-        if is_final and not report.finalizing:
+        if is_final and not report.finalizing and not isinstance(report.error, NotSynced):
             return self._give_up(request, report, now, chance)
         if delay is None:
             delay = self.retry.delay(failures, chance.random())
@@ -102,7 +102,7 @@ def is_throttled(report: Report) -> bool:
 
 
 def _after_conflict(request: Request, report: Report, now: float, chance: random.Random) -> Request | None:
-    if not isinstance(report.error, ApiError) or report.error.status != 409:
+    if not isinstance(report.error, ApiError) or report.error.status != 409 or isinstance(report.error, AlreadyOwned):
         return None
     if request.conflicts >= _FREE_CONFLICTS:
         return None

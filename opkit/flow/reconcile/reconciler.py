@@ -8,6 +8,8 @@ an object that is being deleted, runs its finalizers. Gives a report. Never enqu
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
+from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol
 
 from opkit.clock import Clock
@@ -28,13 +30,29 @@ from opkit.flow.reconcile.results import UNSENDABLE, Results
 from opkit.flow.workqueue.requests import Request
 from opkit.flow.writer.writer import Gone
 from opkit.plan.parts import Finalizer, Handler
-from opkit.results import Result
+from opkit.results import Result, success
 from opkit.slotted import slotted
 from opkit.triggers import DeleteReason
 
 
+class Secondaries(Protocol):
+    """Prepare the `secondary` argument of handlers."""
+
+    is_used: bool
+
+    def prepared(self, primary: Raw, *handlers: Handler | None) -> AbstractAsyncContextManager[None]: ...
+
+
 class Controller(Protocol):
     """The controller whose runs these are."""
+
+    finalizer_manager: str
+
+    @property
+    def secondaries(self) -> Secondaries: ...
+
+    async def may_finalize(self, raw: Raw) -> bool:
+        """Return whether the finalizers on an unselected object belong to this installation. Raises `ApiError`."""
 
     def make_run(self, raw: Raw, request: Request, reason: DeleteReason | None) -> Run:
         """The run of a handler, with all that it may ask for. Raises `CancelledError` if none may begin any more."""
@@ -107,6 +125,13 @@ class Reconciler:
         if not self._view.matches_all and not self._view.matches(raw):
             return skipped("the selector does not match any more")
         if raw["metadata"].get("deletionTimestamp"):
+            try:
+                if not self._view.selects(raw) and not await self._controller.may_finalize(raw):
+                    return skipped("its finalizers were not attached by this installation")
+            except ApiError as error:
+                refused = _refused("reading the object", error)
+                refused.finalizing = True
+                return refused
             return await self.finalize(raw, request)
         if self._steps.has_condition and not (verdict := self._sieve.admits(raw)).accepted:
             return Report(Outcome.SKIPPED, why=f"refused by {verdict.by}", refused_by=verdict.by)
@@ -118,7 +143,11 @@ class Reconciler:
             if is_deleting(raw):
                 return await self.finalize(raw, request)
         handler = self._steps.reconcile
-        return await (self._call_typed if handler.typed else self._call)(handler, raw, request)
+        call = self._call_typed if handler.typed else self._call
+        if not self._controller.secondaries.is_used:
+            return await call(handler, raw, request)
+        async with self._controller.secondaries.prepared(raw, handler, self._steps.on_invalid):
+            return await call(handler, raw, request)
 
     async def _attach(self, raw: Raw) -> Raw | Report:
         """Put our finalizers on the object; the body to go on with, or why there is nothing to go on with."""
@@ -128,7 +157,7 @@ class Reconciler:
             attached = await self._finalizers.attach(
                 raw,
                 lambda body: self._missing(body) if self._controller.is_wanted(body) else [],
-                self._steps.manager,
+                self._controller.finalizer_manager,
             )
         except Gone:
             return skipped("the object went away before its finalizer was attached")
@@ -142,17 +171,20 @@ class Reconciler:
     async def run_delete(self, request: Request, reason: DeleteReason) -> Report:
         """Tell the delete handler about the end of an object."""
         assert self._steps.delete is not None and request.body is not None
-        return await self._call(self._steps.delete, request.body, request, reason)
+        async with self._controller.secondaries.prepared(request.body, self._steps.delete):
+            return await self._call(self._steps.delete, request.body, request, reason)
 
     # Finalizers.
 
-    async def finalize(self, raw: Raw, request: Request) -> Report:
-        """Run ours one after the other, each taken off right after it succeeded."""
+    async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
+        """Call our finalizers, or `only` these, in order. Remove each one as soon as it has finished."""
         report = skipped("being deleted, and has none of our finalizers")
         for finalizer in self._finalizers.of(raw):
+            if only is not None and finalizer.name not in only:
+                continue
             report = await self._finalize_one(finalizer, raw, request)
             report.finalizing = True
-            if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED):
+            if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED) or report.requeue_after is not None:
                 return report
             if not self._steps.auto_detach:
                 continue
@@ -170,7 +202,11 @@ class Reconciler:
     async def _finalize_one(self, finalizer: Finalizer, raw: Raw, request: Request) -> Report:
         if self._finalizers.has_succeeded(raw, finalizer.name):
             return skipped(f"{finalizer.name} has succeeded already")
-        report = await self._call(finalizer.handler, raw, request)
+        async with self._controller.secondaries.prepared(raw, finalizer.handler):
+            run = self._controller.make_run(raw, request, None)
+            report = await self._call(finalizer.handler, raw, request, run=run)
+        if report.outcome is Outcome.SUCCESS and report.requeue_after is None and run.requeue_after is not None:
+            report.result = success(run.requeue_after)
         try:
             await self._results.deliver(report)
         except (ApiError, *UNSENDABLE) as error:

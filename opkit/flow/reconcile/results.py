@@ -177,7 +177,10 @@ class Results:
 
     def _log(self, request: Request, report: Report) -> None:
         if report.outcome is Outcome.SUCCESS:
-            if logger.isEnabledFor(logging.INFO):
+            if report.finalizing and report.requeue_after is not None:
+                logger.info("%s is not finished, and is called again in %g s.", report.handler, report.requeue_after,
+                            extra=report.log_fields())  # fmt: skip
+            elif logger.isEnabledFor(logging.INFO):
                 triggers = ", ".join(sorted(request.triggers))
                 logger.info("%s succeeded in %.3f s (%s).", report.handler, report.duration, triggers,
                             extra=report.log_fields())  # fmt: skip

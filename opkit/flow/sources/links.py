@@ -17,6 +17,7 @@ from opkit.flow.handlers.runtime import Runtime
 from opkit.flow.handlers.source import ObjectSource
 from opkit.flow.informer.sieve import Sieve
 from opkit.flow.reconcile.policy import logger
+from opkit.flow.sources.reader import SecondaryReader
 from opkit.flow.sources.secondary import Dependents, Key, Relate, named, owners
 from opkit.plan.parts import Filters, Secondary
 from opkit.slotted import slotted
@@ -52,7 +53,11 @@ class Link:
                 errors=self.controller.meter.filter_errors,
             ),
         )
-        self.controller.tools.attach(dependents)
+        secondaries, progress = self.controller.secondaries, self.secondary.progress
+        reader = SecondaryReader(dependents, self.secondary.watch_everything(), progress, runtime, secondaries.wake)
+        secondaries.attach(reader)
+        if secondaries.is_used:
+            progress.listeners.append(reader)
         self.secondary.add_dependents(dependents)
 
     def _relation(self, runtime: Runtime) -> Relate:

@@ -27,7 +27,7 @@ from opkit.flow.handlers.source import ObjectSource, Source
 from opkit.flow.handlers.values import Stopping
 from opkit.flow.sources.secondary import named
 from opkit.flow.sources.standing import Allowance, Moment, Standing
-from opkit.flow.writer.writer import field_manager
+from opkit.flow.writer.field_managers import field_manager
 from opkit.plan.parts import Poll
 from opkit.slotted import slotted
 from opkit.triggers import Trigger

@@ -12,7 +12,7 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from opkit.cluster.body import Body, Raw, identity, metadata, reference
+from opkit.cluster.body import Raw, identity, metadata, reference
 from opkit.cluster.resource import Resource, ServedAs
 from opkit.flow.controller.controller import Controller
 from opkit.flow.informer.sieve import Sieve
@@ -49,9 +49,15 @@ def owners(resource: Resource) -> Relate:
     return relate
 
 
-def _name(raw: Raw) -> Name:
+def name_of(raw: Raw) -> Name:
+    """Return the namespace and name of an object."""
     meta = metadata(raw)
     return meta.get("namespace"), str(meta.get("name"))
+
+
+def keys_of(primary: Raw) -> tuple[Key, ...]:
+    """Return the keys under which secondary objects can refer to a primary object."""
+    return str(metadata(primary).get("uid")), name_of(primary)
 
 
 def named(result: Any, namespace: str | None, *, namespaced: bool) -> Iterator[Name]:
@@ -109,7 +115,7 @@ class Dependents:
         """Take a change of a secondary object: keep the index, and ask for runs of the primaries it concerns."""
         # Before any filter is asked: a change that is refused may still give the object another owner.
         concerned = self._index(change)
-        name = _name(change.body)
+        name = name_of(change.body)
         # An event about a previous owner says nothing to a primary that has used the object since.
         if (met := self._met.pop(name, None)) and (waiting := tuple(key for key in met if key not in concerned)):
             self._met[name] = waiting
@@ -141,10 +147,10 @@ class Dependents:
         If it ends while the watch is away, the next list shows nothing of it, as the store does: only this tells then
         that something has changed. `is_late` tells that such a list came before the answer of that run's request.
         """
-        namespace, name = _name(raw)
+        namespace, name = name_of(raw)
         # The deletion of a cached object reaches only the primaries in the index, which lags behind a change of owner.
         indexed = self._keys.get(self._store.names().get((namespace, name), ""), ())
-        keys = tuple(key for key in self._related(raw, ()) if key not in indexed)
+        keys = tuple(key for key in self.related(raw) if key not in indexed)
         if is_late:
             self._ask_for(keys)
         elif keys:
@@ -179,8 +185,9 @@ class Dependents:
     def _index(self, change: Change) -> set[Key]:
         """Bring the index up to date; the primaries of the old body and of the new one."""
         before = self._keys.get(change.uid, ())
-        after = () if change.type is ChangeType.DELETED else self._related(change.body, before)
-        self._move(change.uid, before, after)
+        # Also for a deletion: a mapper that uses an index may name other primaries than it did before.
+        after = self.related(change.body, before)
+        self._move(change.uid, before, () if change.type is ChangeType.DELETED else after)
         # Both: an object that moves from one primary to another concerns the old one as well.
         return {*before, *after}
 
@@ -196,7 +203,8 @@ class Dependents:
         else:
             self._keys.pop(uid, None)
 
-    def _related(self, raw: Raw, before: tuple[Key, ...]) -> tuple[Key, ...]:
+    def related(self, raw: Raw, before: tuple[Key, ...] = ()) -> tuple[Key, ...]:
+        """Return the primaries of a secondary object, or `before` if the mapper raises."""
         try:
             return tuple(dict.fromkeys(self._relate(raw)))  # two references to the same object are common
         except Exception:
@@ -204,13 +212,10 @@ class Dependents:
             logger.exception("The mapper of %s failed on %s.", self.resource, reference(raw))
             return before
 
-    def of(self, primary: Raw) -> list[Body]:
-        """Copies of the secondary objects that belong to a primary, in the order of their names."""
-        meta = metadata(primary)
-        keys: tuple[Key, ...] = (str(meta.get("uid")), (meta.get("namespace"), str(meta.get("name"))))
-        uids = {uid for key in keys for uid in self._uids.get(key, ())}
-        found = [raw for uid in uids if (raw := self._store.get(uid)) is not None]
-        return [Body.of(raw) for raw in sorted(found, key=reference)]
+    def of(self, primary: Raw) -> list[Raw]:
+        """Return the cached secondary objects of a primary."""
+        uids = {uid for key in keys_of(primary) for uid in self._uids.get(key, ())}
+        return [raw for uid in uids if (raw := self._store.get(uid)) is not None]
 
     def __len__(self) -> int:
         """How many secondary objects concern somebody."""

@@ -19,27 +19,21 @@ from opkit.cluster.body import Raw, identity, metadata, reference
 from opkit.cluster.merging import would_change
 from opkit.cluster.protocol import Cluster, PatchType, Propagation
 from opkit.cluster.resource import Resource, ResourceSelector
+from opkit.cluster.retries import has_unknown_outcome
 from opkit.errors import ApiError, NotFound, not_leading
 from opkit.flow.informer.store import EVERYONE, Origin
 from opkit.flow.leadership.lead import Lead
 from opkit.flow.observe.observer import Observer, Write
 from opkit.flow.writer.fences import fenced, is_ours, version_of
+from opkit.flow.writer.ownership import Claim, Ownership
 
 # Tries of a patch that is meant for one very object, each for the version that it has by then.
 _TRIES = 10
-
-# A server's own limit for the names of field managers.
-_LONGEST_MANAGER = 128
 
 T = TypeVar("T")
 
 # Sends a patch as it is given, for an object that is settled already.
 _Send = Callable[[Raw | Sequence[Raw]], Awaitable[Raw]]
-
-
-def field_manager(operator: str, controller: str) -> str:
-    """The name under which a controller's writes are known to the server (semantics: 7.11)."""
-    return f"{operator}/{controller}"[:_LONGEST_MANAGER]
 
 
 class Gone(NotFound):
@@ -101,7 +95,7 @@ class Writer:
 
     def __init__(
         self, cluster: Cluster, observer: Observer, lead: Lead,
-        counts: collections.Counter[tuple[str, str, str]] | None = None,
+        counts: collections.Counter[tuple[str, str, str]] | None = None, ownership: Ownership | None = None,
     ) -> None:  # fmt: skip
         """`counts` are of writes by resource, verb and result: sent, skipped or failed."""
         self._cluster = cluster
@@ -111,6 +105,9 @@ class Writer:
         self._counts = counts if counts is not None else collections.Counter()
         self.not_kept: set[tuple[object, ...]] = set()
         """Parts of a status that a resource, served in this way, does not keep."""
+        self._ownership = ownership or Ownership(cluster)
+        self.listeners: list[Callable[[Write, Raw | None, Origin | None], None]] = []
+        """Called with the response to each write, or with `None` if its outcome is unknown."""
         self._turn: int | None = None
         self._under_way: set[asyncio.Task[Any]] = set()
         self._watched: Callable[[Resource], Watched | None] = lambda resource: None
@@ -250,10 +247,12 @@ class Writer:
         *,
         origin: Origin | None = EVERYONE,
         manager: str | None = None,
+        has_owner: bool = False,
     ) -> Raw:
-        """Create. Raises `AlreadyExists`."""
+        """Create an object. Raises `AlreadyExists`."""
         write = Write("create", resource, metadata(body).get("name"), namespace, None, body)
-        request = functools.partial(self._cluster.create, resource, body, namespace, manager=manager)
+        create = self._ownership.create if has_owner else self._cluster.create
+        request = functools.partial(create, resource, body, namespace, manager=manager)
         return await self._send(write, request, self._watched(resource), origin, created=True)
 
     async def apply(
@@ -266,13 +265,20 @@ class Writer:
         manager: str,
         force: bool = False,
         origin: Origin | None = EVERYONE,
+        claim: Claim | None = None,
     ) -> Raw:
-        """Server-side apply. Raises `Conflict` if another manager owns a field."""
+        """Apply an object. Raises `Conflict` if another manager owns a field, and with a `claim`, `AlreadyOwned`."""
         watched = self._watched(resource)
+        cached = watched.bodies(name, namespace) if watched is not None else ()
         # The answer does not tell whether the object is new. If no stream has shown it, it is taken to be.
-        created = watched is not None and not watched.bodies(name, namespace)
+        created = watched is not None and not cached
         write = Write("apply", resource, name, namespace, None, body)
         request = functools.partial(self._cluster.apply, resource, name, namespace, body, manager=manager, force=force)
+        if claim is not None:
+            request = functools.partial(
+                self._ownership.apply, resource, body, claim, cached, manager=manager, force=force,
+                fence=functools.partial(self._lead.check, self._turn),
+            )  # fmt: skip
         return await self._send(write, request, watched, origin, created=created)
 
     async def replace(
@@ -292,7 +298,7 @@ class Writer:
 
     async def delete(
         self, resource: Resource, name: str, namespace: str | None, *, uid: str | None = None,
-        propagation: Propagation = "background",
+        propagation: Propagation = "background", origin: Origin | None = None,
     ) -> Raw:  # fmt: skip
         """Ask for a deletion; with `uid` only of that very object."""
         # No echo is expected: a deletion concerns everybody, the handler that asked for it too.
@@ -301,7 +307,7 @@ class Writer:
         if self._tells_writes:
             self._observer.on_write(write)
         request = functools.partial(self._cluster.delete, resource, name, namespace, uid=uid, propagation=propagation)
-        answer = await self._ask(write, request)
+        answer = await self._ask(write, request, origin)
         self._settled(self._watched(resource), write, answer)
         return answer
 
@@ -319,7 +325,7 @@ class Writer:
         if self._tells_writes:
             self._observer.on_write(write)
         if watched is None or write.name is None:
-            answer = await self._ask(write, request)
+            answer = await self._ask(write, request, origin)
             if watched is not None:  # its name was made by the server, so no event could be held back for it
                 _settle_unnamed(watched, answer, origin, begun)
             self._settled(watched, write, answer)
@@ -327,7 +333,7 @@ class Writer:
         watched.begin_write(write.name, write.namespace)
         settled: Raw | None = None
         try:
-            settled = await self._ask(write, request)
+            settled = await self._ask(write, request, origin)
             sent = write.body if aimed is None else aimed.patch
             known = watched.bodies(write.name, write.namespace)
             if not created and not is_ours(sent, write.subresource, known, settled):
@@ -350,14 +356,22 @@ class Writer:
             watched.meet(found, begun)
         return found
 
-    async def _ask(self, write: Write, request: Callable[[], Awaitable[Raw]]) -> Raw:
-        """Send a request, and count what becomes of it."""
-        result = "failed"
+    async def _ask(self, write: Write, request: Callable[[], Awaitable[Raw]], origin: Origin | None) -> Raw:
+        """Send a write, count its result and notify the listeners."""
+        result, answer, is_rejected = "failed", None, False
         try:
             answer = await self.bounded(request)
             result = "sent"
+        except ApiError as error:
+            is_rejected = not has_unknown_outcome(error)
+            raise
+        except (TypeError, ValueError):  # could not be serialized
+            is_rejected = True
+            raise
         finally:
             self._counts[write.resource.kind_name, write.verb, result] += 1
+            for listener in () if is_rejected else self.listeners:
+                listener(write, answer, origin)
         return answer
 
     def bounded(self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:

@@ -55,6 +55,14 @@ def read(meta: Raw) -> list[Entry]:
     return [_read_entry(entry) for entry in meta.get("managedFields") or ()]
 
 
+def are_valid(entries: list[Raw] | None) -> bool:
+    """Return whether a server accepts these entries from a client, in place of the stored ones."""
+    return bool(entries) and all(
+        one.get("operation") in (UPDATE, APPLY) and one.get("apiVersion") and one.get("fieldsType") == "FieldsV1"
+        for one in entries or ()
+    )
+
+
 def _read_entry(entry: dict[str, Any]) -> Entry:
     return Entry(
         manager=str(entry.get("manager") or ""),
@@ -92,7 +100,7 @@ def created(endpoint: Endpoint, body: Raw, manager: str, time: str) -> list[Entr
 
 def updated(endpoint: Endpoint, old: Raw, new: Raw, manager: str, subresource: str, time: str) -> list[Entry]:
     """The entries after an update. Its manager owns what it changes; nobody owns what it removes."""
-    entries = read(old["metadata"])
+    entries = read((new if are_valid(new["metadata"].get("managedFields")) else old)["metadata"])
     changed, removed = fieldsets.changed(old, new, rules_of(endpoint))
     if not changed and not removed:
         return entries

@@ -154,8 +154,8 @@ def _next_state(
         found += metadata.change_causes(old["metadata"], meta)
         metadata.restore(old["metadata"], meta)
         new = _with_body(endpoint, old, meta, given)
-    # Whatever a client says of the managers, they are counted from those that are stored.
-    if "managedFields" in old["metadata"]:
+    # A client may replace the field managers, but not through a subresource, and not with invalid entries.
+    if not managers.are_valid(new["metadata"].get("managedFields")) and "managedFields" in old["metadata"]:
         new["metadata"]["managedFields"] = old["metadata"]["managedFields"]
     # The rules of a Namespace put its finalizers back; this is the one request that may change them.
     if options.subresource != "finalize":

@@ -301,10 +301,9 @@ def test_handlers_that_need_a_watch_are_refused(role):
     with pytest.raises(opkit.RegistrationError) as raised:
         registry.compile(asked)
     told = [problem.message for problem in raised.value.problems]
-    assert len(told) == 3
-    assert "secondary" in told[0]
-    assert "@opkit.finalizer" in told[1]
-    assert "by-generation" in told[2]
+    assert len(told) == 2
+    assert "@opkit.finalizer" in told[0]
+    assert "by-generation" in told[1]
     assert registry.compile(settings(queue__strategy=opkit.backlog.memory()))
 
 

@@ -201,7 +201,7 @@ def test_an_ambiguous_name_is_told(follow):
     async def main():
         server = FakeServer()
         server.found["other.com"] = [Resource("other.com", "v1", "webs", kind="Web", verbs=VERBS)]
-        with pytest.raises(NotFound, match="name the group and version too"):
+        with pytest.raises(ApiError, match="name the group and version too"):
             await Discovery(server).resolve(ResourceSelector.parse("webs"))
 
     asyncio.run(main())

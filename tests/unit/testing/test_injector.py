@@ -190,9 +190,20 @@ def test_a_hang_is_an_error_that_says_who_waits(event_injector):
         op.settle()
 
 
+def test_an_endless_reconcile_loop_is_named(event_injector):
+    async def spins(name, requeue):
+        requeue(name="b" if name == "a" else "a")
+
+    op = event_injector(operator(spins))
+    op.add("webapps", "a")
+    op.add("webapps", "b")
+    with pytest.raises(Endless, match=r"endless reconcile loop: spins for default/[ab] was called 100\d times"):
+        op.drain()
+
+
 def test_time_that_stands_still_for_ever_is_an_error(event_injector, monkeypatch):
     """A loop around sleep(0), or requeues after 0 s."""
-    monkeypatch.setattr("opkit.testing.virtual.MOST_ROUNDS", 10_000)
+    monkeypatch.setattr("opkit.testing.virtual.MOST_ROUNDS", 500)
 
     async def spins():
         return opkit.success(requeue_after=0)

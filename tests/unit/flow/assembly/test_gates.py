@@ -23,7 +23,10 @@ def mains(registry, event_injector):
 
         @opkit.reconcile(*MAINS, owns=[GADGETS], registry=registry)
         async def reconcile(name, secondary):
-            seen.append((name, len(secondary("gadgets"))))
+            try:
+                seen.append((name, len(secondary("gadgets"))))
+            except opkit.NotSynced:
+                seen.append((name, "not synced"))
 
         return event_injector(registry, **options), seen
 
@@ -56,7 +59,7 @@ def test_a_list_that_fails_holds_nothing_up(mains, status):
     op.add("mains", "a")
     op.fail("list", "gadgets").times(1000, status)
     op.advance(1)
-    assert seen == [("a", 0)]
+    assert seen == [("a", "not synced")]
 
 
 def test_a_list_that_gets_no_answer_holds_things_up_for_a_while(mains):
@@ -67,7 +70,7 @@ def test_a_list_that_gets_no_answer_holds_things_up_for_a_while(mains):
     op.advance(29)
     assert not seen
     op.advance(2)
-    assert seen == [("a", 0)]
+    assert seen == [("a", "not synced")]
 
 
 def test_a_new_namespace_that_hangs_leaves_the_others_alone(mains):
@@ -88,7 +91,7 @@ def test_a_new_namespace_that_hangs_leaves_the_others_alone(mains):
     op.advance(1)
     assert seen[3:] == [("c", 0)]
     op.advance(30)
-    assert seen[4:] == [("b", 0)]
+    assert seen[4:] == [("b", "not synced")]
 
 
 def test_the_first_runs_after_a_return_see_all_secondary_objects(mains):

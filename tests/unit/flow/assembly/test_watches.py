@@ -17,6 +17,7 @@ from opkit.errors import ApiError
 from opkit.flow.assembly import watches as room
 from opkit.flow.assembly.watches import Watches
 from opkit.flow.controller.naming import Together
+from opkit.flow.informer.progress import WatchProgress
 from opkit.flow.observe.meters import Meters
 from opkit.plan.parts import ControllerPlan, Handler, Poll, ResourcePlan
 from opkit.plan.plan import Plan
@@ -36,6 +37,10 @@ class ServedResource:
         self.resource, self.plans, self.kind = resource, list(plans), kind
         self.controllers = [types.SimpleNamespace(name=one.name) for plan in self.plans for one in plan.controllers]
         self.told, self.polls = [], []
+        self.progress = WatchProgress()
+
+    def follow(self, topology, is_served):
+        pass
 
     def scopes(self, namespaces):
         for namespace in sorted(namespaces, key=str):
@@ -86,7 +91,7 @@ class Stream:
         return types.SimpleNamespace(listed=self.has_listed)
 
     def progress(self, has_listed=True):
-        self.has_listed = has_listed
+        self.has_listed = self.is_synced = has_listed
         self.on_progress()
 
 

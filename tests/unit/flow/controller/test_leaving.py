@@ -92,9 +92,12 @@ class Room:
         assert lane is self.lane
         self.waiting.append(request)
 
-    async def finalize(self, raw, request):
+    def attached(self, raw):
+        return [name for name in raw["metadata"]["finalizers"] if name == OURS]
+
+    async def finalize(self, raw, request, only):
         self.finalized.append((raw["metadata"]["name"], request.attempt))
-        return types.SimpleNamespace(outcome=self.outcome)
+        return types.SimpleNamespace(outcome=self.outcome, requeue_after=None)
 
     def serve(self):
         """Serve what waits, and what that asks for; gives the requests that are to be made again later."""

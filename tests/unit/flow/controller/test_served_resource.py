@@ -14,6 +14,7 @@ from opkit.flow.controller.served_resource import EVERYTHING, ServedResource
 from opkit.flow.informer.store import ChangeType
 from opkit.flow.leadership.lead import Lead
 from opkit.flow.observe.observer import Observer
+from opkit.flow.reconcile.foreign_finalizers import UnknownFinalizers
 from opkit.plan.parts import ControllerPlan, Finalizer, Handler, ResourcePlan
 
 WEBAPPS = Resource("example.com", "v1", "webapps")
@@ -41,6 +42,7 @@ class Controller:
         self.lane = types.SimpleNamespace(queue=types.SimpleNamespace(waiting=lambda: self.waiting))
         self.told, self.scheduled, self.asked, self.goodbyes = [], [], [], set()
         self.accepts = True
+        self.secondaries = types.SimpleNamespace(invalidate=lambda: None)
 
     def offer(self, change):
         self.told.append((str(change.type), change.uid))
@@ -51,7 +53,7 @@ class Controller:
     def stand_by(self):
         self.told.append("stand by")
 
-    def is_wanted(self, raw):
+    def is_selected(self, raw):
         return any(one.wants(raw) for one in self.shared.controllers)
 
     def wants(self, raw):
@@ -93,6 +95,7 @@ class Kind:
         self.cleanups, self.memos, self.members, self.forgotten = None, {}, [], []
         self.journal, self.coordinator, self.observer = self, self, Observer()
         self.held, self.notes = True, []
+        self.unknown_finalizers = UnknownFinalizers()
 
     def drop_memo(self, uid):
         """Forget the author's values."""

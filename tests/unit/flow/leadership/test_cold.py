@@ -221,7 +221,7 @@ def test_whoever_takes_an_object_knows_its_children(ring):
     town[0].stop()
     town.advance(10)
     town.join()
-    town.advance(10)
+    town.advance(13)
     assert len(seen) >= 24 and all(children == [f"of-{name}"] for name, children in seen)
 
 

@@ -38,7 +38,7 @@ def reconcile(loop):
         async def main():
             one = types.SimpleNamespace
             reconciler = Reconciler(
-                one(make_run=lambda raw, request, reason: one(
+                one(secondaries=one(is_used=False), make_run=lambda raw, request, reason: one(
                     raw=raw, resource=None, controller="c", number=1, attempt=1
                 )),
                 steps=Steps(one(name="handler", typed=()), None, None, "manager", auto_attach=False),

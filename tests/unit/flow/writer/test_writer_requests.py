@@ -10,7 +10,8 @@ from opkit.errors import AlreadyExists, ApiError, Forbidden, NotFound
 from opkit.flow.informer.store import EVERYONE
 from opkit.flow.leadership.lead import Lead
 from opkit.flow.observe.observer import Observer
-from opkit.flow.writer.writer import Gone, Writer, field_manager
+from opkit.flow.writer.field_managers import field_manager
+from opkit.flow.writer.writer import Gone, Writer
 
 WEBAPPS = Resource("example.com", "v1", "webapps")
 MINE = ("controller", "u1")

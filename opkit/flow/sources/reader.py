@@ -1,0 +1,184 @@
+"""
+Read the objects of one secondary resource for `secondary()`.
+
+The result is the cache plus the responses to this process's writes. If that could miss a write, the API server is
+queried before the handler is called: after a write with an unknown outcome, after a takeover from another replica, and
+for every run from a shared queue (semantics: 13.8, 13.9).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from collections.abc import Callable
+
+from opkit.cluster.body import Raw, identity, metadata, reference
+from opkit.cluster.protocol import Mark, WatchScope
+from opkit.cluster.resource import Resource
+from opkit.errors import ApiError, NotSynced
+from opkit.flow.handlers.runtime import Runtime
+from opkit.flow.informer.progress import Scope, WatchProgress
+from opkit.flow.informer.store import Store
+from opkit.flow.observe.observer import Write
+from opkit.flow.sources.overlay import Overlay, is_removed
+from opkit.flow.sources.secondary import Dependents, keys_of
+
+_Query = tuple[str | None, str | None]
+"""A namespace and a name to list. `None` matches any."""
+
+
+class SecondaryReader:
+    """Provide the objects of one secondary resource to the runs of one controller."""
+
+    def __init__(
+        self, dependents: Dependents, store: Store, progress: WatchProgress, runtime: Runtime, wake: Callable[[], None]
+    ) -> None:
+        self._dependents = dependents
+        self._progress = progress
+        self._runtime = runtime
+        self._wake = wake
+        self._is_shared = runtime.exchange is not None
+        self._overlay = Overlay(store, progress)
+        self._snapshots: dict[str, Overlay] = {}
+        """What was listed for each run from a shared queue, by the UID of its primary object."""
+        self._unknown: dict[str, set[_Query]] = {}
+        """Writes with an unknown outcome, by the UID of the primary object whose run sent them."""
+        self._stale: set[_Query] = set()
+        """What any run has to list before it uses the cache."""
+        self._refreshing = asyncio.Lock()
+
+    @property
+    def resource(self) -> Resource:
+        """Return the secondary resource."""
+        return self._dependents.resource
+
+    # Reading.
+
+    def read(self, primary: Raw) -> list[Raw]:
+        """Return the objects of a primary object, sorted by name. Raises `NotSynced`."""
+        uid, kind = identity(primary), self.resource.kind_name
+        if uid in self._unknown:
+            raise NotSynced(f"a write to {kind} failed with an unknown outcome; they are read again for the next run")
+        if (snapshot := self._snapshots.get(uid)) is not None:
+            return sorted(snapshot.merge((), keys_of(primary)), key=reference)
+        for namespace in self._namespaces(primary):
+            scope = self._progress.scope_of(namespace)
+            if scope in self._progress.scopes and scope not in self._progress.synced:
+                where = f" in namespace {scope}" if scope is not None else ""
+                raise NotSynced(
+                    f"{kind}{where} have not been listed yet; if this persists, check the log for the watch error "
+                    "and that the operator has the RBAC permissions list and watch"
+                )
+        return sorted(self._overlay.merge(self._dependents.of(primary), keys_of(primary)), key=reference)
+
+    def needs_refresh(self, primary: Raw) -> bool:
+        """Return whether a run of this object needs `refresh` before `read`."""
+        return self._is_shared or bool(self._stale) or self._refreshing.locked() or identity(primary) in self._unknown
+
+    async def refresh(self, primary: Raw) -> None:
+        """List whatever the cache may be missing for a run of this object. Raises `ApiError`."""
+        uid, namespaces = identity(primary), self._namespaces(primary)
+        if self._is_shared:
+            snapshot = self._snapshots[uid] = Overlay(Store(), WatchProgress())
+            for namespace in namespaces:
+                await self._list((namespace, None), snapshot, primary)
+            return
+        async with self._refreshing:
+            for query in sorted(self._stale, key=str):
+                if None in (query[0], *namespaces) or query[0] in namespaces:
+                    self._stale.discard(query)  # first, because it may become stale again during the request
+                    try:
+                        await self._list(query, self._overlay)
+                    except BaseException:
+                        self._stale.add(query)
+                        raise
+        for query in sorted(self._unknown.get(uid, ()), key=str):
+            await self._list(query, self._overlay)
+        self._unknown.pop(uid, None)
+
+    def release(self, uid: str) -> None:
+        """Drop what was listed for a run that has ended."""
+        if self._is_shared:
+            self._snapshots.pop(uid, None)
+            self.forget(uid)
+
+    def forget(self, uid: str) -> None:
+        """Drop the state of a primary object."""
+        self._unknown.pop(uid, None)
+
+    def invalidate(self) -> None:
+        """Require a list before the next read, because the watch may lag behind another replica's writes."""
+        self._stale.update((scope, None) for scope in self._progress.synced)
+
+    def _namespaces(self, primary: Raw) -> list[str | None]:
+        """Return the namespaces that can hold the objects of a primary object."""
+        namespace, scopes = metadata(primary).get("namespace"), self._progress.scopes
+        if scopes and namespace and self._dependents.owner is not None and self.resource.namespaced:
+            return [namespace]
+        return sorted(scopes, key=str)
+
+    async def _list(self, query: _Query, overlay: Overlay, primary: Raw | None = None) -> None:
+        """Record the current objects in an overlay; with `primary`, only those that belong to it."""
+        namespace, name = query
+        selector = "metadata.name=" + re.sub(r"[\\,=]", r"\\\g<0>", name) if name else None
+        scope = WatchScope(self.resource, namespace, field_selector=selector)
+        missing = overlay.uids(namespace, name)
+
+        async def stream() -> None:
+            # Unlike `list`, this never has all objects in memory at once.
+            async with contextlib.aclosing(self._runtime.cluster.watch(scope)) as batches:
+                async for batch in batches:
+                    if batch is Mark.END_LIST:
+                        return
+                    for _, raw in () if isinstance(batch, Mark) else batch:
+                        missing.discard(identity(raw))
+                        if primary is None or not set(keys_of(primary)).isdisjoint(self._dependents.related(raw)):
+                            self._put(overlay, raw)
+            raise ApiError(f"the list of {scope} ended early", status=502)
+
+        await self._runtime.writer.bounded(stream)
+        for uid in missing:
+            overlay.delete(uid)
+
+    # Writes.
+
+    def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
+        """Record the response to a write by the run of a primary object (UID). `None` is an unknown outcome."""
+        if not self._is_shared and self._progress.scope_of(write.namespace) not in self._progress.scopes:
+            return
+        if response is None:
+            queries = self._stale if primary is None else self._unknown.setdefault(primary, set())
+            if primary is not None or not self._is_shared:
+                queries.add((write.namespace, write.name or None))
+            return
+        for overlay in self._snapshots.values() if self._is_shared else (self._overlay,):
+            if not is_removed(write.verb, response):
+                self._put(overlay, response)
+                continue
+            uid = metadata(response).get("uid") or (response.get("details") or {}).get("uid")
+            for one in [uid] if uid else overlay.uids(write.namespace, write.name):
+                overlay.delete(one)
+
+    def _put(self, overlay: Overlay, raw: Raw) -> None:
+        if metadata(raw).get("name") and overlay.is_ahead(raw):
+            if not self._runtime.settings.watch.keep_managed_fields:
+                raw["metadata"].pop("managedFields", None)
+            overlay.put(raw, self._dependents.related(raw))
+
+    # Watch progress.
+
+    def on_synced(self) -> None:
+        """Reconcile the objects that wait for the list."""
+        self._wake()
+
+    def on_advanced(self, scope: Scope) -> None:
+        """Drop the responses that the watch has caught up with."""
+        self._overlay.prune(scope)
+
+    def on_reset(self, scope: Scope) -> None:
+        """Drop all responses of a scope."""
+        self._overlay.clear(scope)
+        if scope not in self._progress.scopes:
+            for queries in (self._stale, *self._unknown.values()):
+                queries -= {query for query in queries if scope in (None, query[0])}

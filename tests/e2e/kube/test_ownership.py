@@ -1,0 +1,59 @@
+"""Test on a real server the preconditions and managedFields entries that ownership depends on."""
+
+import contextlib
+
+import pytest
+
+import opkit
+from tests.support.client import eventually
+
+from .conftest import GROUP
+
+pytestmark = pytest.mark.smoke
+
+THINGS = (GROUP, "v1", "things")
+CHILDREN = [("v1", "ConfigMap", "data", "/api/v1"), (f"{GROUP}/v1", "Thing", "spec", f"/apis/{GROUP}/v1")]
+
+
+@pytest.mark.parametrize("version, kind, field, root", CHILDREN)
+def test_a_child_has_one_owner_and_follows_a_rename(api, things, running, version, kind, field, root):
+    def run(controller, **data):
+        registry, winners = opkit.Registry(), []
+
+        @opkit.reconcile(*THINGS, controller=controller, label_selector="parent", registry=registry)
+        async def reconcile(body, cluster):
+            child = {"apiVersion": version, "kind": kind, "metadata": {"name": "child"}, field: data}
+            with contextlib.suppress(opkit.AlreadyOwned):
+                await cluster.apply(child, owner=body)
+                winners.append(body.name)
+
+        with running(registry) as operator:
+            eventually(lambda: len(operator.watcher.ended("reconcile")) == 4)
+        assert len(operator.watcher.calls) == 4
+        child = api.get(f"{root}/namespaces/{things.namespace}/{kind.lower()}s/child").ok()
+        assert [owner["name"] for owner in child["metadata"]["ownerReferences"]] == winners
+        assert child[field] == data
+        return winners
+
+    for name in "abcd":
+        things.create(name, labels={"parent": ""})
+    assert run("old", size="1", debug="on") == run("new", size="2")
+
+
+def test_only_the_installation_that_attached_a_finalizer_removes_it(things, running, caplog):
+    def installation(tier):
+        registry = opkit.Registry()
+        opkit.reconcile(*THINGS, label_selector=f"tier={tier}", registry=registry)(lambda: None)
+        opkit.finalizer(*THINGS, name="example.com/backup", registry=registry)(lambda: None)
+        return running(registry)
+
+    things.create("one", labels={"tier": "a"})
+    with installation("a"):
+        eventually(lambda: things.get("one")["metadata"].get("finalizers"))
+    things.patch("one", {"metadata": {"labels": None}})
+    things.delete("one")
+    with installation("b"):
+        eventually(lambda: "leaves alone" in caplog.text)
+    assert things.exists("one")
+    with installation("a"):
+        eventually(lambda: not things.exists("one"))
