@@ -84,6 +84,12 @@ def installed_postgres() -> Path | None:
     return Path(initdb).resolve().parent if initdb else None
 
 
+def configured_controller_manager() -> str | None:
+    """Return kube-controller-manager from KUBEBUILDER_ASSETS, if it is there."""
+    folder = configured_assets()
+    return shutil.which("kube-controller-manager", path=folder) if folder else None
+
+
 def installed_kubectl() -> str | None:
     """Return the kubectl on PATH, or the one that comes with the envtest binaries."""
     return shutil.which("kubectl") or shutil.which("kubectl", path=os.environ.get("KUBEBUILDER_ASSETS", ""))
@@ -149,8 +155,9 @@ RECIPES = {
         Recipe(
             "kubernetes",
             functools.partial(from_conda, [f"kubernetes-server={CONDA_KUBERNETES}", "etcd"]),
-            "Set KUBEBUILDER_ASSETS to a directory with the envtest binaries, or unset it and install micromamba.",
-            configured_assets,
+            "Set KUBEBUILDER_ASSETS to a directory with etcd, kube-apiserver and kube-controller-manager, or install "
+            "micromamba.",
+            configured_controller_manager,
             version=CONDA_KUBERNETES,
         ),
         Recipe(

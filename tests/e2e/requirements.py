@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from tests.e2e.prepare import RECIPES, PrepareError, configured_assets
+from tests.e2e.prepare import RECIPES, PrepareError, configured_assets, configured_controller_manager
 
 
 def missing(reason):
@@ -37,6 +37,11 @@ def assets():
     except PrepareError as error:
         reason = f"{error}. {RECIPES['kubernetes'].remedy}"
     pytest.fail(reason, pytrace=False)
+
+
+def controller_manager():
+    """Return the path of kube-controller-manager, which the envtest binaries do not include."""
+    return configured_controller_manager() or cached("kubernetes") / "env/bin/kube-controller-manager"
 
 
 @functools.cache

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.integration import test_database_sample as database
 from tests.unit.backlog import test_histories as shared_queue
 from tests.unit.flow.leadership import test_cold as partial_cache
 from tests.unit.flow.leadership import test_histories as election
@@ -38,6 +39,12 @@ def test_single_lease(seed):
 @pytest.mark.parametrize("seed", range(20))
 def test_shard_leases(seed):
     leases.test_ring(seed)
+
+
+@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("fault", database.FAULTS)
+def test_database_sample(fault, seed, monkeypatch):
+    database.test_no_failed_request_loses_or_duplicates_anything(fault, seed, monkeypatch)
 
 
 @pytest.mark.parametrize("seed", range(24))

@@ -1,0 +1,115 @@
+"""Install generated manifests on a real server, and run the operator as its ServiceAccount."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+
+import click.testing
+import yaml
+
+from opkit.cli import main
+from opkit.generate.workload import HEALTH_PORT, METRICS_PORT, PAGE_PORT
+from opkit.testing.ports import free_port
+from tests.support import ROOT
+
+from .audit import verbs
+
+SAMPLES = ROOT / "samples"
+
+
+def generate(*arguments):
+    """What `opkit generate` prints."""
+    done = click.testing.CliRunner().invoke(main, ["generate", *map(str, arguments)])
+    assert done.exit_code == 0, done.output
+    return done.stdout
+
+
+class Site:
+    """A server, maybe with its audit log, as its administrator sees it."""
+
+    def __init__(self, server, audit=None):
+        self.server = server
+        self.audit = audit
+
+    def kubectl(self, *words, text=None, status=0):
+        command = ["kubectl", "--kubeconfig", str(self.server.kubeconfig), *map(str, words)]
+        done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=60)
+        assert done.returncode == status, f"{words}: {done.stdout}{done.stderr}"
+        return done.stdout
+
+    def define(self):
+        """Serve the resources of all samples."""
+        files = [option for path in SAMPLES.glob("*/manifests/crd.yaml") for option in ("-f", path)]
+        self.kubectl("apply", *files)
+        self.kubectl("wait", "--for=condition=Established", *files)
+
+    def account(self, namespace, name, folder):
+        """A kubeconfig with the credentials that the pods of an operator have."""
+        config = yaml.safe_load(self.server.kubeconfig.read_text())
+        config["users"][0]["user"] = {"token": self.kubectl("create", "token", name, "-n", namespace).strip()}
+        path = folder / "kubeconfig"
+        path.write_text(yaml.safe_dump(config))
+        return path
+
+
+@contextlib.contextmanager
+def at_work(deployment, folder, kubeconfig, log):
+    """The container of a Deployment as a process: with its arguments, but for what is elsewhere on this machine."""
+    (container,) = deployment["spec"]["template"]["spec"]["containers"]
+    places = {"/app": str(folder), "0.0.0.0": "127.0.0.1"}
+    places |= {f":{port}": f":{free_port()}" for port in (HEALTH_PORT, METRICS_PORT, PAGE_PORT)}
+    arguments = []
+    for word in container["args"]:
+        for there, here in places.items():
+            word = word.replace(there, here)
+        arguments.append(word)
+    environment = {**os.environ, "KUBECONFIG": str(kubeconfig), "POD_NAMESPACE": deployment["metadata"]["namespace"]}
+    with open(log, "wb") as output:
+        process = subprocess.Popen(
+            [sys.executable, "-m", "opkit", *arguments], env=environment, stdout=output, stderr=output
+        )
+    try:
+        yield process
+        if process.returncode != -signal.SIGKILL:
+            process.send_signal(signal.SIGTERM)
+            assert process.wait(30) == 0, log.read_text()
+    finally:
+        if process.poll() is None:
+            process.kill()
+            process.wait()
+
+
+class Installed:
+    """An operator whose manifests are applied, and which works as its service account."""
+
+    def __init__(self, site, folder, *options):
+        self.site = site
+        self.folder = folder
+        text = generate("all", folder, *options)
+        site.kubectl("apply", "-f", "-", text=text)
+        self.objects = list(yaml.safe_load_all(text))
+        self.deployment = self.object("Deployment")
+        self.name, self.namespace = (self.deployment["metadata"][key] for key in ("name", "namespace"))
+
+    def object(self, kind):
+        return next(one for one in self.objects if one["kind"] == kind)
+
+    def at_work(self, tmp_path):
+        kubeconfig = self.site.account(self.namespace, self.name, tmp_path)
+        return at_work(self.deployment, self.folder, kubeconfig, tmp_path / "log")
+
+    @property
+    def requests(self):
+        return self.site.audit.requests(self.namespace, self.name)
+
+    def unused(self):
+        """What is granted and was not asked for, as verbs and resources."""
+        used = verbs(self.requests)
+        return {
+            f"{verb} {resource}"
+            for role in self.objects if role["kind"] in ("Role", "ClusterRole")
+            for rule in role["rules"] for resource in rule["resources"] for verb in rule["verbs"]
+            if verb not in used[rule["apiGroups"][0], resource]
+        }  # fmt: skip
