@@ -19,7 +19,7 @@ from opkit.simulation.kinds.builtin_kinds import autoscaler_to_v2, builtin_kinds
 from opkit.simulation.kinds.kind import Endpoint, Kind
 from opkit.simulation.storage.storage import Key
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("opkit.apiserver.state")
 
 
 class Migration:

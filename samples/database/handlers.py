@@ -45,6 +45,7 @@ async def reconcile(db: Database, cluster: opkit.Cluster, secondary: Secondary, 
     config = {}
     if db.spec.configSecret:
         try:
+            # Not `secondary()`: the mapper may have seen this Secret before the index had the Database.
             config = (await cluster.get("secrets.v1", db.spec.configSecret)).get("data", {})
         except opkit.NotFound:
             conditions.set("Ready", False, "ConfigMissing", f"Create the Secret {db.spec.configSecret}")

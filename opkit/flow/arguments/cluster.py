@@ -227,8 +227,10 @@ class Cluster:
 
         Uses the status subresource if there is one, and the object itself otherwise.
         """
+        is_model = not isinstance(patch, Mapping | Sequence | Object)
         patch = as_json(patch, nulls=True)
-        if isinstance(patch, dict) and "status" not in patch:
+        # A status model may have a field named `status`. It is the outer form only if that field holds an object.
+        if isinstance(patch, dict) and ("status" not in patch or (is_model and not isinstance(patch["status"], dict))):
             patch = {"status": patch}
         return self._calls.note("patch_status", self._patch(resource, name, namespace, patch, type, "status"))
 

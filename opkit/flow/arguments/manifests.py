@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -16,6 +17,8 @@ def encode_string_data(secret: Raw) -> None:
     if not isinstance(strings, dict) or not isinstance(data, dict):
         return
     for key in [key for key, value in strings.items() if isinstance(value, str)]:  # the server reports other types
+        if re.search("[\ud800-\udfff]", strings[key]):  # a UnicodeEncodeError would contain the value
+            raise ValueError(f"stringData[{key!r}] is not valid Unicode; put binary values in `data`, base64-encoded")
         data[key] = base64.b64encode(strings.pop(key).encode()).decode()
         secret["data"] = data
     if not strings:
@@ -26,9 +29,9 @@ def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
     """Name the owner as the controller whose deletion takes this object along."""
     meta, owning = child["metadata"], metadata(dict(owner))
     if owning.get("namespace") is not None and owning["namespace"] != meta.get("namespace"):
+        what = f"an object in {meta['namespace']!r}" if meta.get("namespace") else "a cluster-scoped object"
         raise ValueError(
-            f"an owner in namespace {owning['namespace']!r} can't own an object in {meta.get('namespace')!r}: "
-            "Kubernetes would garbage-collect it"
+            f"an owner in namespace {owning['namespace']!r} can't own {what}: Kubernetes would garbage-collect it"
         )
     reference = {
         "apiVersion": owner["apiVersion"],

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from typing import Any, Protocol
 
-from opkit.cluster.body import Body, Raw, identity
+from opkit.cluster.body import Body, Raw, identity, reference
 from opkit.cluster.protocol import Topology
 from opkit.cluster.resource import Resource, ResourceSelector
 from opkit.errors import ApiError, NotSynced
@@ -54,11 +54,19 @@ class Controller(Protocol):
 class Secondaries:
     """Provide the secondary objects of one controller to its handlers."""
 
-    def __init__(self, controller: Controller, handlers: Iterable[Handler | None], runtime: Runtime) -> None:
+    def __init__(
+        self, controller: Controller, handlers: Iterable[Handler | None], finalizers: Collection[Handler],
+        group: list[Secondaries], runtime: Runtime,
+    ) -> None:  # fmt: skip
+        """Join `group`, which has one member for each controller of the resource."""
         self._controller = controller
+        self._finalizers = finalizers
+        self._group = group
+        group.append(self)
         self._runtime = runtime
         self.is_used = any(
-            one is not None and ("secondary" in one.arguments or one.wants_all(one.function)) for one in handlers
+            one is not None and ("secondary" in one.arguments or one.wants_all(one.function))
+            for one in (*handlers, *finalizers)
         )
         """Whether any handler can call `secondary()`. If none can, writes are not tracked."""
         self._callers: set[Handler] = set()
@@ -82,9 +90,10 @@ class Secondaries:
 
     def wake(self) -> None:
         """Reconcile the objects whose handlers got `NotSynced`, regardless of their backoff."""
-        waiting, self._waiting = self._waiting, {}
-        for uid in waiting:
-            self._controller.schedule(uid, 0.0, Trigger.SECONDARY, afresh=True)
+        for member in self._group:
+            waiting, member._waiting = member._waiting, {}
+            for uid in waiting:
+                member._controller.schedule(uid, 0.0, Trigger.SECONDARY, afresh=True)
 
     def invalidate(self) -> None:
         """Check the caches against the API server before their next use."""
@@ -101,9 +110,10 @@ class Secondaries:
     async def prepared(self, primary: Raw, *handlers: Handler | None) -> AsyncIterator[None]:
         """Send the requests that `secondary()` needs for one call of a handler; it can't wait for them itself."""
         uid = identity(primary)
+        readers = [reader for member in self._visible_to(handlers[0]) for reader in member._readers]
         problems = self._unrefreshed[uid] = {
             reader: "have to be read from the API server; the next run does that"
-            for reader in self._readers if reader.needs_refresh(primary)
+            for reader in readers if reader.needs_refresh(primary)
         }  # fmt: skip
         try:
             # Most handlers with **kwargs never call it, and should not pay for the lists.
@@ -117,7 +127,7 @@ class Secondaries:
             yield
         finally:
             self._unrefreshed.pop(uid, None)
-            for reader in self._readers:
+            for reader in readers:
                 reader.release(uid)
             if uid not in self._controller.store:
                 self.forget(uid)
@@ -127,18 +137,24 @@ class Secondaries:
 
         def secondary(resource: str | type[Object]) -> list[Any]:
             self._callers.add(handler)
-            found = self._runtime.in_loop(self._read, resource, primary)
+            found = self._runtime.in_loop(self._read, resource, primary, self._visible_to(handler))
             return [resource(Answer(body)) for body in found] if isinstance(resource, type) else found
 
         return secondary
 
-    def _read(self, resource: str | type[Object], primary: Raw) -> list[Body]:
+    def _visible_to(self, handler: Handler | None) -> list[Secondaries]:
+        """Return whose resources a handler can read. Any controller may call a finalizer, so it reads those of all."""
+        return self._group if handler in self._finalizers else [self]
+
+    def _read(self, resource: str | type[Object], primary: Raw, members: list[Secondaries]) -> list[Body]:
+        available = [reader for member in members for reader in member._readers]
+        reasons = {one: reason for member in members for one, reason in member._unserved.items()}
         selector = ResourceSelector.parse(*(words_of(resource) if isinstance(resource, type) else (resource,)))
-        readers = [one for one in self._readers if selector.select([one.resource])]
-        unserved = [one for one in self._unserved if one.may_equal(selector)]
+        readers = [one for one in available if selector.select([one.resource])]
+        unserved = [one for one in reasons if one.may_equal(selector)]
         if not readers and not unserved:
             name = self._controller.name
-            watched = sorted({one.resource.plural for one in self._readers} | {one.name for one in self._unserved})
+            watched = sorted({one.resource.plural for one in available} | {one.name for one in reasons})
             if not watched:
                 raise LookupError(f"{name} watches no secondary resources; name them in owns=[...]")
             raise LookupError(f"{name} does not watch {resource!r} as secondary; it watches: {', '.join(watched)}")
@@ -146,7 +162,7 @@ class Secondaries:
         problems = self._unrefreshed.get(uid, {})
         try:
             for one in unserved:
-                if (reason := self._unserved[one]) is not None:
+                if (reason := reasons[one]) is not None:
                     raise NotSynced(f"{one} can't be watched yet: {reason}")
             for reader in readers:
                 if reader in problems:
@@ -158,13 +174,14 @@ class Secondaries:
             if self._runtime.exchange is None:
                 self._waiting[uid] = None
             raise
-        return [Body.of(raw) for raw in found.values()]
+        return [Body.of(raw) for raw in sorted(found.values(), key=reference)]
 
     def _on_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
         for selector in self._unserved:
             if selector.select([write.resource]):
                 self._unserved[selector] = self._unserved[selector] or "its CRD has just been installed"
-        primary = origin[1] if origin is not None and origin[1] in self._controller.store else None
+        uid = origin[1] if origin is not None else None
+        primary = uid if any(uid in member._controller.store for member in self._group) else None
         for reader in self._readers:
             if reader.resource.kind_key == write.resource.kind_key:
                 reader.on_write(write, response, primary)

@@ -71,6 +71,7 @@ class Shared:
     finalizers: Finalizers
     controllers: list[Controller] = dataclasses.field(default_factory=list)
     polls: list[Polls] = dataclasses.field(default_factory=list)
+    secondaries: list[Secondaries] = dataclasses.field(default_factory=list)
     kept: dict[str, bool] = dataclasses.field(default_factory=dict)
     """With `on_leave="keep"`: whether the finalizers of an unselected object (UID) belong to this installation."""
 
@@ -96,8 +97,9 @@ class Controller:
         self.full_name = f"{plan.name}@{shared.resource.now}"
         self.manager = field_manager(settings.name, plan.name)
         self.finalizer_manager = finalizer_manager(settings.name, plan.name, plan.label_selector, plan.field_selector)
-        handlers = [plan.reconcile, plan.on_invalid, plan.delete, *(one.handler for one in shared.finalizers.declared)]
-        self.secondaries = Secondaries(self, handlers, runtime)
+        cleanups = [one.handler for one in shared.finalizers.declared]
+        handlers = (plan.reconcile, plan.on_invalid, plan.delete)
+        self.secondaries = Secondaries(self, handlers, cleanups, shared.secondaries, runtime)
         self.tools = HandlerTools(self, shared.resource, runtime, shared.kind.memos)
         self.sieve = Sieve(
             controller=self.full_name,

@@ -13,7 +13,7 @@ from collections.abc import Collection
 from typing import Protocol
 
 from opkit.choices import OnLeave
-from opkit.cluster.body import Raw, identity, reference
+from opkit.cluster.body import Raw, identity, is_deleting, reference
 from opkit.cluster.resource import ServedAs
 from opkit.errors import ApiError
 from opkit.flow.handlers.runtime import Runtime
@@ -120,7 +120,8 @@ class Leaving:
             if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED):
                 return self._again(request, request.attempt + 1, report.requeue_after)
             return None if report.requeue_after is None else self._again(request, 1, report.requeue_after)
-        logger.info("%s is no longer selected: its finalizers are removed without calling them.", reference(raw))
+        level = logging.WARNING if is_deleting(raw) else logging.INFO
+        logger.log(level, "%s is no longer selected: its finalizers are removed without calling them.", reference(raw))
         await self._finalizers.strip(raw, self._runtime.settings.name, only)
         return None
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import re
 from collections.abc import Callable
 
@@ -23,6 +24,8 @@ from opkit.flow.informer.store import Store
 from opkit.flow.observe.observer import Write
 from opkit.flow.sources.overlay import Overlay, is_removed
 from opkit.flow.sources.secondary import Dependents, keys_of
+
+logger = logging.getLogger("opkit.secondary")
 
 _Query = tuple[str | None, str | None]
 """A namespace and a name to list. `None` matches any."""
@@ -42,10 +45,14 @@ class SecondaryReader:
         self._overlay = Overlay(store, progress)
         self._snapshots: dict[str, Overlay] = {}
         """What was listed for each run from a shared queue, by the UID of its primary object."""
+        self._listed_for: dict[str, list[str | None]] = {}
+        """The namespaces that each snapshot covers."""
         self._unknown: dict[str, set[_Query]] = {}
         """Writes with an unknown outcome, by the UID of the primary object whose run sent them."""
         self._stale: set[_Query] = set()
         """What any run has to list before it uses the cache."""
+        self._unwatched: set[Scope] = set()
+        """The namespaces outside the watches in which this process has written secondary objects."""
         self._refreshing = asyncio.Lock()
 
     @property
@@ -56,12 +63,12 @@ class SecondaryReader:
     # Reading.
 
     def read(self, primary: Raw) -> list[Raw]:
-        """Return the objects of a primary object, sorted by name. Raises `NotSynced`."""
+        """Return the objects of a primary object. Raises `NotSynced`."""
         uid, kind = identity(primary), self.resource.kind_name
         if uid in self._unknown:
             raise NotSynced(f"a write to {kind} failed with an unknown outcome; they are read again for the next run")
         if (snapshot := self._snapshots.get(uid)) is not None:
-            return sorted(snapshot.merge((), keys_of(primary)), key=reference)
+            return snapshot.merge((), keys_of(primary))
         for namespace in self._namespaces(primary):
             scope = self._progress.scope_of(namespace)
             if scope in self._progress.scopes and scope not in self._progress.synced:
@@ -70,7 +77,7 @@ class SecondaryReader:
                     f"{kind}{where} have not been listed yet; if this persists, check the log for the watch error "
                     "and that the operator has the RBAC permissions list and watch"
                 )
-        return sorted(self._overlay.merge(self._dependents.of(primary), keys_of(primary)), key=reference)
+        return self._overlay.merge(self._dependents.of(primary), keys_of(primary))
 
     def needs_refresh(self, primary: Raw) -> bool:
         """Return whether a run of this object needs `refresh` before `read`."""
@@ -81,6 +88,7 @@ class SecondaryReader:
         uid, namespaces = identity(primary), self._namespaces(primary)
         if self._is_shared:
             snapshot = self._snapshots[uid] = Overlay(Store(), WatchProgress())
+            self._listed_for[uid] = namespaces
             for namespace in namespaces:
                 await self._list((namespace, None), snapshot, primary)
             return
@@ -101,6 +109,7 @@ class SecondaryReader:
         """Drop what was listed for a run that has ended."""
         if self._is_shared:
             self._snapshots.pop(uid, None)
+            self._listed_for.pop(uid, None)
             self.forget(uid)
 
     def forget(self, uid: str) -> None:
@@ -116,6 +125,9 @@ class SecondaryReader:
         namespace, scopes = metadata(primary).get("namespace"), self._progress.scopes
         if scopes and namespace and self._dependents.owner is not None and self.resource.namespaced:
             return [namespace]
+        if self._is_shared and scopes and None not in scopes:
+            # Workers also get objects from outside their own namespaces.
+            scopes |= self._unwatched | ({namespace} if namespace else set())
         return sorted(scopes, key=str)
 
     async def _list(self, query: _Query, overlay: Overlay, primary: Raw | None = None) -> None:
@@ -145,7 +157,7 @@ class SecondaryReader:
 
     def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
         """Record the response to a write by the run of a primary object (UID). `None` is an unknown outcome."""
-        if not self._is_shared and self._progress.scope_of(write.namespace) not in self._progress.scopes:
+        if not self._is_tracked(write, response, primary):
             return
         if response is None:
             queries = self._stale if primary is None else self._unknown.setdefault(primary, set())
@@ -159,6 +171,26 @@ class SecondaryReader:
             uid = metadata(response).get("uid") or (response.get("details") or {}).get("uid")
             for one in [uid] if uid else overlay.uids(write.namespace, write.name):
                 overlay.delete(one)
+
+    def _is_tracked(self, write: Write, response: Raw | None, primary: str | None) -> bool:
+        """Return whether a write has to be recorded. Warn about secondary objects that no watch covers."""
+        scope = self._progress.scope_of(write.namespace)
+        if scope in self._progress.scopes or scope in self._listed_for.get(primary or "", ()):
+            return True
+        if response is None or not self._progress.scopes:
+            return False
+        if write.verb == "delete" or not self._dependents.related(response):
+            return self._is_shared or bool(
+                self._overlay.uids(write.namespace, metadata(response).get("name", write.name))
+            )
+        if scope not in self._unwatched:
+            self._unwatched.add(scope)
+            logger.warning(
+                "%s %s is in a namespace that is not watched, so secondary() can miss its changes, and won't find it "
+                "after a restart. Add the namespace with -n, or read it with cluster.get().",
+                self.resource.kind, reference(response),
+            )  # fmt: skip
+        return True
 
     def _put(self, overlay: Overlay, raw: Raw) -> None:
         if metadata(raw).get("name") and overlay.is_ahead(raw):

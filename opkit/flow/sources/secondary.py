@@ -69,6 +69,8 @@ def named(result: Any, namespace: str | None, *, namespaced: bool) -> Iterator[N
     if result is None:
         return
     if isinstance(result, str):
+        if result and namespaced and namespace is None:
+            raise TypeError(f"a mapper of a cluster-scoped resource must return (namespace, name), not {result!r}")
         yield (namespace if namespaced else None, result)
     elif isinstance(result, tuple) and len(result) == 2 and isinstance(result[1], str):
         if result[0] is not None and not isinstance(result[0], str):

@@ -237,7 +237,7 @@ def _is_running(pid):
 
 def test_mistakes_in_handlers_are_told_once(tmp_path, cluster):
     """And end them all, with the status that one process would have."""
-    handlers = "import opkit\n@opkit.reconcile('pods')\ndef f(nonsense): pass\n"
+    handlers = "import opkit\n@opkit.reconcile('pods')\ndef f(old): pass\n"
     with running(tmp_path, cluster.kubeconfig, handlers=handlers) as group:
         assert group.process.wait(30) == 1
         assert [line for line in group.lines if line.strip()] == group.said("handlers.py:")

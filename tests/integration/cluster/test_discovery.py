@@ -6,7 +6,7 @@ import pytest
 
 from opkit.cluster import connection
 from opkit.cluster.resource import ResourceSelector
-from opkit.errors import NotFound
+from opkit.errors import ApiError, NotFound
 
 from .scripted import ScriptedServer, json_answer, status_answer
 
@@ -82,7 +82,7 @@ def test_what_nobody_serves_is_not_found(resolve):
 def test_what_can_mean_two_things_is_told(resolve):
     """Name the group."""
     groups = {name: {"v1": [resource("widgets", "Widget")]} for name in ("a.io", "b.io")}
-    with pytest.raises(NotFound, match="group and version"):
+    with pytest.raises(ApiError, match="group and version"):
         resolve(("widgets",), groups)
 
 

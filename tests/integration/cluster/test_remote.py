@@ -655,7 +655,7 @@ VERBS = {
     "replace": lambda cluster: cluster.replace(PODS, "a", "default", {}),
     "patch": lambda cluster: cluster.patch(PODS, "a", "default", {}),
     "apply": lambda cluster: cluster.apply(PODS, "a", "default", {}, manager="me"),
-    "delete": lambda cluster: cluster.delete(PODS, "a", "default"),
+    "delete": lambda cluster: cluster.delete(PODS, "a", "default", uid="u1"),
     "watch": lambda cluster: anext(cluster.watch(SCOPE, since="1")),
 }
 

@@ -4,6 +4,7 @@ import asyncio
 import dataclasses
 import weakref
 
+import pydantic
 import pytest
 
 import opkit
@@ -560,3 +561,18 @@ def test_a_word_for_propagation_that_there_is_not_is_refused(webapps):
     (call,) = op.calls()
     assert str(call.error) == "propagation must be one of background, foreground, orphan, not 'Foreground'"
     assert not op.writes()
+
+
+def test_a_status_model_may_have_a_field_named_status(event_injector, registry):
+    class Status(pydantic.BaseModel):
+        status: str = "Running"
+        ready: int = 0
+
+    @opkit.reconcile("example.com", "v1", "apps", registry=registry)
+    async def reconcile(name, cluster):
+        await cluster.patch_status("apps", name, None, Status(ready=2))
+
+    op = event_injector(registry)
+    app = op.add("apps", "a")
+    op.drain()
+    assert op.get(app).status == {"status": "Running", "ready": 2}

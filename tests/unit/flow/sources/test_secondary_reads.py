@@ -218,6 +218,49 @@ def test_workers_see_each_others_children(scaler, role):
         assert verbs(group) == ["create"] * 5 + ["delete"]
 
 
+def test_a_finalizer_sees_the_children_of_all_controllers(event_injector, registry):
+    opkit.reconcile(*APPS, controller="first", owns=["secrets"], registry=registry)(lambda: None)
+    seen = []
+
+    @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
+    def second(body, cluster):
+        cluster.apply(child("c"), owner=body)
+
+    @opkit.finalizer(*APPS, registry=registry)
+    def cleanup(secondary):
+        seen.append([one.name for one in secondary("secrets") + secondary("configmaps")])
+
+    op = event_injector(registry)
+    app = op.add("apps", "a")
+    op.drain()
+    op.delete(app)
+    op.drain()
+    assert seen == [["c"]]
+
+
+def test_a_child_in_an_unwatched_namespace_is_reported_and_not_duplicated(event_injector, registry, caplog):
+    opkit.secondary("configmaps", of=APPS, registry=registry)(lambda: ("default", "a"))
+
+    @opkit.reconcile(*APPS, registry=registry)
+    def reconcile(cluster, secondary):
+        if not secondary("configmaps"):
+            cluster.create(child(namespace="kube-public"))
+        return opkit.success(requeue_after=1)
+
+    op = event_injector(registry, namespaces=["default"])
+    op.add("apps", "a")
+    op.advance(5)
+    assert verbs(op) == ["create"]
+    assert caplog.text.count("Add the namespace with -n") == 1
+
+
+def test_a_mapper_of_a_cluster_scoped_kind_needs_a_namespace(event_injector, registry, caplog):
+    opkit.secondary("namespaces", of=APPS, registry=registry)(lambda: "a")
+    opkit.reconcile(*APPS, registry=registry)(lambda: None)
+    event_injector(registry).drain()
+    assert "must return (namespace, name)" in caplog.text
+
+
 def test_a_mapper_is_called_for_a_deleted_object(event_injector, registry):
     index = []
     opkit.secondary("secrets", of=APPS, registry=registry)(lambda: index)
