@@ -39,9 +39,10 @@ class Site:
         assert done.returncode == status, f"{words}: {done.stdout}{done.stderr}"
         return done.stdout
 
-    def define(self):
-        """Serve the resources of all samples."""
-        files = [option for path in SAMPLES.glob("*/manifests/crd.yaml") for option in ("-f", path)]
+    def define(self, *samples):
+        """Install the CRDs of these samples."""
+        paths = [path for sample in samples for path in SAMPLES.glob(f"{sample}/manifests/crd.yaml")]
+        files = [option for path in paths for option in ("-f", path)]
         self.kubectl("apply", *files)
         self.kubectl("wait", "--for=condition=Established", *files)
 

@@ -22,7 +22,7 @@ def site(kube_assets, tmp_path_factory):
     with KubeServer(options=options) as server:
         site = Site(server, audit)
         # All before the first object with an owner: the server learns new kinds of owners only now and then.
-        site.define()
+        site.define(*SPARE)
         yield site
 
 
