@@ -27,6 +27,7 @@ from opkit.settings import Settings
 from opkit.slotted import slotted
 
 if TYPE_CHECKING:
+    from opkit.cluster.clients import OnWrite
     from opkit.cluster.remote import RemoteCluster
     from opkit.flow.leadership.election import Election
     from opkit.lease.whereabouts import Whereabouts
@@ -48,7 +49,9 @@ class Given:
 class Connections:
     """The connections of one operator."""
 
-    def __init__(self, plan: Plan, given: Given, random: random.Random, meters: Meters) -> None:
+    def __init__(self, plan: Plan, given: Given, random: random.Random, meters: Meters, on_write: OnWrite) -> None:
+        """`on_write` receives the writes of injected clients."""
+        self._on_write = on_write
         self._plan = plan
         self._given = given
         self._random = random
@@ -69,7 +72,7 @@ class Connections:
             libraries = {library for handler in self._plan.handlers() for _, library in handler.clients}
             if libraries:
                 live = cluster.credentials()
-                self._clients = {library: make_client(library, live, fence) for library in libraries}
+                self._clients = {library: make_client(library, live, fence, self._on_write) for library in libraries}
             yield cluster
 
     @contextlib.asynccontextmanager

@@ -37,6 +37,7 @@ from opkit.slotted import slotted
 from opkit.triggers import Trigger
 
 if TYPE_CHECKING:
+    from opkit.cluster.client_writes import ClientWrite
     from opkit.flow.workqueue.exchange import Exchange
     from opkit.lease.map import Member
     from opkit.lease.whereabouts import Whereabouts
@@ -133,8 +134,12 @@ class Operator:
             cluster=cluster, clock=clock, clients=clients, kubeconfig=kubeconfig, context=context,
             whereabouts=whereabouts,
         )  # fmt: skip
-        self._connections = Connections(self.plan, given, self._random, self.meters)
+        self._connections = Connections(self.plan, given, self._random, self.meters, self._on_client_write)
         self._give_up = give_up
+
+    def _on_client_write(self, write: ClientWrite) -> None:
+        if self._assembly is not None and self._assembly.runtime is not None:
+            self._assembly.runtime.record(write)
 
     async def run(self) -> None:
         """

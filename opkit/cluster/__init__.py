@@ -34,5 +34,6 @@ and the protocol over a real server (over a simulated one, it is in `opkit.simul
     access       whether the server would allow a request
     permissions   what a 403 wants: the rule to add to a Role
     clients       other libraries' clients for handlers, with the operator's credentials
+    client_writes  the writes of those clients, parsed from their requests
     credentials   where they come from, and when they are asked for again
 """

@@ -15,6 +15,7 @@ import urllib.parse
 from collections.abc import Callable, MutableMapping
 from typing import TYPE_CHECKING, Any, Protocol
 
+from opkit.cluster.client_writes import ClientWrite, parse_write
 from opkit.cluster.fence import Fence, is_write
 from opkit.cluster.secret_errors import is_secret_path, redacted_response
 from opkit.errors import CredentialsError
@@ -31,16 +32,22 @@ class LiveCredentials(Protocol):
     def helped(self) -> None: ...
 
 
-def make_client(library: str, source: LiveCredentials, fence: Fence | None = None) -> Any:
-    """
-    A client of the library (`kubernetes` or `pykube`) for these credentials. It asks the fence before each write.
+OnWrite = Callable[[ClientWrite], None]
 
-    Raises `CredentialsError` if the library is not installed.
+
+def make_client(
+    library: str, source: LiveCredentials, fence: Fence | None = None, on_write: OnWrite = lambda write: None
+) -> Any:
     """
-    makers: dict[str, Callable[[_Followed], Any]] = {"kubernetes": _kubernetes, "pykube": _pykube}
+    Return a client of the library (`kubernetes` or `pykube`) for these credentials.
+
+    It calls `fence` before each write, and `on_write` after each one that the server did not reject, in the caller's
+    thread. Raises `CredentialsError` if the library is not installed.
+    """
+    makers: dict[str, Callable[[_Followed, OnWrite], Any]] = {"kubernetes": _kubernetes, "pykube": _pykube}
     followed = _Followed(source, fence)
     try:
-        return makers[library](followed)
+        return makers[library](followed, on_write)
     except ImportError as error:
         raise CredentialsError(
             f"a handler asks for a {library} client, which is not installed: pip install 'opkit-k8s[{library}]'"
@@ -96,12 +103,34 @@ class _Followed:
         return answer
 
 
-def _kubernetes(followed: _Followed) -> Any:
+def _reported(
+    write: ClientWrite | None,
+    on_write: OnWrite,
+    send: Callable[[], Any],
+    status_of: Callable[[Any], int],
+    content_of: Callable[[Any], str | bytes],
+) -> Any:
+    """Send a request and return its response. Report a write, unless the server rejects it."""
+    if write is None:
+        return send()
+    status = 0
+    try:
+        response = send()
+        if 200 <= (status := status_of(response)) < 300:
+            write.confirm(content_of(response))
+        return response
+    finally:
+        if not 300 <= status < 500:
+            on_write(write)
+
+
+def _kubernetes(followed: _Followed, on_write: OnWrite) -> Any:
     from kubernetes import client
 
     info = followed.info
     configuration: Any = client.Configuration()
     configuration.host = _server(info)
+    configuration.retries = _retries()
     configuration.verify_ssl = not info.insecure
     configuration.ssl_ca_cert = followed.authority
     configuration.cert_file = followed.certificate
@@ -131,7 +160,15 @@ def _kubernetes(followed: _Followed) -> Any:
             except client.ApiException as error:
                 return error
 
-        answer = followed.sent(method, send, lambda answer: answer.status == 401)
+        # Older versions of the library pass the query separately.
+        write = parse_write(configuration.host, method, url, options.get("body"), options.get("query_params") or ())
+        answer = _reported(
+            write,
+            on_write,
+            lambda: followed.sent(method, send, lambda answer: answer.status == 401),
+            lambda answer: answer.status or 0,
+            _kubernetes_content,
+        )
         if answer.status >= 400 and is_secret_path(url):
             _redact_kubernetes(answer, options.get("body"))
         if isinstance(answer, client.ApiException):
@@ -143,15 +180,41 @@ def _kubernetes(followed: _Followed) -> Any:
     return api
 
 
+def _retries() -> Any:
+    """Return urllib3's default retry policy, except that a delete with an unknown outcome is not sent again."""
+    from urllib3 import Retry
+
+    class Policy(Retry):
+        def is_retry(self, method: str, status_code: int, has_retry_after: bool = False) -> bool:
+            is_throttled_delete = (method, status_code) == ("DELETE", 429)
+            return super().is_retry("GET" if is_throttled_delete else method, status_code, has_retry_after)
+
+    return Policy(Retry.DEFAULT.total, allowed_methods=Retry.DEFAULT_ALLOWED_METHODS - {"DELETE"})
+
+
+def _kubernetes_content(answer: Any) -> str | bytes:
+    """Return the body of a response, which the caller can then still read."""
+    if hasattr(answer, "response"):
+        _replace_body(answer, answer.read())
+    elif hasattr(answer, "release_conn"):
+        # Older versions of the library return urllib3's own response if it is not preloaded.
+        answer.read = io.BytesIO(answer.data).read
+    content: str | bytes = answer.data
+    return content
+
+
 def _redact_kubernetes(answer: Any, payload: Any) -> None:
     """Redact a failure, which is an exception in older versions of the library and an unread response in newer ones."""
-    import urllib3
-
     if hasattr(answer, "body"):
         text = redacted_response(answer.body or "", payload)
         answer.body = text.encode() if isinstance(answer.body, bytes) else text
-        return
-    body = redacted_response(answer.read(), payload).encode()
+    else:
+        _replace_body(answer, redacted_response(answer.read(), payload).encode())
+
+
+def _replace_body(answer: Any, body: bytes) -> None:
+    import urllib3
+
     headers = answer.response.headers.copy()
     for name in ("Content-Length", "Content-Encoding", "Transfer-Encoding"):
         headers.discard(name)
@@ -167,7 +230,7 @@ def _server(info: ConnectionInfo) -> str:
     return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
 
 
-def _pykube(followed: _Followed) -> Any:
+def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
     import pykube
     from pykube.http import KubernetesHTTPAdapter
 
@@ -180,7 +243,13 @@ def _pykube(followed: _Followed) -> Any:
                 _authorize(again.headers, info)
                 return super(Adapter, self).send(again, **options)
 
-            response = followed.sent(request.method or "", send, lambda answer: answer.status_code == 401)
+            response = _reported(
+                parse_write(info.server, request.method, request.url, request.body),
+                on_write,
+                lambda: followed.sent(request.method, send, lambda answer: answer.status_code == 401),
+                lambda answer: answer.status_code,
+                lambda answer: answer.content,
+            )
             if response.status_code >= 400 and is_secret_path(request.url):
                 # requests has no public way to replace the body from which pykube builds its error.
                 response._content = redacted_response(response.content, request.body).encode()

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit.clock import Clock
+from opkit.cluster.body import identity
 from opkit.cluster.protocol import Cluster
 from opkit.flow.handlers.invoker import Invoker
+from opkit.flow.handlers.run import current_run
 from opkit.flow.handlers.threads import in_loop_thread, wait_for
 from opkit.flow.handlers.values import Memo
 from opkit.flow.leadership.lead import Lead
@@ -21,6 +24,7 @@ from opkit.settings import Settings
 from opkit.slotted import slotted
 
 if TYPE_CHECKING:
+    from opkit.cluster.client_writes import ClientWrite
     from opkit.flow.workqueue.exchange import Exchange
 
 T = TypeVar("T")
@@ -48,6 +52,17 @@ class Runtime:
     """A number for each run, by which logs and `explain` name it."""
     exchange: Exchange | None = None
     """The dealings with the queue that several processes share, if they do."""
+
+    def record(self, write: ClientWrite) -> None:
+        """Pass the write of an injected client to the writer, from any thread."""
+        run = current_run.get()
+        origin = (run.controller, identity(run.raw)) if run is not None else None
+        if in_loop_thread(self.loop):
+            self.writer.record(write, origin)
+            return
+        # No waiting: the loop may be blocked on this thread. A later `secondary()` call is queued behind this one.
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self.loop.call_soon_threadsafe(self.writer.record, write, origin)
 
     def in_loop(self, function: Callable[..., T], *args: Any) -> T:
         """

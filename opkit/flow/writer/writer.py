@@ -12,8 +12,9 @@ import asyncio
 import collections
 import copy
 import functools
+import time
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from opkit.cluster.body import Raw, identity, metadata, reference
 from opkit.cluster.merging import would_change
@@ -26,6 +27,9 @@ from opkit.flow.leadership.lead import Lead
 from opkit.flow.observe.observer import Observer, Write
 from opkit.flow.writer.fences import fenced, is_ours, version_of
 from opkit.flow.writer.ownership import Claim, Ownership
+
+if TYPE_CHECKING:
+    from opkit.cluster.client_writes import ClientWrite
 
 # Tries of a patch that is meant for one very object, each for the version that it has by then.
 _TRIES = 10
@@ -347,6 +351,20 @@ class Writer:
         watched.meet([settled], begun)
         self._settled(watched, write, settled)
         return settled
+
+    def record(self, sent: ClientWrite, origin: Origin | None) -> None:
+        """Notify the listeners of a write that an injected client has sent."""
+        watched = self._watched(sent.resource)
+        if watched is None and sent.response is None:
+            return
+        if sent.is_confirmed and sent.response is None:
+            # Blaming the run would make a handler that scales and then reads fail every time.
+            origin = None
+        write = Write(sent.verb, sent.resource, sent.name, sent.namespace, sent.subresource, None)
+        for listener in self.listeners:
+            listener(write, sent.response, origin)
+        if self.listeners and watched is not None and sent.response is not None and sent.verb != "delete":
+            watched.meet([sent.response], _now() - (time.monotonic() - sent.began))
 
     async def read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
         """Read objects for a function of the author's."""
