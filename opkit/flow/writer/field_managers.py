@@ -81,6 +81,9 @@ def _managers_of(raw: Raw, field: str, item: str) -> set[str]:
 def _significant(fields: Raw) -> Raw:
     """Return the fields that identify a manager. Metadata counts only if there is no other: labels are often shared."""
     content = {key: value for key, value in fields.items() if key != "f:metadata"}
+    if content.keys() & {"f:data", "f:stringData", "f:binaryData"}:
+        # All writers of a Secret or ConfigMap set these to the same values.
+        content = {key: value for key, value in content.items() if key not in ("f:type", "f:immutable")}
     if "f:stringData" in content:  # applied as `data` now
         content["f:data"] = {**content.get("f:data", {}), **content["f:stringData"]}
     meta = {key: value for key, value in fields.get("f:metadata", {}).items() if key != "f:ownerReferences"}

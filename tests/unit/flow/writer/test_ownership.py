@@ -136,6 +136,18 @@ def test_current_controllers_and_other_operators_keep_their_fields(
     assert ("may belong to another operator" in caplog.text) == ("size" not in data)
 
 
+@pytest.mark.parametrize("common", [{"type": "Opaque"}, {"immutable": False}])
+def test_two_operators_with_the_default_name_share_a_secret(event_injector, registry, common):
+    @opkit.reconcile(*APPS, registry=registry)
+    async def reconcile(body, cluster):
+        await cluster.apply(child(ours="eA==") | common | {"kind": "Secret"}, owner=body)
+
+    op = event_injector(registry)
+    apply_as(op, "opkit/other", child(theirs="eA==") | common | {"kind": "Secret"}, op.add("apps", "a"))
+    op.drain()
+    assert set(op.get("secrets", "c")["data"]) == {"ours", "theirs"}
+
+
 def test_a_manager_that_returns_is_not_fought(event_injector, registry, caplog):
     declare(registry, ["configmaps"])
     op = event_injector(registry)
