@@ -101,6 +101,8 @@ class ApiError(OpkitError):
 
     status: int
     reason: str
+    _unconfirmed: ApiError | None = None
+    """The failure of an earlier attempt of this request, which the server may have processed."""
 
     def __init__(
         self,

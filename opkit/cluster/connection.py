@@ -24,7 +24,7 @@ from opkit.cluster.credentials.connection_info import Infos
 from opkit.cluster.credentials.logins import login
 from opkit.cluster.credentials.renewal import Keeper
 from opkit.cluster.decoding import decode
-from opkit.cluster.fence import Fence
+from opkit.cluster.fence import Fence, is_write
 from opkit.cluster.kopf_logins import ask_handlers
 from opkit.cluster.permissions import explained
 from opkit.cluster.retries import has_unknown_outcome, is_repeatable
@@ -203,6 +203,7 @@ class Connection:
             headers["Accept"] = accept
         total = self._total if total is None else total
         pauses, logins = iter(self._retries if backoffs is None else backoffs), 0
+        unconfirmed: ApiError | None = None
         while True:
             if self._is_stale():
                 await self._freshen()
@@ -218,9 +219,12 @@ class Connection:
                 pause = next(pauses, None) if may_pass(error) and is_safe else None
                 if pause is None:
                     self._note_refusal(error, path)
-                    raise explained(
-                        error, method, path, params=params, media_type=media_type, payload=payload
-                    ) from error.__cause__
+                failure = explained(error, method, path, params=params, media_type=media_type, payload=payload)
+                if pause is None:
+                    failure._unconfirmed = unconfirmed
+                    raise failure from error.__cause__
+                if is_write(method) and has_unknown_outcome(error):
+                    unconfirmed = failure
                 await asyncio.sleep(pause if error.retry_after is None else max(0.0, error.retry_after))
                 continue
             if logins:

@@ -13,10 +13,18 @@ class ConnectFailed(ConnectionError):
 
 def has_unknown_outcome(error: ApiError) -> bool:
     """Return whether the server may have processed a request that failed with this error."""
+    if error._unconfirmed is not None:
+        return True
     if isinstance(error.__cause__, ConnectFailed):
         return False
     # A 5xx can come from a proxy or an etcd timeout, after the write. Losing leadership aborts requests in flight.
     return error.status == 0 or error.status >= 500 or is_not_leading(error)
+
+
+def own_conflict(error: ApiError) -> ApiError | None:
+    """Return the failure of an earlier attempt, if that attempt may be why this one failed its precondition."""
+    # A failed test of a JSON patch is a 422.
+    return error._unconfirmed if error.status in (409, 422) else None
 
 
 def is_repeatable(method: str, payload: Any) -> bool:

@@ -25,6 +25,9 @@ from opkit.cluster.fence import Fence, is_write
 from opkit.cluster.retries import ConnectFailed
 from opkit.errors import ApiError
 
+# The writes that aiohttp considers idempotent.
+_RESENT = frozenset({"PUT", "DELETE"})
+
 # The API server uses this as the field manager of a write that names none.
 _USER_AGENT = "opkit"
 
@@ -98,7 +101,7 @@ class Transport:
                 allow_redirects=self._allow_redirects,
                 raise_for_status=False,
                 # This argument replaces the session's middlewares, which have no public accessor.
-                middlewares=(_no_resend, *getattr(self.session, "_middlewares", ())) if method == "DELETE" else None,
+                middlewares=(_no_resend, *getattr(self.session, "_middlewares", ())) if method in _RESENT else None,
             )
         except BaseException as error:
             if payload is not None:
@@ -221,7 +224,7 @@ class _AbortingResponse(aiohttp.ClientResponse):
 
 
 async def _no_resend(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
-    """Stop aiohttp from sending a request again after a disconnect, which it considers safe for DELETE."""
+    """Stop aiohttp from sending a request again after a disconnect, so that the caller learns of the attempt."""
     try:
         return await send(request)
     except aiohttp.ClientConnectorError:

@@ -17,6 +17,7 @@ from opkit.cluster.body import Body, Raw, finalizers, identity, metadata
 from opkit.cluster.protocol import Cluster as Server
 from opkit.cluster.protocol import PatchType, Propagation
 from opkit.cluster.resource import Resource, ResourceSelector, path_segment
+from opkit.cluster.retries import own_conflict
 from opkit.errors import ApiError, NotFound
 from opkit.flow.arguments.manifests import add_owner, encode_string_data
 from opkit.flow.handlers.calls import Calls
@@ -187,7 +188,7 @@ class Cluster:
         if target.kind_key == ("", "secrets"):
             encode_string_data(prepared)
         claim = self._claim(controller_of(prepared) if owner is not None else None, manager)
-        with _known_path():
+        with _known_path(), _no_own_conflict():
             return own(await self._writer.apply(
                 target, meta["name"], meta.get("namespace"), prepared,
                 manager=manager or self._manager, force=force, origin=self._origin, claim=claim,
@@ -241,7 +242,7 @@ class Cluster:
     async def _replace(self, body: Mapping[str, Any]) -> Body:
         target, prepared = await self._prepare(body, None)
         meta = metadata(prepared)
-        with _known_path():
+        with _known_path(), _no_own_conflict():
             answer = await self._writer.replace(
                 target, meta["name"], meta.get("namespace"), prepared, origin=self._origin, manager=self._manager
             )
@@ -330,7 +331,8 @@ class Cluster:
                 return delivery.patch_status(wanted, type)
             return delivery.patch(wanted, type)
 
-        return Body.of(await self._ask(resource, send))
+        with _no_own_conflict():
+            return Body.of(await self._ask(resource, send))
 
     async def _ask(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T:
         """Send a request to a resource; once more if the server has served it in another way since we looked."""
@@ -406,3 +408,14 @@ def _known_path() -> Iterator[None]:
             raise
         message = f"the server does not serve the path {error.details['path']}: {error.message}"
         raise ApiError(message, status=404, reason="Unsupported") from None
+
+
+@contextlib.contextmanager
+def _no_own_conflict() -> Iterator[None]:
+    """Report a lost response as such: after a `Conflict`, handlers read the object and make their change again."""
+    try:
+        yield
+    except ApiError as error:
+        if (earlier := own_conflict(error)) is None:
+            raise
+        raise earlier from None

@@ -20,7 +20,7 @@ from opkit.cluster.body import Raw, identity, metadata, reference
 from opkit.cluster.merging import would_change
 from opkit.cluster.protocol import Cluster, PatchType, Propagation
 from opkit.cluster.resource import Resource, ResourceSelector
-from opkit.cluster.retries import has_unknown_outcome
+from opkit.cluster.retries import has_unknown_outcome, own_conflict
 from opkit.errors import ApiError, NotFound, not_leading
 from opkit.flow.informer.store import EVERYONE, Origin
 from opkit.flow.leadership.lead import Lead
@@ -85,7 +85,7 @@ class _Aimed:
             try:
                 return await self._send(self.patch)
             except ApiError as error:
-                if error.status not in (409, 422):
+                if error.status not in (409, 422) or (own_conflict(error) and not isinstance(write.body, dict)):
                     raise
                 found = await self._writer.after_refusal(error, write.resource, known)
                 if not tries_left or version_of(found) == version_of(known):
