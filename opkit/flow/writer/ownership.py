@@ -76,6 +76,10 @@ def _is_controlled(raw: Raw, uid: str | None) -> bool:
     return (controller := controller_of(raw)) is not None and controller.get("uid") == uid
 
 
+def _is_field_conflict(error: ApiError) -> bool:
+    return any(cause.get("reason") == "FieldManagerConflict" for cause in error.details.get("causes") or ())
+
+
 class Ownership:
     """Send the creates and applies of children for one operator."""
 
@@ -86,6 +90,8 @@ class Ownership:
         self._reported: set[str] = set()
         self._applied: collections.OrderedDict[str, tuple[str, str]] = collections.OrderedDict()
         """The UIDs of uncached children and of their controllers, by path."""
+        self._forced: collections.OrderedDict[tuple[str, str], None] = collections.OrderedDict()
+        """The children (path) that each manager has applied with `force`, after looking for former managers."""
         self._taken: collections.OrderedDict[tuple[str, str], float] = collections.OrderedDict()
         """When a manager last took over fields of a child (UID)."""
 
@@ -114,26 +120,36 @@ class Ownership:
         precondition = self._assume(path, claim, cached)
         if precondition is None or ("resourceVersion" in meta and precondition is _IF_ABSENT):
             precondition = await self._check(await self._read(resource, body, fence), claim)
+        # Force takes the conflicting fields from a former manager, and with them the evidence that it is ours.
+        defers_force = force and claim.handled is not None and (path, manager) not in self._forced
         for _ in range(_ATTEMPTS):
             fence()
             sent = {**body, "metadata": {**precondition, **meta}} if precondition else body
             try:
-                response = await self._cluster.apply(resource, name, namespace, sent, manager=manager, force=force)
+                response = await self._cluster.apply(
+                    resource, name, namespace, sent, manager=manager, force=force and not defers_force
+                )
             except ApiError as error:
                 # Fields of a former manager can cause either: a conflict, or an invalid mix of old and new values.
                 if error.status not in (409, 422):
                     raise
+                needs_force = defers_force and _is_field_conflict(error)
                 try:
                     live = await self._read(resource, body, fence)
                 except ApiError as failure:
-                    raise failure if precondition is _IF_ABSENT and error.status == 409 else error from None
+                    is_expected = needs_force or (precondition is _IF_ABSENT and error.status == 409)
+                    raise failure if is_expected else error from None
                 tried, precondition = precondition, await self._check(live, claim)
                 is_taken = live is not None and await self._take_over(resource, live, body, claim, manager, fence)
-                if precondition == tried and not is_taken:
+                if needs_force and not is_taken:
+                    defers_force = False
+                elif precondition == tried and not is_taken:
                     raise
                 continue
             if not await self._take_over(resource, response, body, claim, manager, fence):
                 self._remember(path, response, claim.owner if not cached else None)
+                if force:
+                    self._remember_forced(path, manager)
                 return response
             precondition = await self._check(response, claim)  # the next apply removes the dropped fields
         raise Conflict(f"{body.get('kind')} {reference(body)} keeps changing while it is applied")
@@ -156,6 +172,11 @@ class Ownership:
             self._applied[path] = (uid, owner["uid"])
             if len(self._applied) > _MAX_REMEMBERED:
                 self._applied.popitem(last=False)
+
+    def _remember_forced(self, path: str, manager: str) -> None:
+        self._forced[path, manager] = None
+        if len(self._forced) > _MAX_REMEMBERED:
+            self._forced.popitem(last=False)
 
     async def _check(self, live: Raw | None, claim: Claim) -> Raw:
         """Return the precondition for the current state of a child. Raises `AlreadyOwned`."""

@@ -116,6 +116,20 @@ def test_the_fields_of_former_managers_are_taken_over(event_injector, registry, 
     assert {call.error for call in op.calls()} == {None}
 
 
+@WATCHED
+@pytest.mark.parametrize("editor", [None, "kubectl"])
+def test_a_forced_apply_takes_over_although_all_common_fields_change(event_injector, registry, owns, editor):
+    declare(registry, owns, force=True)
+    op = event_injector(registry)
+    app = op.add("apps", "a", spec={"size": "2", "color": "red"})
+    apply_as(op, "opkit/old", child(size="1", debug="on"), app)
+    if editor:
+        apply_as(op, editor, child(color="blue"))
+    op.drain()
+    assert stored(op) == (["a"], {"size": "2", "color": "red"})
+    assert {call.error for call in op.calls()} == {None}
+
+
 @pytest.mark.parametrize("manager, is_owner, data", [
     ("opkit/sibling", True, {"size": "1", "theirs": "1"}),
     ("opkit-other/reconcile", True, {"size": "1", "theirs": "1"}),
