@@ -70,10 +70,14 @@ class Leaving:
         # Urgent, since it is about the same objects as delete handlers: nobody waits for what is theirs.
         self._lane = Lane(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
         coordinator.join(self._lane)
+        self._terminating: set[str] = set()
+        """The queued objects (UID) whose deletion began while they were selected."""
 
-    def note(self, body: Raw, *, was_selected: bool = True) -> None:
+    def note(self, body: Raw, *, was_selected: bool = True, was_deleting: bool = False) -> None:
         """Check an unselected object. Unless it `was_selected` here, it may belong to another installation."""
         if self._finalizers.of(body) and self._policy is not OnLeave.KEEP and self._controller.is_ours(body):
+            if was_deleting:
+                self._terminating.add(identity(body))
             self._add(identity(body), body, was_selected)
 
     def sweep(self, namespace: str | None) -> None:
@@ -91,7 +95,9 @@ class Leaving:
             if request.key.startswith(_SWEEP):
                 await self._look_around(request.key.removeprefix(_SWEEP) or None)
                 return None
-            return await self._let_go(request)
+            if (again := await self._let_go(request)) is None:
+                self._terminating.discard(request.key)
+            return again
         except ApiError as error:
             logger.warning("Finalizers of unselected %s can't be removed yet: %s", self._resource.now, error)
             return self._again(request, request.attempt + 1)
@@ -115,7 +121,14 @@ class Leaving:
         only = self._controller.attached(raw) if request.listed else None
         if only is not None and not only:
             return None
-        if self._policy is OnLeave.FINALIZE:
+        is_pending = request.key in self._terminating
+        if is_pending and self._runtime.exchange is not None:
+            logger.warning(
+                "%s left its selector during its deletion, so no worker can finish its finalizers. Make it match the "
+                "selector again, or skip the cleanup and remove them with kubectl edit.", reference(raw),
+            )  # fmt: skip
+            return None
+        if is_pending or self._policy is OnLeave.FINALIZE:
             report = await self._controller.finalize(raw, request, only)
             if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED):
                 return self._again(request, request.attempt + 1, report.requeue_after)

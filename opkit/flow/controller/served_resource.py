@@ -241,12 +241,12 @@ class ServedResource:
         assert self._leaving is not None
         if change.type is ChangeType.DELETED:
             if any(controller.view.may_leave_unseen for controller in readers):
-                self._leaving.note(change.body)
+                self._leaving.note(change.body, was_deleting=is_deleting(change.body))
         elif change.old is not None and not self.controllers[0].is_selected(change.body):
             if self.controllers[0].is_selected(change.old):
                 if self._runtime.settings.finalizers.on_leave == OnLeave.KEEP:
                     self._shared.kept[change.uid] = True
-                self._leaving.note(change.body)
+                self._leaving.note(change.body, was_deleting=is_deleting(change.old))
             elif is_deleting(change.body) and not is_deleting(change.old):
                 self._leaving.note(change.body, was_selected=False)
 

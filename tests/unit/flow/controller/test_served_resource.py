@@ -81,7 +81,7 @@ class Leaving:
         self.controller, self.resource = controller, resource
         self.noted, self.swept = [], []
 
-    def note(self, raw):
+    def note(self, raw, **_):
         self.noted.append(raw["metadata"]["uid"])
 
     def sweep(self, namespace):

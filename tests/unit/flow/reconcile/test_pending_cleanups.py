@@ -3,6 +3,7 @@
 import pytest
 
 import opkit
+from tests.unit.backlog.group import Group
 
 APPS = ("example.com", "v1", "apps")
 
@@ -35,6 +36,48 @@ def test_a_finalizer_that_requeues_is_called_again(event_injector, registry, cau
     assert [call.at for call in op.calls("wipe")] == [30]
     assert not op.list("events")
     assert not any(one.meta.get("finalizers") for one in op.list("apps"))
+
+
+@pytest.mark.parametrize("watch", list(opkit.WatchStrategy))
+@pytest.mark.parametrize("is_deleted_first", [True, False])
+def test_leaving_the_selector_does_not_end_a_cleanup_that_has_begun(event_injector, registry, watch, is_deleted_first):
+    for name in ("on", "other"):
+        opkit.reconcile(*APPS, controller=name, label_selector=name, registry=registry)(lambda: None)
+
+    @opkit.finalizer(*APPS, registry=registry)
+    def backup():
+        return opkit.success(requeue_after=10 if op.now < 25 else None)
+
+    settings = opkit.Settings()
+    settings.watch.strategy = watch
+    op = event_injector(registry, settings)
+    app = op.add("apps", "a", labels={"on": ""})
+    op.drain()
+    if is_deleted_first:
+        op.delete(app)
+        op.drain()
+    op.modify(app, {"metadata": {"labels": None}})
+    if not is_deleted_first:
+        op.delete(app)
+    op.advance(25)
+    assert op.exists(app) == bool(op.calls("backup")) == is_deleted_first
+    op.advance(10)
+    assert not op.exists(app)
+
+
+def test_a_shared_queue_keeps_a_finalizer_that_it_cannot_finish(registry, caplog):
+    opkit.reconcile(*APPS, label_selector="on", registry=registry)(lambda: None)
+    opkit.finalizer(*APPS, name="a.io/b", registry=registry)(lambda: opkit.success(requeue_after=10))
+    with Group(registry) as group:
+        group.start("worker")
+        app = group.add("apps", "a", labels={"on": ""})
+        group.advance(5)
+        group.delete(app)
+        group.advance(5)
+        group.modify(app, {"metadata": {"labels": None}})
+        group.advance(60)
+        assert group.get(app).meta["finalizers"] == ["a.io/b"]
+    assert caplog.text.count("Make it match the selector again") == 1
 
 
 @pytest.mark.parametrize("policy", ["detach", "finalize", "keep"])
