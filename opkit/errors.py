@@ -259,7 +259,7 @@ class TemporaryError(Exception):
 
 
 class NotSynced(OpkitError, TemporaryError):
-    """Raised by `secondary()` until the resource has been listed. The object is reconciled when the list arrives."""
+    """Raised by `secondary()` until a list of the resource succeeds. The object is reconciled when it does."""
 
 
 class PermanentError(Exception):

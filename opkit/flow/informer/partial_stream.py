@@ -62,7 +62,7 @@ class PartialStream(Stream):
 
     @property
     def is_synced(self) -> bool:
-        return self._shown is not None and self._missed <= self._shown
+        return super().is_synced and self._shown is not None and self._missed <= self._shown
 
     def adjust(self) -> None:
         """The portion has changed: list anew if there is more in it, as soon as no list is under way."""

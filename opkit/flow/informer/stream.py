@@ -94,6 +94,8 @@ class Stream:
         self._on_progress = on_progress
         self._version: str | None = None
         self._listed = False
+        self._is_list_incomplete = False
+        self._has_list_failed = False
         self._nothing_seen = not goes_on
         self._last_sign = clock.now()
         self._pacing = Pacing(settings.reconnect_backoff, random.random)
@@ -107,8 +109,8 @@ class Stream:
 
     @property
     def is_synced(self) -> bool:
-        """Return whether the objects that runs can ask for have been listed."""
-        return self._listed
+        """Return whether the objects that runs can ask for have been listed, and no later list has failed."""
+        return self._listed and not self._has_list_failed
 
     async def run(self) -> None:
         """Stream until cancelled. Nothing else ends it."""
@@ -127,6 +129,7 @@ class Stream:
     async def _connect(self) -> bool:
         """One connection: a list if there is no version to go on from, then a watch. Whether it showed anything."""
         since, shown = self._version, False
+        self._is_list_incomplete = since is None
         if since is None:
             self._lists += 1
             self._meter.lists += 1
@@ -160,7 +163,7 @@ class Stream:
                 # If this list breaks off, watching on from the old version would lose what it has not shown yet.
                 self._version = None
             else:
-                self._listed = True
+                self._listed, self._is_list_incomplete, self._has_list_failed = True, False, False
                 self._on_progress()
             return False
         if batch:
@@ -194,6 +197,7 @@ class Stream:
                 return  # nothing is wrong with a version that has grown old: list at once
         elif self._pacing.failures >= _RELIST_AFTER or _is_of_the_future(error):
             self._version = None
+        self._has_list_failed = self._is_list_incomplete
         self._report(error)
         self._on_progress()
         await self._pause(pause)

@@ -74,8 +74,8 @@ class SecondaryReader:
             if scope in self._progress.scopes and scope not in self._progress.synced:
                 where = f" in namespace {scope}" if scope is not None else ""
                 raise NotSynced(
-                    f"{kind}{where} have not been listed yet; if this persists, check the log for the watch error "
-                    "and that the operator has the RBAC permissions list and watch"
+                    f"{kind}{where} have not been listed, or the last list failed; if this persists, check the log for "
+                    "the watch error and that the operator has the RBAC permissions list and watch"
                 )
         return self._overlay.merge(self._dependents.of(primary), keys_of(primary))
 

@@ -76,6 +76,20 @@ def test_an_unlisted_kind_raises(event_injector, scaler, status):
     assert verbs(op) == ["create"] * 3
 
 
+def test_a_cache_that_cannot_be_listed_again_raises(event_injector, scaler):
+    op = event_injector(scaler)
+    op.add("apps", "a", spec={"size": 1})
+    op.drain()
+    op.fail("list", "configmaps").times(4, 403)
+    op.watch("configmaps").expire()
+    op.delete(("configmaps", op.list("configmaps")[0].name))
+    op.advance(2)
+    assert isinstance(op.calls()[-1].error, opkit.NotSynced)
+    op.advance(120)
+    assert op.calls()[-1].error is None
+    assert len(op.list("configmaps")) == 1
+
+
 @pytest.mark.parametrize("caught", [(), (opkit.TemporaryError,)])
 def test_an_empty_list_ends_the_wait_at_once(event_injector, registry, caught):
     seen = []
