@@ -21,6 +21,7 @@ from opkit.cluster.retries import own_conflict
 from opkit.errors import ApiError, NotFound
 from opkit.flow.arguments.manifests import add_owner, encode_string_data
 from opkit.flow.handlers.calls import Calls
+from opkit.flow.informer.progress import version_number
 from opkit.flow.informer.store import Origin
 from opkit.flow.writer import finalizer_list
 from opkit.flow.writer.delivery import Delivery
@@ -87,6 +88,8 @@ class Cluster:
         self._origin = origin
         self._handled = handled
         self._calls = calls if calls is not None else Calls()  # one that is empty counts as false
+        self._seen: dict[tuple[str, str | None, str], int] = {}
+        """The resource versions of the watched objects that this run has read, by kind, namespace and name."""
 
     @overload
     def get(self, resource: type[Typed], name: str, namespace: str | None = None) -> Coroutine[Any, Any, Typed]: ...
@@ -106,7 +109,7 @@ class Cluster:
             async def get() -> Sequence[Raw]:
                 return [await self._server.get(target, name, self._within(target, namespace))]
 
-            return self._writer.read(target, get)
+            return self._read(target, get)
 
         (found,) = await self._ask(resource, read)
         return _given(resource, found)
@@ -137,10 +140,17 @@ class Cluster:
         self, resource: AnyResource, namespace: str | None, labels: str | None, fields: str | None
     ) -> builtins.list[Any]:
         def read(target: Resource) -> Awaitable[Sequence[Raw]]:
-            return self._writer.read(target, lambda: self._server.list(target, namespace, labels, fields))
+            return self._read(target, lambda: self._server.list(target, namespace, labels, fields))
 
         found = await self._ask(resource, read)
         return [_given(resource, raw) for raw in found]
+
+    async def _read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
+        found = await self._writer.read(resource, request)
+        for raw in found if self._writer.watches(resource) else ():
+            meta = metadata(raw)
+            self._seen[resource.kind_name, meta.get("namespace"), meta.get("name", "")] = version_number(raw) or 0
+        return found
 
     def create(self, body: Mapping[str, Any], owner: AnyBody | None = None) -> Coroutine[Any, Any, Body]:
         """
@@ -326,6 +336,7 @@ class Cluster:
             delivery = Delivery(
                 self._writer, target, name, where, origin=self._origin, manager=self._manager,
                 only=None if has_own_fence else self._meant(target, name, where),
+                seen=self._seen.get((target.kind_name, where, name), 0),
             )  # fmt: skip
             if subresource is not None:
                 return delivery.patch_status(wanted, type)

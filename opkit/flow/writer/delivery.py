@@ -48,13 +48,14 @@ class Delivery:
         origin: Origin | None,
         manager: str | None = None,
         only: Raw | None = None,
+        seen: int = 0,
     ) -> None:
         self._writer = writer
         self._resource = resource
         self._only = only
         self._origin, self._manager = origin, manager
         self._send = functools.partial(
-            writer.patch, resource, name, namespace, origin=origin, manager=manager, only=only
+            writer.patch, resource, name, namespace, origin=origin, manager=manager, only=only, seen=seen
         )
 
     async def send(self, patch: dict[str, Any], conditions: Conditions | None = None) -> list[str]:

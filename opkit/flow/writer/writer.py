@@ -22,6 +22,7 @@ from opkit.cluster.protocol import Cluster, PatchType, Propagation
 from opkit.cluster.resource import Resource, ResourceSelector
 from opkit.cluster.retries import has_unknown_outcome, own_conflict
 from opkit.errors import ApiError, NotFound, not_leading
+from opkit.flow.informer.progress import version_number
 from opkit.flow.informer.store import EVERYONE, Origin
 from opkit.flow.leadership.lead import Lead
 from opkit.flow.observe.observer import Observer, Write
@@ -165,11 +166,13 @@ class Writer:
         origin: Origin | None = EVERYONE,
         manager: str | None = None,
         only: Raw | None = None,
+        seen: int = 0,
     ) -> Raw:
         """
-        Patch; gives the server's body, or the stored one if the patch would change nothing in it.
+        Patch an object and return the response, or the cached body if the patch would change nothing in it.
 
-        With `only`, a body of the object that is meant, no other one of its name is patched: raises `Gone` then.
+        With `only`, raises `Gone` instead of patching a recreated object with the same name. `seen` is a resource
+        version that the caller has read; an older cache does not prevent the request.
         """
         watched = self._watched(resource)
         bodies = watched.bodies(name, namespace) if watched is not None else ()
@@ -178,7 +181,7 @@ class Writer:
         write = Write("patch", resource, name, namespace, subresource, patch)
         if type == "merge" and bodies:
             for body in bodies:
-                if would_change(body, patch):
+                if would_change(body, patch) or (version_number(body) or 0) < seen:
                     break
             else:  # by whatever stream: while one lags, they differ
                 self._settled(watched, write, bodies[0], sent=False, why="would change nothing")

@@ -576,3 +576,20 @@ def test_a_status_model_may_have_a_field_named_status(event_injector, registry):
     app = op.add("apps", "a")
     op.drain()
     assert op.get(app).status == {"status": "Running", "ready": 2}
+
+
+@pytest.mark.parametrize("read", ["get", "list"])
+def test_a_patch_is_sent_if_the_run_has_read_a_newer_state(event_injector, registry, read):
+    @opkit.reconcile("example.com", "v1", "apps", owns=["configmaps"], registry=registry)
+    def reconcile(cluster):
+        cluster.get("configmaps", "c") if read == "get" else cluster.list("configmaps")
+        cluster.patch("configmaps", "c", None, {"data": {"x": "good"}})
+
+    op = event_injector(registry)
+    config, app = op.add("configmaps", "c", data={"x": "good"}), op.add("apps", "a")
+    op.drain()
+    assert not op.writes()
+    op.watch("configmaps").hold()
+    op.modify(config, {"data": {"x": "bad"}})
+    op.trigger(app)
+    assert op.get(config)["data"] == {"x": "good"}

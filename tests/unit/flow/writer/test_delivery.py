@@ -23,7 +23,7 @@ class Writer:
         self.sent = []
         self.not_kept = set()
 
-    async def patch(self, resource, name, namespace, patch, *, type, origin, manager, only, subresource=None):
+    async def patch(self, resource, name, namespace, patch, *, type, origin, manager, only, seen, subresource=None):
         assert only == OBJECT
         self.sent.append((subresource or "object", patch))
         answer = self.answers[subresource or "object"]
