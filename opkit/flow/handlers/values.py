@@ -11,6 +11,7 @@ import types
 from collections.abc import Mapping
 from typing import Any, Protocol
 
+from opkit.cluster.body import clone
 from opkit.schema.objects import Object, is_model
 
 
@@ -45,6 +46,8 @@ class Patch(dict[str, Any]):
         """Like a dict; `stored` is the object that it is for."""
         super().__init__(*args, **kwargs)
         self._stored = stored
+        self._models: dict[str, tuple[Any, dict[str, Any]]] = {}
+        """The model that is assigned to a part, and its changes at that time."""
 
     @property
     def spec(self) -> dict[str, Any]:
@@ -66,18 +69,33 @@ class Patch(dict[str, Any]):
 
     def _assign(self, part: str, value: Any) -> None:
         """Take a dict as it is, and of a model what differs from the object."""
+        self._models.pop(part, None)
         if isinstance(value, dict):
             self[part] = value
             return
         if not is_model(type(value)):
             raise TypeError(f"patch.{part} takes a dict or a model, not {value!r}")
-        # Not before there is a model: it brings pydantic.
+        self.pop(part, None)
+        if changed := self._changes(part, value):
+            self[part] = clone(changed)
+        self._models[part] = (value, changed)
+
+    def _changes(self, part: str, model: Any) -> dict[str, Any]:
+        # Imported late, because it loads pydantic.
         from opkit.schema.changes import changes
 
-        self.pop(part, None)
         # The server fills in the defaults of a spec, except those that are meant to stay absent.
-        if changed := changes(self._stored.get(part), value, defaults=part == "status"):
-            self[part] = changed
+        return changes(self._stored.get(part), model, defaults=part == "status")
+
+    def _follow_models(self) -> None:
+        """Add the fields that were changed in a model after its assignment. Other edits of the patch stay."""
+        for part, (model, before) in self._models.items():
+            after = self._changes(part, model)
+            if after == before or not isinstance(branch := self.setdefault(part, {}), dict):
+                continue
+            for key in before.keys() - after.keys():
+                branch.pop(key, None)
+            branch.update({key: value for key, value in after.items() if key not in before or before[key] != value})
 
     @property
     def metadata(self) -> dict[str, Any]:

@@ -173,6 +173,22 @@ def test_a_model_is_written_as_what_differs(typed):
     assert op.get("webapps", "shop")["metadata"]["resourceVersion"] == version
 
 
+@pytest.mark.parametrize("fails", [False, True])
+@pytest.mark.parametrize("first, last", [(1, 2), (2, 3), (2, 1)])
+def test_a_model_can_be_changed_after_its_assignment(typed, first, last, fails):
+    def reconcile(patch):
+        patch.status = status = WebAppStatus(ready=first)
+        patch.status["note"] = "kept"
+        status.ready = last
+        if fails:
+            raise opkit.TemporaryError("not yet")
+
+    op = typed(reconcile)
+    op.add("webapps", "shop", spec=FITS, status={"ready": 1})
+    op.drain()
+    assert op.get("webapps", "shop")["status"] == {"ready": last, "note": "kept"}
+
+
 @pytest.mark.parametrize("blocks", [False, True])
 def test_objects_from_the_server_have_types_too(typed, blocks):
     """By the class they are read as it, with its version; as owners and in Events they are their bodies."""
