@@ -13,9 +13,23 @@ def escape_controls(text: str) -> str:
     return _CONTROLS.sub(lambda found: ascii(found[0])[1:-1], text)
 
 
+def escape_line(text: str) -> str:
+    """Escape control characters and line feeds, for text that must stay on one line."""
+    return escape_controls(text).replace("\n", "\\n")
+
+
 def without_credentials(url: str) -> str:
     """Return a URL without user, password and query. It may be malformed, as with an unescaped `/` in the password."""
     scheme = found[0] if (found := re.match(r"[\w+.-]+://", url)) else ""
     user, _, address = url.removeprefix(scheme).rpartition("@")
     # After a `?`, the `@` may be part of a password in the query.
     return scheme + ("..." if "?" in user else address.partition("?")[0])
+
+
+def safe_repr(value: object) -> str:
+    """Describe a wrong argument. Only scalars are quoted, because anything else may be the body of a Secret."""
+    if isinstance(value, str | int | float | None):
+        return repr(value)
+    if isinstance(value, tuple):
+        return f"({', '.join(map(safe_repr, value))})"
+    return f"<{type(value).__name__}>"

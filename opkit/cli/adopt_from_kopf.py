@@ -12,7 +12,7 @@ from opkit.cli.connecting import chosen_cluster
 from opkit.cli.failure import told_plainly
 from opkit.cli.kopf_traces import FINALIZER, PREFIXES, Names, Traces, other_prefixes
 from opkit.cli.namespaces import namespace_names
-from opkit.cli.output import echo
+from opkit.cli.output import echo, echo_lines
 from opkit.cluster.body import Raw, is_deleting, metadata, reference
 from opkit.cluster.remote import RemoteCluster
 from opkit.cluster.resource import Resource, ResourceSelector
@@ -119,9 +119,9 @@ class _Adoption:
                     await self._remove(raw)
             except ApiError as error:
                 failures += 1
-                echo(f"{self._kind.plural} {reference(raw)}: {error}", err=True)
+                echo_lines([f"{self._kind.plural} {reference(raw)}: {error}"], err=True)
             else:
-                echo(f"{self._kind.plural} {reference(raw)}: {traces}.{ends}")
+                echo_lines([f"{self._kind.plural} {reference(raw)}: {traces}.{ends}"])
         self._summarize(len(objects), count, failures, is_meant)
         for prefix in sorted({one for raw in objects for one in other_prefixes(raw, self._names)}):
             echo(f"Note: an operator has annotations with a prefix of its own; add --prefix {prefix}", err=True)

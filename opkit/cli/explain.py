@@ -12,7 +12,7 @@ import click
 
 from opkit.cli.asking import Running, asking
 from opkit.cli.namespaces import one_namespace
-from opkit.cli.output import echo
+from opkit.cli.output import echo_lines
 from opkit.state.told import told
 from opkit.state.words import because, duration, moment, one_line
 
@@ -39,11 +39,11 @@ def explain(running: Running, resource: str, name: str, namespace: str | None, f
     if not (resource and name):
         raise click.UsageError("name an object, as in `opkit explain webapps shop`")
     found = running.get("objects", resource, namespace or "-", name)
-    echo(json.dumps(found, indent=2) if output == "json" else "\n".join(_shown(found)))
+    echo_lines(json.dumps(found, indent=2).splitlines() if output == "json" else _shown(found))
     if follow:
         with contextlib.suppress(KeyboardInterrupt):  # which is how it ends
             for one in _news(running, found):
-                echo(json.dumps(one) if output == "json" else "\n".join(_told([one])))
+                echo_lines([json.dumps(one)] if output == "json" else _told([one]))
 
 
 def _news(running: Running, found: dict[str, Any]) -> Iterator[dict[str, Any]]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from opkit.flow.observe.observer import Observer
 from opkit.flow.observe.report import Call, Outcome
-from opkit.state.words import one_line
+from opkit.state.words import one_line, table
 
 
 class Summary(Observer):
@@ -40,11 +40,7 @@ class Summary(Observer):
         rows = [("CONTROLLER", "OBJECT", "HANDLER", "RUNS", "LAST", "MESSAGE"), *self._rows()]
         if len(rows) == 1:
             return "No handler was called: there are no matching objects."
-        widths = [max(len(row[column]) for row in rows) for column in range(5)]
-        return "\n".join(
-            "  ".join([*(cell.ljust(width) for cell, width in zip(row, widths, strict=False)), row[5]]).rstrip()
-            for row in rows
-        )
+        return table(rows)
 
     def _rows(self) -> Iterator[tuple[str, str, str, str, str, str]]:
         for (controller, where, handler), calls in sorted(self._calls.items()):

@@ -12,6 +12,7 @@ import re
 import urllib.parse
 from collections.abc import Iterable, Iterator
 
+from opkit.safe_text import safe_repr
 from opkit.slotted import slotted
 
 _WATCHED = frozenset({"list", "watch"})
@@ -111,7 +112,7 @@ def path_segment(text: str, what: str) -> str:
     in another namespace even; an empty one means the whole collection, to be deleted perhaps.
     """
     if not isinstance(text, str) or text in ("", ".", "..") or "/" in text or "%" in text:
-        raise ValueError(f"{text!r} can't be the {what} of an object")
+        raise ValueError(f"{safe_repr(text)} can't be the {what} of an object")
     return text if _PLAIN_SEGMENT.fullmatch(text) else urllib.parse.quote(text, safe=":")
 
 

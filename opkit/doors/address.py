@@ -11,6 +11,8 @@ import re
 import urllib.parse
 from typing import NamedTuple
 
+from opkit.safe_text import without_credentials
+
 LOOPBACK = "127.0.0.1"
 """Where a door is if no host is named: one that anybody can reach has to be asked for."""
 
@@ -42,7 +44,8 @@ def parse_address(text: str, option: str) -> Address:
     """The address in `:8080`, `8080`, `host:8080` or `[::1]:8080`. Raises `ValueError` that names the option."""
     found = re.fullmatch(_ADDRESS, text)
     if found is None or int(found["port"]) > 65535:
-        raise ValueError(f"{option} needs an address like 127.0.0.1:8090 or just :8090, not {text!r}")
+        shown = without_credentials(text)
+        raise ValueError(f"{option} needs an address like 127.0.0.1:8090 or just :8090, not {shown!r}")
     return Address(found["six"] or found["host"] or LOOPBACK, int(found["port"]))
 
 
@@ -58,5 +61,6 @@ def parse_url(url: str, option: str, path: str) -> tuple[Address, str]:
         if parts.scheme != "http" or "{" in parts.path:
             raise ValueError("not http, or a path with placeholders")
     except ValueError as error:
-        raise ValueError(f"{option} needs a URL like http://127.0.0.1:8080{path}, not {url!r}") from error
+        shown = without_credentials(url)
+        raise ValueError(f"{option} needs a URL like http://127.0.0.1:8080{path}, not {shown!r}") from error
     return Address(parts.hostname or LOOPBACK, 80 if port is None else port), parts.path or path

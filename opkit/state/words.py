@@ -9,6 +9,8 @@ from __future__ import annotations
 import datetime
 from collections.abc import Collection, Sequence
 
+from opkit.safe_text import escape_line
+
 # Why a run happens, in the order in which a person would name it: of several triggers, the first says most.
 _REASONS = {
     "DELETED": "it was deleted",
@@ -38,6 +40,7 @@ def listed(names: Sequence[str]) -> str:
 
 def table(rows: Sequence[Sequence[str]]) -> str:
     """Rows in columns; the last column is not padded."""
+    rows = [[escape_line(cell) for cell in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*(row[:-1] for row in rows), strict=True)]
     return "\n".join(
         "  ".join([*(cell.ljust(width) for cell, width in zip(row, widths, strict=False)), row[-1]]).rstrip()

@@ -18,6 +18,7 @@ from opkit.flow.controller.controller import Controller
 from opkit.flow.informer.sieve import Sieve
 from opkit.flow.informer.store import Change, ChangeType, Origin, Store
 from opkit.flow.observe.observer import Refusal
+from opkit.safe_text import safe_repr
 from opkit.triggers import Trigger
 
 logger = logging.getLogger("opkit.secondary")
@@ -74,13 +75,13 @@ def named(result: Any, namespace: str | None, *, namespaced: bool) -> Iterator[N
         yield (namespace if namespaced else None, result)
     elif isinstance(result, tuple) and len(result) == 2 and isinstance(result[1], str):
         if result[0] is not None and not isinstance(result[0], str):
-            raise TypeError(f"expected a pair of namespace and name, not {result!r}")
+            raise TypeError(f"expected a pair of namespace and name, not {safe_repr(result)}")
         yield (result[0] if namespaced else None, result[1])
     elif isinstance(result, Iterable) and not isinstance(result, (bytes, dict)):
         for item in result:
             yield from named(item, namespace, namespaced=namespaced)
     else:
-        raise TypeError(f"a mapper must return names, or pairs of namespace and name, not {result!r}")
+        raise TypeError(f"a mapper must return names, or pairs of namespace and name, not {safe_repr(result)}")
 
 
 class Dependents:

@@ -5,8 +5,11 @@ import logging
 
 import pytest
 
+import opkit
 from opkit.apiserver.manifests import ManifestError, load
 from opkit.cli import asking, logs
+from opkit.cli.summary import Summary
+from opkit.flow.observe.report import Call
 
 UNSAFE, ESCAPED = "é\x1b[2J\r\x9b\u202e", r"é\x1b[2J\r\x9b\u202e"
 
@@ -28,9 +31,9 @@ def test_json_logs_keep_the_message(capsys):
 
 def test_explain_escapes_the_names_of_owners(opkit_command, monkeypatch):
     found = dict.fromkeys(("namespace", "generation", "finalizers", "deleted", "gone", "elsewhere"))
-    found |= {"resource": "pods", "name": "web", "owners": [UNSAFE], "decisions": [], "controllers": []}
+    found |= {"resource": "pods", "name": "web", "owners": [f"{UNSAFE}\nforged"], "decisions": [], "controllers": []}
     monkeypatch.setattr(asking.Running, "get", lambda *_: found)
-    assert f"owned by {ESCAPED}" in opkit_command("explain", "pods", "web", "--url", "127.0.0.1").stdout
+    assert rf"owned by {ESCAPED}\nforged" in opkit_command("explain", "pods", "web", "--url", "127.0.0.1").stdout
 
 
 @pytest.mark.parametrize(
@@ -41,10 +44,13 @@ def test_explain_escapes_the_names_of_owners(opkit_command, monkeypatch):
         ("backlog --queue", "mysql://me:hunter2@db", "mysql://"),
         ("backlog --queue", "redis://:a@127.0.0.1/hunter2@db", "%40"),
         ("status --url", "http://me:hunter2/fish@shop", "'http://shop'"),
+        ("run --liveness", "http://me:hunter2@127.0.0.1:x/h", "needs a URL"),
+        ("run --metrics", "me:hunter2@127.0.0.1:80", "needs an address"),
         ("status --url", "ftp://shop?password=a@hunter2", "needs a URL"),
     ],
 )
-def test_a_rejected_address_is_shown_without_its_password(opkit_command, command, address, message):
+def test_a_rejected_address_is_shown_without_its_password(opkit_command, write, command, address, message):
+    write(handlers='import opkit\n@opkit.reconcile("v1", "configmaps")\ndef reconcile(): pass\n')
     result = opkit_command(*command.split(), address)
     assert result.exit_code == 2 and message in result.output and "hunter2" not in result.output
 
@@ -65,3 +71,36 @@ def test_a_rejected_manifest_is_not_quoted(tmp_path, text, message):
     with pytest.raises(ManifestError, match=f"db.yaml.*{message}") as caught:
         load([tmp_path])
     assert "swordfish" not in str(caught.value)
+
+
+def test_a_name_cannot_add_a_row_to_a_table():
+    summary = Summary()
+    summary.on_call(
+        Call(
+            handler="h", name="a\nforged", namespace=None, uid="1", attempt=1, trigger=frozenset(), at=0, controller="c"
+        )
+    )
+    assert r"a\nforged" in str(summary).splitlines()[1]
+
+
+@pytest.mark.parametrize("mistake", ["mapper", "pair", "name", "namespace"])
+def test_a_misplaced_secret_is_not_quoted(event_injector, caplog, mistake):
+    registry = opkit.Registry()
+
+    @opkit.secondary("secrets", of=("example.com", "v1", "apps"), registry=registry)
+    def mapper(body):
+        return {"mapper": body, "pair": (body, "a")}.get(mistake)
+
+    @opkit.reconcile("example.com", "v1", "apps", registry=registry)
+    def reconcile(cluster):
+        secret = cluster.get("secrets", "s")
+        if mistake == "name":
+            cluster.delete("secrets", secret)
+        if mistake == "namespace":
+            cluster.patch("secrets", "s", secret, None)
+
+    op = event_injector(registry)
+    op.add("secrets", "s", data={"password": "aHVudGVyMg=="})
+    op.add("apps", "a")
+    op.drain()
+    assert "<Body>" in caplog.text and "aHVudGVyMg" not in caplog.text + str(op.list("events"))
