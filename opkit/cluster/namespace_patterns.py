@@ -21,10 +21,11 @@ def split(values: Iterable[str]) -> tuple[str, ...]:
     """
     Expand comma-separated lists into names and kopf patterns: `a,b-*,!b-test` becomes `a` and `b-*,!b-test`.
 
-    Raises `ValueError` if there are only commas, because an empty result would select all namespaces.
+    Raises `ValueError` if the values name nothing, because an empty result would select all namespaces.
     """
     values = tuple(values)
-    found = tuple(dict.fromkeys(one for value in values for one in (_split(value) if "," in value else [value])))
+    expanded = (one for value in values for one in (_split(value) if "," in value else [value]))
+    found = tuple(dict.fromkeys(filter(None, expanded)))
     if values and not found:
         raise ValueError(f"{values[0]!r} names no namespace; use a list such as 'shop,blog'")
     return found
