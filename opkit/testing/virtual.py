@@ -237,7 +237,8 @@ class VirtualLoop(asyncio.BaseEventLoop):
             self._rounds = 0
             raise Endless(
                 f"there is always something left to do at {self._now:g} s, so time can't advance. Is there a requeue "
-                f"after 0 s, or a loop around sleep(0)? Running: {'; '.join(self.waiting_tasks())}"
+                "after 0 s, a loop around sleep(0), or a handler that keeps creating objects that it also handles? "
+                f"Objects handled at this time: {len(self._calls)}. Running: {'; '.join(self.waiting_tasks())}"
             )
         batch = list(ready)
         ready.clear()
