@@ -15,8 +15,9 @@ THINGS = (GROUP, "v1", "things")
 CHILDREN = [("v1", "ConfigMap", "data", "/api/v1"), (f"{GROUP}/v1", "Thing", "spec", f"/apis/{GROUP}/v1")]
 
 
+@pytest.mark.parametrize("force", [False, True])
 @pytest.mark.parametrize("version, kind, field, root", CHILDREN)
-def test_a_child_has_one_owner_and_follows_a_rename(api, things, running, version, kind, field, root):
+def test_a_child_has_one_owner_and_follows_a_rename(api, things, running, version, kind, field, root, force):
     def run(controller, **data):
         registry, winners = opkit.Registry(), []
 
@@ -24,7 +25,7 @@ def test_a_child_has_one_owner_and_follows_a_rename(api, things, running, versio
         async def reconcile(body, cluster):
             child = {"apiVersion": version, "kind": kind, "metadata": {"name": "child"}, field: data}
             with contextlib.suppress(opkit.AlreadyOwned):
-                await cluster.apply(child, owner=body)
+                await cluster.apply(child, owner=body, force=force)
                 winners.append(body.name)
 
         with running(registry) as operator:
@@ -56,4 +57,24 @@ def test_only_the_installation_that_attached_a_finalizer_removes_it(things, runn
         eventually(lambda: "leaves alone" in caplog.text)
     assert things.exists("one")
     with installation("a"):
+        eventually(lambda: not things.exists("one"))
+
+
+def test_a_cleanup_continues_after_its_object_leaves_the_selector(things, running):
+    registry, calls, is_done = opkit.Registry(), [], False
+    opkit.reconcile(*THINGS, label_selector="tier=a", registry=registry)(lambda: None)
+
+    @opkit.finalizer(*THINGS, registry=registry)
+    def backup(labels):
+        calls.append(labels.get("tier"))
+        return opkit.success(requeue_after=None if is_done else 0.1)
+
+    things.create("one", labels={"tier": "a"})
+    with running(registry):
+        eventually(lambda: things.get("one")["metadata"].get("finalizers"))
+        things.delete("one")
+        eventually(lambda: calls)
+        things.patch("one", {"metadata": {"labels": {"tier": "b"}}})
+        eventually(lambda: calls.count("b") > 1)
+        is_done = True
         eventually(lambda: not things.exists("one"))

@@ -30,7 +30,7 @@ class Writer:
     def __init__(self):
         self.refusals, self.sent = {}, []
 
-    async def patch(self, resource, name, namespace, patch, *, origin, manager, only, type="merge", subresource=None):
+    async def patch(self, resource, name, namespace, patch, *, origin, manager, only, **_):
         assert (name, namespace, origin, manager, only) == ("shop", "ns", ("controller", "u1"), "me", SHOP)
         self.sent.append((resource.version, patch))
         if (error := self.refusals.get(resource.version)) is not None:
