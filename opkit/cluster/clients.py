@@ -181,15 +181,18 @@ def _kubernetes(followed: _Followed, on_write: OnWrite) -> Any:
 
 
 def _retries() -> Any:
-    """Return urllib3's default retry policy, except that a delete with an unknown outcome is not sent again."""
+    """Return urllib3's default retry policy, except that a write with an unknown outcome is not sent again."""
     from urllib3 import Retry
+
+    # A second DELETE can remove a replacement, and a second PUT conflicts with the first.
+    writes = {"DELETE", "PUT"}
 
     class Policy(Retry):
         def is_retry(self, method: str, status_code: int, has_retry_after: bool = False) -> bool:
-            is_throttled_delete = (method, status_code) == ("DELETE", 429)
-            return super().is_retry("GET" if is_throttled_delete else method, status_code, has_retry_after)
+            is_throttled = method in writes and status_code == 429
+            return super().is_retry("GET" if is_throttled else method, status_code, has_retry_after)
 
-    return Policy(Retry.DEFAULT.total, allowed_methods=Retry.DEFAULT_ALLOWED_METHODS - {"DELETE"})
+    return Policy(Retry.DEFAULT.total, allowed_methods=Retry.DEFAULT_ALLOWED_METHODS - writes)
 
 
 def _kubernetes_content(answer: Any) -> str | bytes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from opkit.cluster.body import metadata
 from opkit.errors import ApiError, is_not_leading
 
 
@@ -21,10 +22,13 @@ def has_unknown_outcome(error: ApiError) -> bool:
     return error.status == 0 or error.status >= 500 or is_not_leading(error)
 
 
-def own_conflict(error: ApiError) -> ApiError | None:
-    """Return the failure of an earlier attempt, if that attempt may be why this one failed its precondition."""
-    # A failed test of a JSON patch is a 422.
-    return error._unconfirmed if error.status in (409, 422) else None
+def own_conflict(error: ApiError, payload: Any) -> ApiError | None:
+    """Return the failure of an earlier attempt, if that attempt may have changed the version that `payload` names."""
+    if isinstance(payload, dict):
+        is_outdated = error.status == 409 and bool(metadata(payload).get("resourceVersion"))
+    else:
+        is_outdated = error.status in (409, 422) and _tests_version(payload)  # a failed test is a 422
+    return error._unconfirmed if is_outdated else None
 
 
 def is_repeatable(method: str, payload: Any) -> bool:
@@ -34,6 +38,11 @@ def is_repeatable(method: str, payload: Any) -> bool:
         return isinstance(payload, dict) and bool(payload.get("preconditions"))
     if method == "PATCH" and isinstance(payload, list | tuple):
         # Other tests can pass twice: the UID stays, and equal list items move up to the same index.
-        return any(isinstance(one, dict) and one.get("path") == "/metadata/resourceVersion" and one.get("value")
-                   for one in payload)  # fmt: skip
+        return _tests_version(payload)
     return method != "POST"
+
+
+def _tests_version(patch: Any) -> bool:
+    return isinstance(patch, list | tuple) and any(
+        isinstance(one, dict) and one.get("path") == "/metadata/resourceVersion" and one.get("value") for one in patch
+    )

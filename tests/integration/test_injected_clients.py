@@ -183,6 +183,19 @@ def test_a_delete_is_not_repeated_after_a_lost_response(trial):
     assert isinstance(error, LOST) and labels == []
 
 
+def test_a_replace_does_not_conflict_with_its_own_first_attempt():
+    trial = Trial("kubernetes")
+
+    def step():
+        created = trial.api.core.create_namespaced_config_map("default", CHILD)
+        created.metadata.labels["v"] = "2"
+        trial.faults.fail("update", "configmaps").reply_lost()
+        trial.api.core.replace_namespaced_config_map(created.metadata.name, "default", created)
+
+    error, labels = trial.run(step, trial.labels)
+    assert isinstance(error, LOST) and labels == ["2"]
+
+
 @pytest.mark.parametrize("status, left", [(429, 0), (503, 1)])
 def test_a_delete_is_repeated_only_if_it_was_throttled(status, left):
     trial = Trial("kubernetes")

@@ -9,9 +9,15 @@ import opkit
 from opkit.apiserver.embedded import embedded_server
 from opkit.simulation.faults import FaultPlan
 
+OWNER = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "owner", "uid": "1"}}
+
 
 def counter(name, count, **meta):
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, **meta}, "data": {"count": count}}
+
+
+def labelled(name, version):
+    return counter(name, "0", resourceVersion=version, labels={"a": "b"})
 
 
 def json_patch(cluster, name, version):
@@ -21,28 +27,29 @@ def json_patch(cluster, name, version):
 
 WRITES = {
     "replace": lambda cluster, name, version: cluster.replace(counter(name, "1", resourceVersion=version)),
-    "apply": lambda cluster, name, version: cluster.apply(counter(name, "1", resourceVersion=version), force=True),
+    "apply": lambda cluster, name, version: cluster.apply(labelled(name, version)),
     "merge patch": lambda cluster, name, version: cluster.patch(
         "configmaps", name, None, counter(name, "1", resourceVersion=version)
     ),
     "json patch": json_patch,
+    "adopt": lambda cluster, name, version: cluster.apply(labelled(name, version), owner=OWNER),
 }
 
 
-@pytest.mark.parametrize("write, name", [*((write, "child") for write in WRITES), ("json patch", "parent")])
-def test_a_write_does_not_conflict_with_its_own_first_attempt(write, name, tmp_path):
+def errors_of(write, name, inject, tmp_path):
+    """Return the types of the errors of a write to a ConfigMap, and of the `secondary()` call after it."""
     registry, faults, errors = opkit.Registry(), FaultPlan(), []
-    manifest = tmp_path / "parent.yaml"
-    manifest.write_text(str(counter("parent", "0")))
+    manifest = tmp_path / "counters.yaml"
+    manifest.write_text(f"{counter('parent', '0')}\n---\n{counter('other', '0')}")
 
     async def main():
         @opkit.reconcile("configmaps", field_selector="metadata.name=parent", owns=["configmaps"], registry=registry)
-        async def reconcile(body, cluster, secondary):
-            await cluster.create(counter("child", "0"), owner=body)
+        async def reconcile(cluster, secondary):
             version = (await cluster.get("configmaps", name)).meta["resourceVersion"]
-            faults.fail("update" if write == "replace" else "patch", "configmaps").reply_lost()
+            for verb in ("update", "patch"):
+                inject(faults.fail(verb, "configmaps"))
             try:
-                await WRITES[write](cluster, name, version)
+                await write(cluster, name, version)
             except opkit.ApiError as error:
                 errors.append(type(error))
             try:
@@ -51,11 +58,28 @@ def test_a_write_does_not_conflict_with_its_own_first_attempt(write, name, tmp_p
                 errors.append(type(error))
             operator.stop()
 
-        async with embedded_server([manifest], faults=faults) as running:
+        async with embedded_server([manifest], faults=faults, collect_garbage=False) as running:
             info = kopf.ConnectionInfo(server=running.server.url, token=running.server.token)
             opkit.login(registry=registry)(lambda **_: info)
             operator = opkit.Operator(registry=registry)
             await asyncio.wait_for(operator.run(), 30)
 
     asyncio.run(main())
+    return errors
+
+
+@pytest.mark.parametrize("write, name", [*((write, "other") for write in WRITES), ("json patch", "parent")])
+def test_a_write_does_not_conflict_with_its_own_first_attempt(write, name, tmp_path):
+    errors = errors_of(WRITES[write], name, lambda failure: failure.reply_lost(), tmp_path)
     assert errors == [opkit.Unreachable, opkit.NotSynced]
+
+
+@pytest.mark.parametrize(
+    "write, error",
+    [
+        (lambda cluster, name, _: cluster.apply(counter(name, "1")), opkit.Conflict),
+        (lambda cluster, name, _: cluster.patch("configmaps", name, None, {"data": {"a b": ""}}), opkit.Invalid),
+    ],
+)
+def test_other_rejections_of_a_retry_keep_their_type(write, error, tmp_path):
+    assert errors_of(write, "other", lambda failure: failure.once(503), tmp_path)[0] is error

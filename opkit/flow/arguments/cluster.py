@@ -198,7 +198,7 @@ class Cluster:
         if target.kind_key == ("", "secrets"):
             encode_string_data(prepared)
         claim = self._claim(controller_of(prepared) if owner is not None else None, manager)
-        with _known_path(), _no_own_conflict():
+        with _known_path(), _no_own_conflict(prepared):
             return own(await self._writer.apply(
                 target, meta["name"], meta.get("namespace"), prepared,
                 manager=manager or self._manager, force=force, origin=self._origin, claim=claim,
@@ -252,7 +252,7 @@ class Cluster:
     async def _replace(self, body: Mapping[str, Any]) -> Body:
         target, prepared = await self._prepare(body, None)
         meta = metadata(prepared)
-        with _known_path(), _no_own_conflict():
+        with _known_path(), _no_own_conflict(prepared):
             answer = await self._writer.replace(
                 target, meta["name"], meta.get("namespace"), prepared, origin=self._origin, manager=self._manager
             )
@@ -342,7 +342,7 @@ class Cluster:
                 return delivery.patch_status(wanted, type)
             return delivery.patch(wanted, type)
 
-        with _no_own_conflict():
+        with _no_own_conflict(wanted):
             return Body.of(await self._ask(resource, send))
 
     async def _ask(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T:
@@ -422,11 +422,11 @@ def _known_path() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _no_own_conflict() -> Iterator[None]:
+def _no_own_conflict(payload: Any) -> Iterator[None]:
     """Report a lost response as such: after a `Conflict`, handlers read the object and make their change again."""
     try:
         yield
     except ApiError as error:
-        if (earlier := own_conflict(error)) is None:
+        if (earlier := own_conflict(error, payload)) is None:
             raise
         raise earlier from None

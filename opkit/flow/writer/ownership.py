@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from opkit.cluster.body import Raw, metadata, reference
 from opkit.cluster.protocol import Cluster, is_optional_request
 from opkit.cluster.resource import Resource
+from opkit.cluster.retries import own_conflict
 from opkit.errors import AlreadyExists, AlreadyOwned, ApiError, Conflict, Forbidden, NotFound
 from opkit.flow.writer.field_managers import field_manager, former_managers, transferred
 from opkit.slotted import slotted
@@ -131,7 +132,7 @@ class Ownership:
                 )
             except ApiError as error:
                 # Fields of a former manager can cause either: a conflict, or an invalid mix of old and new values.
-                if error.status not in (409, 422):
+                if error.status not in (409, 422) or own_conflict(error, body):
                     raise
                 needs_force = defers_force and _is_field_conflict(error)
                 try:

@@ -86,7 +86,7 @@ class _Aimed:
             try:
                 return await self._send(self.patch)
             except ApiError as error:
-                if error.status not in (409, 422) or (own_conflict(error) and not isinstance(write.body, dict)):
+                if error.status not in (409, 422) or own_conflict(error, write.body):
                     raise
                 found = await self._writer.after_refusal(error, write.resource, known)
                 if not tries_left or version_of(found) == version_of(known):
