@@ -46,13 +46,12 @@ class Patch(dict[str, Any]):
         """Like a dict; `stored` is the object that it is for."""
         super().__init__(*args, **kwargs)
         self._stored = stored
-        self._models: dict[str, tuple[Any, dict[str, Any]]] = {}
-        """The model that is assigned to a part, and its changes at that time."""
+        self._models: dict[str, tuple[Any, dict[str, Any], dict[str, Any]]] = {}
+        """The model that is assigned to a part, its changes at that time, and the dict that stands for the part."""
 
     @property
     def spec(self) -> dict[str, Any]:
-        branch: dict[str, Any] = self.setdefault("spec", {})
-        return branch
+        return self._branch("spec")
 
     @spec.setter
     def spec(self, value: Any) -> None:
@@ -60,12 +59,23 @@ class Patch(dict[str, Any]):
 
     @property
     def status(self) -> dict[str, Any]:
-        branch: dict[str, Any] = self.setdefault("status", {})
-        return branch
+        return self._branch("status")
 
     @status.setter
     def status(self, value: Any) -> None:
         self._assign("status", value)
+
+    def clear(self) -> None:
+        super().clear()
+        self._models.clear()
+
+    def _branch(self, part: str) -> dict[str, Any]:
+        if part not in self:
+            # A model without changes has a dict that is not in the patch yet.
+            _, changed, unused = self._models.get(part, (None, None, {}))
+            self[part] = {} if changed or unused else unused
+        branch: dict[str, Any] = self[part]
+        return branch
 
     def _assign(self, part: str, value: Any) -> None:
         """Take a dict as it is, and of a model what differs from the object."""
@@ -76,9 +86,11 @@ class Patch(dict[str, Any]):
         if not is_model(type(value)):
             raise TypeError(f"patch.{part} takes a dict or a model, not {value!r}")
         self.pop(part, None)
-        if changed := self._changes(part, value):
-            self[part] = clone(changed)
-        self._models[part] = (value, changed)
+        changed = self._changes(part, value)
+        branch = clone(changed)
+        self._models[part] = (value, changed, branch)
+        if changed:
+            self[part] = branch
 
     def _changes(self, part: str, model: Any) -> dict[str, Any]:
         # Imported late, because it loads pydantic.
@@ -88,14 +100,12 @@ class Patch(dict[str, Any]):
         return changes(self._stored.get(part), model, defaults=part == "status")
 
     def _follow_models(self) -> None:
-        """Add the fields that were changed in a model after its assignment. Other edits of the patch stay."""
-        for part, (model, before) in self._models.items():
-            after = self._changes(part, model)
-            if after == before or not isinstance(branch := self.setdefault(part, {}), dict):
-                continue
-            for key in before.keys() - after.keys():
-                branch.pop(key, None)
-            branch.update({key: value for key, value in after.items() if key not in before or before[key] != value})
+        """Add the changes made to a model after its assignment, unless its part was replaced or removed since."""
+        for part, (model, before, branch) in self._models.items():
+            if self.get(part, None if before or branch else branch) is branch:
+                _merge_edits(branch, before, self._changes(part, model))
+                if branch:
+                    self[part] = branch
 
     @property
     def metadata(self) -> dict[str, Any]:
@@ -103,6 +113,18 @@ class Patch(dict[str, Any]):
         return branch
 
     meta = metadata
+
+
+def _merge_edits(patch: dict[str, Any], before: dict[str, Any], after: dict[str, Any]) -> None:
+    """Apply the difference between `before` and `after` to a copy of `before`, whose own edits take precedence."""
+    for key in {**before, **after}:
+        current, old, new = (one.get(key, ...) for one in (patch, before, after))
+        if current == old and new is ...:
+            del patch[key]
+        elif current == old:
+            patch[key] = new
+        elif isinstance(current, dict) and isinstance(new, dict):
+            _merge_edits(current, old if isinstance(old, dict) else {}, new)
 
 
 class Stopping:

@@ -189,6 +189,29 @@ def test_a_model_can_be_changed_after_its_assignment(typed, first, last, fails):
     assert op.get("webapps", "shop")["status"] == {"ready": last, "note": "kept"}
 
 
+class NestedStatus(WebAppStatus):
+    counts: dict[str, int] = {}
+
+
+@pytest.mark.parametrize("first", [1, 2], ids=["unchanged", "changed"])
+@pytest.mark.parametrize("edit, expected", [
+    (lambda patch: patch.status.update(counts={"b": 1}), {"ready": 5, "counts": {"a": 1, "b": 1}}),
+    (lambda patch: patch.status.update(ready=6), {"ready": 6, "counts": {"a": 1}}),
+    (lambda patch: patch.update(status={"ready": 7}), {"ready": 7, "counts": {}}),
+    (lambda patch: patch.clear(), {"ready": 1, "counts": {}}),
+])  # fmt: skip
+def test_direct_edits_of_the_patch_take_precedence_over_its_model(typed, first, edit, expected):
+    def reconcile(patch):
+        patch.status = status = NestedStatus(ready=first)
+        status.ready, status.counts["a"] = 5, 1
+        edit(patch)
+
+    op = typed(reconcile)
+    op.add("webapps", "shop", spec=FITS, status={"ready": 1, "counts": {}})
+    op.drain()
+    assert op.get("webapps", "shop")["status"] == expected
+
+
 @pytest.mark.parametrize("blocks", [False, True])
 def test_objects_from_the_server_have_types_too(typed, blocks):
     """By the class they are read as it, with its version; as owners and in Events they are their bodies."""
