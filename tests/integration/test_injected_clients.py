@@ -1,6 +1,7 @@
 """Test that `secondary()` and the retry rule cover writes through the injected `kubernetes` and pykube clients."""
 
 import asyncio
+import concurrent.futures
 import contextlib
 import json
 
@@ -116,6 +117,22 @@ def test_writes_are_seen_at_once(trial, is_async):
         yield trial.labels()
 
     assert trial.run(lambda: list(step()), trial.labels, is_async=is_async) == [[["1", "1"], ["1", "2"], ["2"]], ["2"]]
+
+
+def test_an_async_handler_sees_a_write_without_yielding(embedded_cluster):
+    registry, seen = opkit.Registry(), []
+    opkit.secondary("configmaps", of=("v1", "namespaces"), registry=registry)(lambda: "default")
+
+    @opkit.reconcile("v1", "namespaces", field_selector="metadata.name=default", registry=registry)
+    async def reconcile(secondary, client: k8s.ApiClient):
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            names = [Kubernetes(client).create(), threads.submit(Kubernetes(client).create).result()]
+        seen.append(sorted(names) == [one.name for one in secondary("configmaps")])
+        operator.stop()
+
+    operator = opkit.Operator(registry=registry, kubeconfig=embedded_cluster.kubeconfig)
+    asyncio.run(asyncio.wait_for(operator.run(), 30))
+    assert seen == [True]
 
 
 def test_dry_runs_and_rejected_writes_change_nothing(trial):

@@ -147,6 +147,7 @@ class Secondaries:
         return self._group if handler in self._finalizers else [self]
 
     def _read(self, resource: str | type[Object], primary: Raw, members: list[Secondaries]) -> list[Body]:
+        self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
         available = [reader for member in members for reader in member._readers]
         reasons = {one: reason for member in members for one, reason in member._unserved.items()}
         selector = ResourceSelector.parse(*(words_of(resource) if isinstance(resource, type) else (resource,)))

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
+import dataclasses
 import random
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -25,6 +27,7 @@ from opkit.slotted import slotted
 
 if TYPE_CHECKING:
     from opkit.cluster.client_writes import ClientWrite
+    from opkit.flow.informer.store import Origin
     from opkit.flow.workqueue.exchange import Exchange
 
 T = TypeVar("T")
@@ -52,17 +55,23 @@ class Runtime:
     """A number for each run, by which logs and `explain` name it."""
     exchange: Exchange | None = None
     """The dealings with the queue that several processes share, if they do."""
+    _client_writes: collections.deque[tuple[ClientWrite, Origin | None]] = dataclasses.field(
+        default_factory=collections.deque
+    )
 
     def record(self, write: ClientWrite) -> None:
         """Pass the write of an injected client to the writer, from any thread."""
         run = current_run.get()
         origin = (run.controller, identity(run.raw)) if run is not None else None
-        if in_loop_thread(self.loop):
-            self.writer.record(write, origin)
-            return
-        # No waiting: the loop may be blocked on this thread. A later `secondary()` call is queued behind this one.
+        self._client_writes.append((write, origin))
+        # No waiting: the loop may be blocked on this thread.
         with contextlib.suppress(RuntimeError):  # the loop is closed
-            self.loop.call_soon_threadsafe(self.writer.record, write, origin)
+            self.loop.call_soon_threadsafe(self.flush_client_writes)
+
+    def flush_client_writes(self) -> None:
+        """Process the recorded writes of injected clients, in the loop's thread."""
+        while self._client_writes:
+            self.writer.record(*self._client_writes.popleft())
 
     def in_loop(self, function: Callable[..., T], *args: Any) -> T:
         """
