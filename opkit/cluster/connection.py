@@ -27,7 +27,7 @@ from opkit.cluster.decoding import decode
 from opkit.cluster.fence import Fence, is_write
 from opkit.cluster.kopf_logins import ask_handlers
 from opkit.cluster.permissions import explained
-from opkit.cluster.retries import has_unknown_outcome, is_repeatable
+from opkit.cluster.retries import has_unknown_outcome, is_repeatable, is_version_on_create
 from opkit.cluster.sessions import LiveCredentials, Session, Sessions
 from opkit.cluster.transport import Response
 from opkit.errors import ApiError, CredentialsError, Unreachable
@@ -216,7 +216,7 @@ class Connection:
                     logins += 1
                     continue
                 is_safe = is_repeatable(method, payload) or not has_unknown_outcome(error)
-                pause = next(pauses, None) if may_pass(error) and is_safe else None
+                pause = next(pauses, None) if may_pass(error) and is_safe and not is_version_on_create(error) else None
                 if pause is None:
                     self._note_refusal(error, path)
                 failure = explained(error, method, path, params=params, media_type=media_type, payload=payload)

@@ -22,6 +22,11 @@ def has_unknown_outcome(error: ApiError) -> bool:
     return error.status == 0 or error.status >= 500 or is_not_leading(error)
 
 
+def is_version_on_create(error: ApiError) -> bool:
+    """Return whether an apply failed because it names a resource version and its object does not exist."""
+    return error.status == 500 and "resourceVersion should not be set on objects to be created" in error.message
+
+
 def own_conflict(error: ApiError, payload: Any) -> ApiError | None:
     """Return the failure of an earlier attempt, if that attempt may have changed the version that `payload` names."""
     if isinstance(payload, dict):

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import functools
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 from opkit.cluster.body import Raw, metadata, reference
 from opkit.cluster.protocol import Cluster, is_optional_request
 from opkit.cluster.resource import Resource
-from opkit.cluster.retries import own_conflict
+from opkit.cluster.retries import is_version_on_create, own_conflict
 from opkit.errors import AlreadyExists, AlreadyOwned, ApiError, Conflict, Forbidden, NotFound
 from opkit.flow.writer.field_managers import field_manager, former_managers, transferred
 from opkit.slotted import slotted
@@ -89,6 +90,7 @@ class Ownership:
         self._operator = operator
         self._current = {field_manager(operator, name) for name in controllers}
         self._reported: set[str] = set()
+        self._creating = asyncio.Lock()
         self._applied: collections.OrderedDict[str, tuple[str, str]] = collections.OrderedDict()
         """The UIDs of uncached children and of their controllers, by path."""
         self._forced: collections.OrderedDict[tuple[str, str], None] = collections.OrderedDict()
@@ -116,8 +118,7 @@ class Ownership:
         """Apply a child. `fence` raises if this process may no longer write. Raises `AlreadyOwned`."""
         self._current.add(manager)
         meta = metadata(body)
-        name, namespace = meta["name"], meta.get("namespace")
-        path = resource.path(namespace, name)
+        path = resource.path(meta.get("namespace"), meta["name"])
         precondition = self._assume(path, claim, cached)
         if precondition is None or ("resourceVersion" in meta and precondition is _IF_ABSENT):
             precondition = await self._check(await self._read(resource, body, fence), claim)
@@ -125,11 +126,8 @@ class Ownership:
         defers_force = force and claim.handled is not None and (path, manager) not in self._forced
         for _ in range(_ATTEMPTS):
             fence()
-            sent = {**body, "metadata": {**precondition, **meta}} if precondition else body
             try:
-                response = await self._cluster.apply(
-                    resource, name, namespace, sent, manager=manager, force=force and not defers_force
-                )
+                response = await self._send(resource, body, precondition, manager, force and not defers_force, fence)
             except ApiError as error:
                 # Fields of a former manager can cause either: a conflict, or an invalid mix of old and new values.
                 if error.status not in (409, 422) or own_conflict(error, body):
@@ -154,6 +152,26 @@ class Ownership:
                 return response
             precondition = await self._check(response, claim)  # the next apply removes the dropped fields
         raise Conflict(f"{body.get('kind')} {reference(body)} keeps changing while it is applied")
+
+    async def _send(
+        self, resource: Resource, body: Raw, precondition: Raw, manager: str, force: bool, fence: Callable[[], None]
+    ) -> Raw:
+        """Send one apply with a precondition."""
+        meta = metadata(body)
+        apply = functools.partial(
+            self._cluster.apply, resource, meta["name"], meta.get("namespace"), manager=manager, force=force
+        )
+        try:
+            return await apply({**body, "metadata": {**precondition, **meta}} if precondition else body)
+        except ApiError as error:
+            if precondition is not _IF_ABSENT or not is_version_on_create(error):
+                raise
+        # Kubernetes 1.20 rejects this precondition for Services. The lock replaces it within this process.
+        async with self._creating:
+            if await self._read(resource, body, fence) is not None:
+                raise Conflict(f"{body.get('kind')} {reference(body)} was created by another request")
+            fence()
+            return await apply(body)
 
     def _assume(self, path: str, claim: Claim, cached: Sequence[Raw]) -> Raw | None:
         """Return the precondition for what is known of a child, or `None` if it has to be read."""

@@ -41,6 +41,26 @@ def test_a_child_has_one_owner_and_follows_a_rename(api, things, running, versio
     assert run("old", size="1", debug="on") == run("new", size="2")
 
 
+def test_a_new_service_gets_one_owner(api, things, running):
+    registry, winners = opkit.Registry(), []
+
+    @opkit.reconcile(*THINGS, registry=registry)
+    async def reconcile(body, cluster):
+        spec = {"ports": [{"port": 1, "protocol": "TCP"}]}
+        child = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "child"}, "spec": spec}
+        with contextlib.suppress(opkit.AlreadyOwned):
+            await cluster.apply(child, owner=body)
+            winners.append(body.name)
+
+    for name in "abcd":
+        things.create(name)
+    with running(registry) as operator:
+        eventually(lambda: len(operator.watcher.ended("reconcile")) == 4)
+    child = api.get(f"/api/v1/namespaces/{things.namespace}/services/child").ok()
+    assert [owner["name"] for owner in child["metadata"]["ownerReferences"]] == winners
+    assert not any(call.error for call in operator.watcher.calls)
+
+
 def test_only_the_installation_that_attached_a_finalizer_removes_it(things, running, caplog):
     def installation(tier):
         registry = opkit.Registry()
