@@ -246,7 +246,7 @@ class Reconciler:
                 # A cancellation that the handler has not met any more is to strike here, and not what comes after it.
                 if (task := asyncio.current_task()) is not None and task.cancelling():
                     await asyncio.sleep(0)
-                if "patch" in run.__dict__:
+                elif "patch" in run.__dict__:  # an invalid model must not replace a cancellation
                     run.patch._follow_models()
             report = Report(Outcome.SUCCESS) if returned is None else _report_of(returned, handler)
         except asyncio.CancelledError as error:
