@@ -61,6 +61,8 @@ class Runtime:
 
     def record(self, write: ClientWrite) -> None:
         """Pass the write of an injected client to the writer, from any thread."""
+        if not self.writer.listeners:
+            return  # no handler can call `secondary()`
         run = current_run.get()
         origin = (run.controller, identity(run.raw)) if run is not None else None
         self._client_writes.append((write, origin))

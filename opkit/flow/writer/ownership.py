@@ -147,7 +147,7 @@ class Ownership:
                 continue
             if not await self._take_over(resource, response, body, claim, manager, fence):
                 self._remember(path, response, claim.owner if not cached else None)
-                if force:
+                if force and claim.handled is not None:
                     self._remember_forced(path, manager)
                 return response
             precondition = await self._check(response, claim)  # the next apply removes the dropped fields

@@ -181,7 +181,7 @@ class Writer:
         write = Write("patch", resource, name, namespace, subresource, patch)
         if type == "merge" and bodies:
             for body in bodies:
-                if would_change(body, patch) or (version_number(body) or 0) < seen:
+                if would_change(body, patch) or (seen and (version_number(body) or 0) < seen):
                     break
             else:  # by whatever stream: while one lags, they differ
                 self._settled(watched, write, bodies[0], sent=False, why="would change nothing")
@@ -366,7 +366,7 @@ class Writer:
         write = Write(sent.verb, sent.resource, sent.name, sent.namespace, sent.subresource, None)
         for listener in self.listeners:
             listener(write, sent.response, origin)
-        if self.listeners and watched is not None and sent.response is not None and sent.verb != "delete":
+        if watched is not None and sent.response is not None and sent.verb != "delete":
             watched.meet([sent.response], _now() - (time.monotonic() - sent.began))
 
     async def read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
