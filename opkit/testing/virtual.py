@@ -238,7 +238,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
             raise Endless(
                 f"there is always something left to do at {self._now:g} s, so time can't advance. Is there a requeue "
                 "after 0 s, a loop around sleep(0), or a handler that keeps creating objects that it also handles? "
-                f"Objects handled at this time: {len(self._calls)}. Running: {'; '.join(self.waiting_tasks())}"
+                f"Running: {'; '.join(self.waiting_tasks())}"
             )
         batch = list(ready)
         ready.clear()
