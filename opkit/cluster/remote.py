@@ -107,10 +107,14 @@ class RemoteCluster(Connection):
         *,
         manager: str | None = None,
         dry_run: bool = False,
+        name: str | None = None,
+        subresource: str | None = None,
     ) -> Raw:
+        """Create an object, or post `body` to the `subresource` of the object `name`."""
         params = {**(_managed_by(manager) or {}), **({"dryRun": "All"} if dry_run else {})}
-        # Not tried again by itself: a lost answer would turn into AlreadyExists.
-        return await self.json("POST", resource.path(namespace), payload=body, params=params, backoffs=_NO_RETRIES)
+        path = resource.path(namespace, name, subresource) if subresource else resource.path(namespace)
+        # Not retried: a lost response would turn into AlreadyExists.
+        return await self.json("POST", path, payload=body, params=params, backoffs=_NO_RETRIES)
 
     async def apply(
         self, resource: Resource, name: str, namespace: str | None, body: Raw, *, manager: str, force: bool = False
