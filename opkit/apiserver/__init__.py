@@ -7,7 +7,6 @@ The embedded API server: HTTP before the store.
     queries      what stands behind the question mark
     bodies       request bodies in JSON, YAML and protobuf
     json_text    JSON as a server reads it
-    json_yaml    YAML as kubectl reads it
     notices      warnings for the client
     protobuf     what Go programs send and ask for in protobuf
     views        what a client wants to see of an object: itself, a table, its metadata

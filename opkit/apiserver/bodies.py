@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 import yaml
 from aiohttp import web
 
-from opkit.apiserver import json_text, json_yaml
+from opkit import json_yaml
+from opkit.apiserver import json_text
 from opkit.apiserver.json_text import NotJson
 from opkit.apiserver.notices import YAML_ERRORS
 from opkit.apiserver.protobuf import decoding

@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-from opkit.apiserver import json_yaml
+from opkit import user_files
 from opkit.cluster.body import Raw
 from opkit.errors import NotFound, OpkitError
 from opkit.simulation.cluster import SimulatedCluster
@@ -67,11 +67,11 @@ def _refuse_folder(error: OSError) -> None:
 
 def _read(path: Path) -> list[Raw]:
     try:
-        documents = json_yaml.load_all(path.read_bytes())
+        documents = user_files.read_documents(path)
     except OSError as error:
         raise ManifestError(f"{path} can't be read: {error.strerror}") from None
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
-        raise ManifestError(not_yaml(path, error)) from None
+    except user_files.FileError as error:
+        raise ManifestError(str(error)) from None
     return [
         body
         for number, document in enumerate(documents, 1)

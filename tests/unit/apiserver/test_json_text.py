@@ -2,7 +2,8 @@
 
 import pytest
 
-from opkit.apiserver import json_text, json_yaml
+from opkit import json_yaml
+from opkit.apiserver import json_text
 
 
 @pytest.mark.parametrize(

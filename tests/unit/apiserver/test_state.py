@@ -9,8 +9,8 @@ import sys
 import pytest
 
 from opkit.apiserver import manifests, state
-from opkit.apiserver.json_yaml import load_all
 from opkit.errors import ApiError
+from opkit.json_yaml import load_all
 from opkit.simulation.storage.watchers import Selection
 
 from .conftest import DEFINITION, SHOP, new_store

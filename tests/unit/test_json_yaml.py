@@ -3,7 +3,7 @@
 import pytest
 import yaml
 
-from opkit.apiserver import json_yaml
+from opkit import json_yaml, limits
 
 
 def read(text):
@@ -109,8 +109,8 @@ def test_documents():
 @pytest.mark.parametrize(
     ("text", "problem", "line"),
     [
-        ("a: 1\nb: 2\na: 3\n", "'a' appears twice", 3),
-        ("a:\n  1: x\n  '1': y\n", "'1' appears twice", 3),
+        ("a: 1\nb: 2\na: 3\n", "key appears twice", 3),
+        ("a:\n  1: x\n  '1': y\n", "key appears twice", 3),
         ("a: 1\nb: !Ref foo\n", "tag is unknown", 2),
         ("a: !!python/name:os.system x\n", "is unknown", 1),
         ("a: !!set {b}\n", "tag is unknown", 1),
@@ -137,7 +137,7 @@ def test_a_few_lines_can_not_fill_the_memory():
     """Aliases of aliases of aliases are refused in time."""
     lines = ["a0: &a0 [x, x, x, x, x, x, x, x, x]"]
     lines += [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 12)]
-    with pytest.raises(yaml.YAMLError, match="too much"):
+    with pytest.raises(limits.LimitError, match="too much"):
         json_yaml.load_all("\n".join(lines))
 
 

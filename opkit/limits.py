@@ -1,0 +1,40 @@
+"""Define the limits on files and request bodies. docs/limits.md explains them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+MIB = 1024 * 1024
+
+FILE_BYTES = 64 * MIB
+# The limit of kube-apiserver.
+BODY_BYTES = 3 * MIB
+# Copying, merging and validating recurse, with several stack frames for each level.
+DEPTH = 100
+# What all YAML aliases and merge keys of one file may expand to.
+ALIAS_VALUES = 100_000
+ALIAS_BYTES = 16 * MIB
+
+
+class LimitError(ValueError):
+    """Report input above a limit. The message states the limit and the fix."""
+
+
+def too_deep() -> LimitError:
+    """Return the error for input that is nested too deeply."""
+    return LimitError(f"nested deeper than the limit of {DEPTH} levels; flatten the data or store it as a string")
+
+
+def check_depth(value: Any) -> None:
+    """Raise `LimitError` if the mappings and lists of a value are nested too deeply."""
+    level = [value] if isinstance(value, (dict, list)) else []
+    for _ in range(DEPTH):
+        level = [
+            item
+            for parent in level
+            for item in (parent.values() if isinstance(parent, dict) else parent)
+            if isinstance(item, (dict, list))
+        ]
+        if not level:
+            return
+    raise too_deep()
