@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import itertools
 from typing import Any
 
 from opkit.apiserver.documents import jsonpath
@@ -62,6 +63,8 @@ def table(endpoint: Endpoint, bodies: list[Raw], list_meta: Raw, now: datetime.d
     A Table of these objects. `include` says what stands beside each row: `Metadata`, `Object` or `None`.
     """
     columns = endpoint.version.columns or _BUILTIN.get(endpoint.kind.plural) or (_AGE,)
+    # kube-apiserver stops at the first column whose path it can't parse.
+    columns = tuple(itertools.takewhile(lambda one: one.path == _INVOLVED or jsonpath.is_valid(one.path), columns))
     return {
         "kind": "Table",
         "apiVersion": "meta.k8s.io/v1",
