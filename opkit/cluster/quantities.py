@@ -18,6 +18,8 @@ _BINARY_SUFFIXES = {exponent: suffix for suffix, exponent in _BINARY.items()}
 
 _MILLI, _UNIT = 10**6, 10**9
 _LARGEST = (2**63 - 1) * _UNIT
+# Digits and exponent: `1e999999999` would take minutes to expand.
+_MOST_DIGITS = 1000
 _WRONG_FORM = "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
 
 
@@ -43,13 +45,15 @@ def canonical(text: str, *, is_resource: bool = False) -> str:
     if form == "binary" and abs(nanos) >= 1024 * _UNIT and nanos % _UNIT == 0:
         number, exponent = _reduced(nanos // _UNIT, 1024, 0, max(_BINARY_SUFFIXES))
         return f"{number}{_BINARY_SUFFIXES.get(exponent, '')}"
-    number, exponent = _reduced(nanos, 1000, -3, 99 if form == "exponent" else 6)
+    number, exponent = _reduced(nanos, 1000, -3, _MOST_DIGITS // 3 if form == "exponent" else 6)
     if form == "exponent":
         return f"{number}e{exponent * 3}" if exponent else str(number)
     return f"{number}{_DECIMAL_SUFFIXES[exponent * 3]}"
 
 
 def _parse(text: str) -> tuple[int, str]:
+    if len(text) > _MOST_DIGITS:
+        raise ValueError(f"a quantity may have at most {_MOST_DIGITS} characters")
     found = _PATTERN.fullmatch(text)
     if found is None or not (found[2] or found[3]):
         raise ValueError(_WRONG_FORM)
@@ -63,8 +67,13 @@ def _parse(text: str) -> tuple[int, str]:
         form, places = "exponent", places - int(exponent[1])
     else:
         raise ValueError("unable to parse quantity's suffix")
-    # Ever smaller quantities count as the smallest one: who asks for something gets something.
-    nanos = number * 10 ** (9 - places) if places <= 9 else _away_from_zero(number, 10 ** min(places - 9, 400))
+    if number == 0:
+        return 0, form
+    if places < -_MOST_DIGITS:
+        raise ValueError(f"the exponent of a quantity may be at most {_MOST_DIGITS}")
+    # Anything below one billionth is rounded up to it.
+    scale = 10 ** min(abs(9 - places), 2 * _MOST_DIGITS)
+    nanos = number * scale if places <= 9 else _away_from_zero(number, scale)
     if form == "binary":
         nanos = min(nanos, _LARGEST)
     return (-nanos if sign == "-" else nanos), form

@@ -12,15 +12,15 @@ supports a field is its own affair.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from opkit.slotted import slotted
 
 _NAME = re.compile(r"[A-Za-z0-9](?:[-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?")
 _DOMAIN = re.compile(r"(?=.{1,253}$)[a-z0-9](?:[-a-z0-9]*[a-z0-9])?(?:\.[a-z0-9](?:[-a-z0-9]*[a-z0-9])?)*")
-_TOKEN = re.compile(r"\s*(?:(==|!=|[=!<>(),])|([^\s=!<>(),]+))")
-_INTEGER = re.compile(r"[+-]?\d+")
+_TOKEN = re.compile(r"(==|!=|[=!<>(),])|([^\s=!<>(),]+)")
+_INTEGER = re.compile(r"[+-]?[0-9]{1,63}")
 
 _EXPRESSION_OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!"}
 
@@ -128,15 +128,32 @@ class LabelSelector:
 def _parse_mapping(source: Mapping[str, Any]) -> Iterator[Requirement]:
     structured = bool(source) and set(source) <= {"matchLabels", "matchExpressions"}
     labels = source.get("matchLabels") or {} if structured else source
+    expressions = source.get("matchExpressions") or () if structured else ()
+    if not isinstance(labels, Mapping):
+        raise ValueError(f"matchLabels must map label keys to values, not {labels!r}")
+    if not _is_list_of(Mapping, expressions):
+        raise ValueError("matchExpressions must be a list of mappings with key, operator and values")
     for key, value in labels.items():
+        if not isinstance(key, str):
+            raise ValueError(f"a label key must be a string, not {key!r}")
         if not isinstance(value, str):
             raise ValueError(f"the value of the label {key!r} must be a text, not {value!r}")
         yield Requirement.of(key, "in", [value])
-    for expression in (source.get("matchExpressions") or ()) if structured else ():
-        op = _EXPRESSION_OPERATORS.get(expression.get("operator"))
+    for expression in expressions:
+        op = _EXPRESSION_OPERATORS.get(name) if isinstance(name := expression.get("operator"), str) else None
         if op is None:
-            raise ValueError(f"{expression.get('operator')!r} is not one of {', '.join(_EXPRESSION_OPERATORS)}")
-        yield Requirement.of(str(expression.get("key")), op, expression.get("values") or ())
+            raise ValueError(f"{name!r} is not one of {', '.join(_EXPRESSION_OPERATORS)}")
+        if not isinstance(key := expression.get("key"), str):
+            raise ValueError(f"a label key must be a string, not {key!r}")
+        if not _is_list_of(str, values := expression.get("values") or ()):
+            raise ValueError(f"the values of the label {key!r} must be a list of strings, not {values!r}")
+        yield Requirement.of(key, op, values if op in ("in", "notin") else ())
+
+
+def _is_list_of(kind: type, items: object) -> bool:
+    if isinstance(items, (str, Mapping)) or not isinstance(items, Collection):
+        return False
+    return all(isinstance(item, kind) for item in items)
 
 
 def _parse_text(text: str) -> list[Requirement]:

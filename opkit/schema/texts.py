@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import datetime
 import decimal
+import operator
 import re
+from collections.abc import Callable
 from typing import Annotated, Any, TypeAlias
 
 from opkit.cluster import quantities
@@ -19,7 +21,7 @@ _MICROSECONDS = {
     "m": decimal.Decimal(60_000_000), "s": decimal.Decimal(1_000_000), "ms": decimal.Decimal(1000),
     "us": decimal.Decimal(1), "µs": decimal.Decimal(1), "μs": decimal.Decimal(1), "ns": decimal.Decimal("0.001"),
 }  # fmt: skip
-_PART = re.compile(r"(\d+\.?\d*|\.\d+) ?(w|d|h|ms|m|s|us|µs|μs|ns)")
+_PART = re.compile(r"(\d++\.?\d*+|\.\d++) ?(w|d|h|ms|m|s|us|µs|μs|ns)")
 _SPAN = re.compile(rf"([-+]?)((?:{_PART.pattern.replace('(', '(?:')} ?)+|0)")
 
 _QUANTITY = (
@@ -50,8 +52,11 @@ def _read_if_text(value: Any) -> Any:
     if found is None:
         return value
     parts = (decimal.Decimal(number) * _MICROSECONDS[unit] for number, unit in _PART.findall(found[2]))
-    span = datetime.timedelta(microseconds=int(sum(parts)))
-    return -span if found[1] == "-" else span
+    try:
+        span = datetime.timedelta(microseconds=int(min(sum(parts), 10**21)))
+        return -span if found[1] == "-" else span
+    except ArithmeticError:
+        raise ValueError(f"a duration may be at most {datetime.timedelta.max.days} days") from None
 
 
 def written_span(span: datetime.timedelta) -> str:
@@ -83,7 +88,8 @@ class Quantity(str):
     @property
     def value(self) -> decimal.Decimal:
         """The number, in billionths at the smallest: 0.5 for `500m`."""
-        return decimal.Decimal(quantities.value(str(self))) / 10**9
+        nanos = decimal.Decimal(quantities.value(str(self)))
+        return decimal.Context(prec=nanos.adjusted() + 1).divide(nanos, 10**9)
 
     def __int__(self) -> int:
         return int(self.value)
@@ -91,16 +97,22 @@ class Quantity(str):
     # As a text, 9Mi would be more than 1Gi.
 
     def __lt__(self, other: object) -> bool:
-        return self.value < _number(other)
+        return self._compare(operator.lt, other)
 
     def __le__(self, other: object) -> bool:
-        return self.value <= _number(other)
+        return self._compare(operator.le, other)
 
     def __gt__(self, other: object) -> bool:
-        return self.value > _number(other)
+        return self._compare(operator.gt, other)
 
     def __ge__(self, other: object) -> bool:
-        return self.value >= _number(other)
+        return self._compare(operator.ge, other)
+
+    def _compare(self, compare: Callable[[Any, Any], bool], other: object) -> bool:
+        if isinstance(other, float):
+            # 0.1 is not exactly a tenth, so the quantity is rounded in the same way.
+            return compare(float(self), other)
+        return compare(self.value, _number(other))
 
     def __float__(self) -> float:
         return float(self.value)
@@ -128,6 +140,6 @@ def _number(other: object) -> decimal.Decimal:
     """What a quantity is compared with. Raises `ValueError` and `TypeError`."""
     if isinstance(other, str):
         return Quantity(other).value
-    if isinstance(other, (int, float, decimal.Decimal)):
+    if isinstance(other, (int, decimal.Decimal)):
         return decimal.Decimal(other)
     raise TypeError(f"a quantity can't be compared with {other!r}")

@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import base64
 import datetime
-import json
+import math
 import struct
 from collections.abc import Callable
 from typing import Any
 
+from opkit import limits
+from opkit.apiserver import json_text
 from opkit.apiserver.protobuf import wire
 from opkit.cluster.body import Raw
 from opkit.simulation.builtins import types
@@ -22,7 +24,6 @@ from opkit.simulation.builtins.types import Field, Type
 MAGIC = b"k8s\x00"
 
 _EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
-_MOST_NESTED = 200
 
 
 class UnknownKind(ValueError):
@@ -48,8 +49,8 @@ def decode(data: bytes) -> Raw:
 
 
 def _message(data: bytes, type: Type, depth: int) -> Raw:
-    if depth > _MOST_NESTED:
-        raise ValueError("the message is nested too deeply")
+    if depth > limits.DEPTH:
+        raise limits.too_deep()
     made: Raw = {}
     for number, value in wire.fields(data):
         field = type.numbered.get(number)
@@ -113,9 +114,12 @@ def _base64(data: bytes) -> str:
 
 def _float(data: bytes) -> float:
     try:
-        return float(struct.unpack("<d", data)[0])
+        number = float(struct.unpack("<d", data)[0])
     except struct.error:
         raise ValueError("proto: wrong wireType for a field of type float64") from None
+    if not math.isfinite(number):
+        raise ValueError(f"json: unsupported value: {number}")
+    return number
 
 
 def _time(data: bytes, format: str = "%Y-%m-%dT%H:%M:%SZ") -> str | None:
@@ -147,7 +151,10 @@ def _number_or_text(data: bytes) -> int | str:
 def _raw_json(data: bytes) -> Any:
     """JSON in a message of its own: whoever sent it has not looked into it."""
     raw = _bytes(dict(wire.fields(data)).get(1, b""))
-    return json.loads(raw) if raw else None
+    try:
+        return json_text.load(raw)[0] if raw else None
+    except RecursionError:
+        raise limits.too_deep() from None
 
 
 _NUMBERS: dict[str, Callable[[int], Any]] = {"bool": bool, "int32": _signed, "int64": _signed}

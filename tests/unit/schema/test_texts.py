@@ -72,3 +72,14 @@ def test_quantities_in_order():
 def test_no_quantities(text):
     with pytest.raises(ValidationError):
         TypeAdapter(Quantity).validate_python(text)
+
+
+@pytest.mark.parametrize("text", ["9" * 30 + "w", "9" * 100_000 + "h", "9" * 100_000 + "x"], ids=len)
+def test_huge_durations_are_validation_errors(text):
+    with pytest.raises(ValidationError):
+        SPAN.validate_python(text)
+
+
+def test_quantities_compare_with_special_floats():
+    assert Quantity("1Ei") <= 2.0**60 <= Quantity("1Ei") < float("inf")
+    assert not Quantity("1") < float("nan") and not Quantity("1") >= float("nan")
