@@ -129,10 +129,16 @@ class _Reader:
         self._alias_bytes = 0
 
     def documents(self) -> Iterator[Any]:
-        for event in self._events:
-            if isinstance(event, yaml.DocumentStartEvent):
-                self._anchors.clear()
-                yield self._value(next(self._events))
+        try:
+            for event in self._events:
+                if isinstance(event, yaml.DocumentStartEvent):
+                    self._anchors.clear()
+                    yield self._value(next(self._events))
+        except yaml.MarkedYAMLError as error:
+            # libyaml scans ahead, and may reach its own, higher limit first.
+            if "maximum nesting depth" in (error.problem or ""):
+                raise limits.too_deep() from None
+            raise
 
     def _value(self, event: Any) -> Any:
         if isinstance(event, yaml.AliasEvent):

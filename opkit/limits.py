@@ -9,6 +9,8 @@ MIB = 1024 * 1024
 FILE_BYTES = 64 * MIB
 # The limit of kube-apiserver.
 BODY_BYTES = 3 * MIB
+# The limit of etcd.
+OBJECT_BYTES = 3 * MIB // 2
 # Copying, merging and validating recurse, with several stack frames for each level.
 DEPTH = 100
 # What all YAML aliases and merge keys of one file may expand to.
@@ -25,16 +27,16 @@ def too_deep() -> LimitError:
     return LimitError(f"nested deeper than the limit of {DEPTH} levels; flatten the data or store it as a string")
 
 
-def check_depth(value: Any) -> None:
-    """Raise `LimitError` if the mappings and lists of a value are nested too deeply."""
+def check_depth(value: Any, below: int = 0) -> None:
+    """Raise `LimitError` if a value that lies `below` so many mappings and lists is nested too deeply."""
     level = [value] if isinstance(value, (dict, list)) else []
-    for _ in range(DEPTH):
+    while level and below <= DEPTH:
+        below += 1
         level = [
             item
             for parent in level
             for item in (parent.values() if isinstance(parent, dict) else parent)
             if isinstance(item, (dict, list))
         ]
-        if not level:
-            return
-    raise too_deep()
+    if below > DEPTH:
+        raise too_deep()

@@ -28,7 +28,15 @@ class FileError(ValueError):
 
 def read_text(path: str | os.PathLike[str]) -> str:
     """Return the text of a file or pipe in UTF-8 or UTF-16, without a byte order mark and with `\\n` line endings."""
-    return _decode(_read_bytes(path), path, "strict")
+    return _decode(read_bytes(path), path, "strict")
+
+
+def read_token(path: str | os.PathLike[str]) -> str:
+    """Return the bearer token in a file, without surrounding whitespace."""
+    token = read_text(path).strip()
+    if re.search("[\x00-\x08\x0a-\x1f\x7f]", token):
+        raise FileError(f"{path}: the token has several lines or control characters; put only the token in the file")
+    return token
 
 
 def read_documents(path: str | os.PathLike[str], *, allow_duplicate_keys: bool = False) -> list[Any]:
@@ -37,7 +45,7 @@ def read_documents(path: str | os.PathLike[str], *, allow_duplicate_keys: bool =
 
     A duplicate YAML key, often a missing `---`, is an error. With `allow_duplicate_keys`, the last value is used.
     """
-    data = _read_bytes(path)
+    data = read_bytes(path)
     try:
         text = _decode(data, path, "strict")
     except FileError as error:
@@ -65,6 +73,8 @@ def parse_documents(
         return json_yaml.load_all(text, allow_duplicate_keys=allow_duplicate_keys)
     except limits.LimitError as error:
         message = f"{path}: {error}"
+    except MemoryError:
+        message = f"{path}: its documents do not fit into memory; split the file"
     except json.JSONDecodeError as error:
         message = f"{path}:{error.lineno - 1 + first_line}: not JSON: {error.msg}; correct the syntax there"
     except yaml.MarkedYAMLError as error:
@@ -78,7 +88,8 @@ def parse_documents(
     raise FileError(message)
 
 
-def _read_bytes(path: str | os.PathLike[str]) -> bytes:
+def read_bytes(path: str | os.PathLike[str]) -> bytes:
+    """Return the bytes of a file or pipe, up to the size limit."""
     data = bytearray()
     with open(path, "rb", buffering=0) as file:
         # The size of a pipe is unknown until it ends.

@@ -15,5 +15,6 @@ The embedded API server: HTTP before the store.
     transports   how its events reach the client: as lines, or as messages over a WebSocket
     manifests    files of objects, applied in the right order
     state        the store in a file
+    state_lock   one process for each state file
     embedded     all of these started as one, with a kubeconfig
 """

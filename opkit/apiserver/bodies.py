@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import yaml
 from aiohttp import web
 
-from opkit import json_yaml
+from opkit import json_yaml, limits
 from opkit.apiserver import json_text
 from opkit.apiserver.json_text import NotJson
 from opkit.apiserver.notices import YAML_ERRORS
@@ -22,8 +22,7 @@ from opkit.errors import ApiError
 from opkit.simulation import errors
 from opkit.simulation.kinds.kind import Endpoint
 
-# The limit of a real server.
-LIMIT = 3 * 1024 * 1024
+LIMIT = limits.BODY_BYTES
 
 JSON, YAML, PROTOBUF = "application/json", "application/yaml", "application/vnd.kubernetes.protobuf"
 PATCH_TYPES = {
@@ -89,9 +88,9 @@ async def read_object(request: web.BaseRequest, endpoint: Endpoint, subresource:
         raise _unknown_format(accepted)
     data = await read(request)
     try:
-        body = Body(*json_text.load(data, is_typed=is_builtin)) if type == JSON else _READERS[type](data)
-    except RecursionError:
-        raise _unrecognized(name, f"{_NO_TYPE}invalid character '[' exceeded max depth", data) from None
+        with _depth_limit():
+            body = Body(*json_text.load(data, is_typed=is_builtin)) if type == JSON else _READERS[type](data)
+            _check_depth(body.value)
     except NotJson as error:
         raise _unrecognized(name, f"{_NO_TYPE}{error}", data) from None
     except (decoding.UnknownKind, json_text.OutOfRange) as error:
@@ -106,6 +105,34 @@ async def read_object(request: web.BaseRequest, endpoint: Endpoint, subresource:
     value = body.value or {}
     named = {"apiVersion": value.get("apiVersion") or endpoint.api_version, "kind": value.get("kind") or name}
     return Body({**value, **named}, body.doubts)
+
+
+@contextlib.contextmanager
+def _depth_limit() -> Iterator[None]:
+    """Reject a body that is nested too deeply with 400."""
+    try:
+        yield
+    except (limits.LimitError, RecursionError):
+        raise errors.bad_request(f"the request body is {limits.too_deep()}") from None
+
+
+def _check_depth(body: Any) -> None:
+    """Check the nesting of an object. Its managed fields mirror it a few levels lower, and clients send them back."""
+    meta = body.get("metadata") if isinstance(body, dict) else None
+    if isinstance(meta, dict) and "managedFields" in meta:
+        limits.check_depth(meta["managedFields"], below=-3)
+        body = {**body, "metadata": {**meta, "managedFields": None}}
+    limits.check_depth(body)
+
+
+def _check_json_patch_depth(patch: list[Any]) -> None:
+    """Check the nesting of each value at the path that it is written to."""
+    for operation in patch:
+        if isinstance(operation, dict) and isinstance(path := operation.get("path"), str):
+            limits.check_depth({**operation, "value": None})
+            limits.check_depth(operation.get("value"), below=path.count("/"))
+        else:
+            limits.check_depth(operation)
 
 
 def _type_problem(value: Any, is_builtin: bool, data: bytes) -> str:
@@ -136,13 +163,18 @@ async def read_patch(request: web.BaseRequest, is_builtin: bool) -> tuple[str, B
     data = await read(request)
     name = PATCH_TYPES[type]
     try:
-        if name == "apply":
-            value, doubts = _from_yaml(data, "error converting YAML to JSON: ")
-            return name, Body(_checked_patch(name, value), doubts)
-        value, doubts = json_text.load(data)
+        with _depth_limit():
+            if name == "apply":
+                value, doubts = _from_yaml(data, "error converting YAML to JSON: ")
+            else:
+                value, doubts = json_text.load(data)
+            if name == "json" and isinstance(value, list):
+                _check_json_patch_depth(value)
+            else:
+                _check_depth(value)
     except json_text.OutOfRange as error:
         raise errors.bad_request(f"error decoding patch: {error}") from None
-    except (ValueError, RecursionError) as error:
+    except ValueError as error:
         raise errors.bad_request(
             f"error decoding patch: {error}" if name == "apply" else "invalid JSON patch"
         ) from None
@@ -180,8 +212,11 @@ async def read_options(request: web.BaseRequest) -> Any:
     if type not in _READERS:
         raise _unknown_format(_READERS)
     try:
-        return _READERS[type](data).value
-    except (ValueError, RecursionError) as error:
+        with _depth_limit():
+            options = _READERS[type](data).value
+            limits.check_depth(options)
+        return options
+    except ValueError as error:
         raise _unrecognized("DeleteOptions", str(error), data) from None
 
 
@@ -198,6 +233,8 @@ def _from_yaml(data: bytes, where: str = "") -> Body:
                 return Body(value)
     try:
         value, twins = json_yaml.load(data)
+    except limits.LimitError:
+        raise
     except yaml.MarkedYAMLError as error:
         raise ValueError(f"{where}yaml: {_line(error)}{error.problem}") from None
     except (yaml.YAMLError, ValueError) as error:

@@ -19,6 +19,7 @@ from pathlib import Path
 from opkit.apiserver.manifests import after, apply, load
 from opkit.apiserver.server import ApiServer, write_kubeconfig
 from opkit.apiserver.state import StateKeeper, open_store
+from opkit.apiserver.state_lock import locked
 from opkit.clock import time_of_day
 from opkit.cluster.body import Raw
 from opkit.simulation.faults import FaultPlan
@@ -73,9 +74,11 @@ async def embedded_server(
     # Read before anything is started or kept: a mistake in a file must leave nothing behind.
     bodies = load(manifests)
     file = Path(data) if data is not None else None
-    store = open_store(file, lambda is_empty: _new_store(is_empty, collect_garbage))
-    await apply(store, after(definitions, bodies))
     async with contextlib.AsyncExitStack() as stack:
+        if file is not None:
+            stack.enter_context(locked(file))
+        store = open_store(file, lambda is_empty: _new_store(is_empty, collect_garbage))
+        await apply(store, after(definitions, bodies))
         if file is not None:
             await stack.enter_async_context(StateKeeper(store, file))
         if reservation is None:

@@ -6,6 +6,7 @@ Takes files and folders of YAML or JSON. Applies by server-side apply, so it may
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -13,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from opkit import user_files
+from opkit import limits, user_files
 from opkit.cluster.body import Raw
 from opkit.errors import NotFound, OpkitError
 from opkit.simulation.cluster import SimulatedCluster
@@ -22,6 +23,8 @@ from opkit.simulation.store import Store
 _SUFFIXES = frozenset({".yaml", ".yml", ".json"})
 _FIRST = ("CustomResourceDefinition", "Namespace")
 _MANAGER = "opkit-apply"
+# The output of `kubectl get` has these. They describe the cluster that it came from, and would fail an apply.
+_EXPORTED = ("uid", "resourceVersion", "managedFields")
 
 
 class ManifestError(OpkitError):
@@ -96,13 +99,23 @@ def _objects(where: str, document: Any) -> list[Raw]:
         items = document["items"] or []
         if not isinstance(items, list):
             raise ManifestError(f"{where}: items must be a list of objects")
+        # In a typed list, as the API returns it, only the list has a kind.
+        kind = document["kind"].removesuffix("List")
+        implied = {"apiVersion": document.get("apiVersion"), "kind": kind} if kind else {}
+        items = [{**implied, **item} if isinstance(item, dict) and "kind" not in item else item for item in items]
         return [body for number, item in enumerate(items, 1) for body in _objects(f"{where}, item {number}", item)]
-    missing = [field for field in ("apiVersion", "kind") if not document.get(field)]
-    if not isinstance(meta := document.get("metadata"), dict) or not meta.get("name"):
-        missing.append("metadata.name")
-    if missing:
+    meta = document["metadata"] if isinstance(document.get("metadata"), dict) else {}
+    fields = {"apiVersion": document.get("apiVersion"), "kind": document.get("kind"), "metadata.name": meta.get("name")}
+    for field, value in {**fields, "metadata.namespace": meta.get("namespace")}.items():
+        if not isinstance(value, str | None):
+            raise ManifestError(f"{where}: {field} must be a string; put it in quotes")
+    if missing := [field for field, value in fields.items() if not value]:
         raise ManifestError(f"{where} has no {' or '.join(missing)}, which every object needs")
-    return [document]
+    body = {**document, "metadata": {key: value for key, value in meta.items() if key not in _EXPORTED}}
+    if len(json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode(errors="replace")) > limits.OBJECT_BYTES:
+        limit = f"{limits.OBJECT_BYTES / limits.MIB:g} MiB"
+        raise ManifestError(f"{where} is larger than the limit of {limit} for one object; split it into several")
+    return [body]
 
 
 def _rank(body: Raw) -> int:

@@ -18,6 +18,7 @@ from typing import Any
 
 import click
 
+from opkit import user_files
 from opkit.cli.failure import Failure, UsageFailure
 from opkit.safe_text import without_credentials
 from opkit.state import sockets
@@ -44,7 +45,7 @@ class Running:
         self._what = what
         self._connect = connect
         self._prefix = prefix
-        self._headers = {"Authorization": f"Bearer {token}"} if token else {}
+        self._headers = {"Authorization": f"Bearer {token}".encode()} if token else {}
 
     def get(self, *path: str, **query: object) -> Any:
         """The answer to a question. Raises `Failure`, and `Unknown`."""
@@ -119,11 +120,14 @@ def at_url(url: str, token_file: str | None) -> Running:
         host, port = parts.hostname or "127.0.0.1", parts.port
         if parts.scheme not in ("http", "https"):
             raise ValueError(parts.scheme)
-        token = Path(token_file).read_text(encoding="utf-8").strip() if token_file is not None else ""
-    except OSError as error:
-        raise click.UsageError(f"the token can't be read from {token_file}: {error.strerror}") from error
     except ValueError:
         raise click.UsageError(f"--url needs a URL like http://127.0.0.1:8080, not {shown!r}") from None
+    try:
+        token = user_files.read_token(token_file) if token_file is not None else ""
+    except OSError as error:
+        raise click.UsageError(f"the token can't be read from {token_file}: {error.strerror}") from error
+    except user_files.FileError as error:
+        raise click.UsageError(str(error)) from None
     kind = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
     connect = functools.partial(kind, host, port, timeout=_PATIENCE)
     return Running(f"the operator at {shown}", connect, parts.path.rstrip("/"), token)

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import click
 
+from opkit import user_files
 from opkit.cli.failure import Failure
 from opkit.doors.address import Address, is_loopback, parse_address, parse_url
 from opkit.processes.membership import this_one
@@ -168,7 +169,7 @@ def _metrics(address: str | None, certificates: str | None) -> Iterator[_Asked]:
         raise ValueError("--metrics-tls only works with --metrics ADDRESS")
     if address is not None:
         if importlib.util.find_spec("prometheus_client") is None:
-            raise ValueError("--metrics needs prometheus-client: pip install 'opkit-k8s[metrics]'")
+            raise ValueError("--metrics needs prometheus-client: pip install prometheus-client")
         folder = Path(certificates) if certificates is not None else None
         yield _Asked("--metrics", parse_address(address, "--metrics"), lambda shown: shown.metrics(), folder)
 
@@ -209,7 +210,7 @@ def _state(
 
 def _read_token(file: str) -> str:
     try:
-        token = Path(file).read_text(encoding="utf-8").strip()
+        token = user_files.read_token(file)
     except OSError as error:
         raise ValueError(f"the token can't be read from {file}: {error.strerror}") from error
     if not token:

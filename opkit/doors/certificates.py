@@ -12,8 +12,11 @@ import contextlib
 import dataclasses
 import logging
 import ssl
+import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
+
+from opkit import user_files
 
 logger = logging.getLogger("opkit.doors")
 
@@ -52,13 +55,13 @@ class Certificates:
         reads.total += 1
         try:
             certificate, key = self._folder / "tls.crt", self._folder / "tls.key"
-            held = certificate.read_bytes(), key.read_bytes()
+            held = user_files.read_bytes(certificate), user_files.read_bytes(key)
             if held == self._read:
                 return self._newest
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.minimum_version = ssl.TLSVersion.TLSv1_2
-            # Without a question for a password, which nobody would answer.
-            context.load_cert_chain(certificate, key, password="")
+            context = _context(certificate, key)
+        except user_files.FileError as error:
+            reads.errors += 1
+            raise OSError(str(error)) from None
         except OSError:
             reads.errors += 1
             raise
@@ -90,3 +93,22 @@ class Certificates:
         while True:
             await asyncio.sleep(_INTERVAL)
             self.look()
+
+
+def _context(certificate: Path, key: Path) -> ssl.SSLContext:
+    """Return a server context for a pair of PEM files in any encoding that `user_files` reads."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    try:
+        # The empty password keeps OpenSSL from prompting for one.
+        context.load_cert_chain(certificate, key, password="")
+    except ssl.SSLError:
+        texts = {path.name: user_files.read_text(path).encode() for path in (certificate, key)}
+        if all(texts[path.name] == user_files.read_bytes(path) for path in (certificate, key)):
+            raise
+        # OpenSSL reads only files, and no UTF-16. Copies are a fallback: a pod may have no writable directory.
+        with tempfile.TemporaryDirectory(prefix="opkit-") as folder:
+            for name, text in texts.items():
+                Path(folder, name).write_bytes(text)
+            context.load_cert_chain(Path(folder, certificate.name), Path(folder, key.name), password="")
+    return context

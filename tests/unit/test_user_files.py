@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from opkit import limits
-from opkit.user_files import FileError, read_documents, read_text
+from opkit.user_files import FileError, read_documents, read_text, read_token
 
 ENCODINGS = {
     "utf-8": lambda text: text.encode(),
@@ -134,3 +134,10 @@ def test_alias_limits(file, anchor, use, allowed, limit):
     assert rest == [first] * allowed
     with pytest.raises(FileError, match=f"the limit is {limit}"):
         read(allowed + 1)
+
+
+def test_a_token_is_one_line(file):
+    assert read_token(file(" hunter2\r\n\r\n".encode("utf-16"))) == "hunter2"
+    with pytest.raises(FileError, match="several lines") as caught:
+        read_token(file("hunter2\nhunter3\n"))
+    assert "hunter" not in str(caught.value)

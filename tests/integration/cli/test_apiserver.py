@@ -91,3 +91,16 @@ def test_options_are_checked():
     """A port is a number, what is applied exists: status 2."""
     for args in (["--port", "99999"], ["--apply", "/does/not/exist"]):
         assert CliRunner().invoke(apiserver, args).exit_code == 2
+
+
+def test_a_state_file_serves_one_process_at_a_time(start, tmp_path):
+    """The second process is rejected, and the lock ends with the first, even if that is killed."""
+    first = start("--data", tmp_path / "state")
+    result = CliRunner().invoke(apiserver, ["--data", str(tmp_path / "state")])
+    assert result.exit_code == 1 and "is in use by another process" in result.output
+    first.kill()
+    first.wait()
+    second = start("--data", tmp_path / "state")
+    second.terminate()
+    assert second.wait(10) == 0
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["kc", "state"]

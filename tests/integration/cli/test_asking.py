@@ -237,9 +237,10 @@ def test_an_object_has_a_name(opkit_command):
     assert [result.exit_code for result in results] == [2, 2] and not asked
 
 
-def test_a_token_comes_from_a_file(opkit_command, folder):
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_token_comes_from_a_file(opkit_command, folder, encoding):
     """And never from the command line, where others can read it."""
-    (folder / "token").write_text("secret\n")
+    (folder / "token").write_text("secret\r\n", encoding)
     with answering(200, {**FOUND, "objects": []}) as (url, asked):
         result = opkit_command("status", "--url", url, "--token-file", "token", "-o", "json")
     assert result.exit_code == 0 and json.loads(result.output)["operator"] == OPERATOR

@@ -89,3 +89,16 @@ def test_a_folder_without_a_pair_is_named(make_door, tmp_path, written, said):
 
     with pytest.raises(Unavailable, match=r"there is no usable tls\.crt and tls\.key in .*: " + said):
         asyncio.run(main())
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_files_may_be_saved_on_windows(make_door, write_pair, tmp_path, encoding):
+    written = write_pair(tmp_path)
+    for path in (tmp_path / "tls.crt", tmp_path / "tls.key"):
+        path.write_text(path.read_text(), encoding, newline="\r\n")
+
+    async def main():
+        async with opened(arrange([make_door("/a", certificates=tmp_path)])) as (address,):
+            assert await asyncio.to_thread(shown, address) == written
+
+    asyncio.run(main())

@@ -101,3 +101,38 @@ def test_folders_may_hold_anything_else(tmp_path):
     (tmp_path / "image.png").write_bytes(b"\x00\xff")
     (tmp_path / "shop.yaml").write_text(SHOP)
     assert [body["kind"] for body in manifests.load([tmp_path])] == ["Shop"]
+
+
+def test_items_of_a_typed_list_take_its_kind(tmp_path):
+    """The API returns lists whose items have neither apiVersion nor kind."""
+    path = tmp_path / "list.json"
+    path.write_text('{"apiVersion": "v1", "kind": "SecretList", "items": [{"metadata": {"name": "a"}}]}')
+    assert manifests.load([path]) == [{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}}]
+
+
+def test_objects_exported_from_another_cluster_can_be_applied(tmp_path):
+    """The file is what `kubectl get -o json > file` writes in PowerShell."""
+    (tmp_path / "shop.yaml").write_text(f"{DEFINITION}\n---\n{SHOP}")
+    exported = asyncio.run(manifests.apply(new_store(), manifests.load([tmp_path])))
+    exported[1]["metadata"] |= {"uid": "0f6c7a52-0d0e-4f0e-9d1c-2f0d8d1c7a52", "resourceVersion": "98765"}
+    text = json.dumps({"apiVersion": "v1", "kind": "List", "items": exported}, indent=4)
+    (tmp_path / "all.json").write_text(text, "utf-16", newline="\r\n")
+    store = new_store()
+    for _ in range(2):
+        applied = asyncio.run(manifests.apply(store, manifests.load([tmp_path / "all.json"])))
+        assert applied[1]["spec"] == {"size": 1, "color": "red"}
+
+
+@pytest.mark.parametrize(
+    ("text", "field"),
+    [
+        ("{apiVersion: 1, kind: Pod, metadata: {name: a}}", "apiVersion"),
+        ("{apiVersion: v1, kind: [Pod], metadata: {name: a}}", "kind"),
+        ("{apiVersion: v1, kind: Pod, metadata: {name: 2024}}", "metadata.name"),
+        ("{apiVersion: v1, kind: Pod, metadata: {name: a, namespace: no}}", "metadata.namespace"),
+    ],
+)
+def test_identifying_fields_must_be_strings(tmp_path, text, field):
+    (tmp_path / "bad.yaml").write_text(text)
+    with pytest.raises(manifests.ManifestError, match=f"document 1: {field} must be a string"):
+        manifests.load([tmp_path])

@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from opkit import limits
 from opkit.apiserver import manifests, state
 from opkit.errors import ApiError
 from opkit.json_yaml import load_all
@@ -220,3 +221,18 @@ def test_keeper_writes_changes_soon_and_at_the_end(tmp_path):
         assert b'"last"' in path.read_bytes()
 
     asyncio.run(main())
+
+
+def test_the_limits_on_input_do_not_apply_to_a_state_file(tmp_path, monkeypatch):
+    """Stored objects open whole, however large or deep they are."""
+    monkeypatch.setattr(limits, "FILE_BYTES", 100)
+    (tmp_path / "shop.yaml").write_text(f"{DEFINITION}\n---\n{SHOP}")
+    store, path = new_store(), tmp_path / "state"
+    asyncio.run(manifests.apply(store, load_all((tmp_path / "shop.yaml").read_text())))
+    state.save(path, store.version, store.all_records())
+    deep = "[" * 400 + json.dumps("x" * limits.BODY_BYTES) + "]" * 400
+    path.write_text(path.read_text().replace('"red"', deep))
+    restored = new_store(is_empty=True)
+    state.load(path, restored)
+    (shop,) = [record.body() for kind, record in restored.all_records() if kind.plural == "shops"]
+    assert json.dumps(shop["spec"]["color"]) == deep
