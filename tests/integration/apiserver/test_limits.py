@@ -27,11 +27,12 @@ CRD = {
 WIDGETS = "/apis/example.com/v1/namespaces/default/widgets"
 HANDLERS = """
 import json
+import os
 import opkit
 
 @opkit.reconcile("example.com", "v1", "widgets")
 def reconcile(spec, patch):
-    print("reconciled", len(json.dumps(dict(spec))))
+    os.write(1, b"reconciled %d\\n" % len(json.dumps(dict(spec))))
     patch.status["copy"] = dict(spec) if "a" in spec else None
 """
 
