@@ -8,9 +8,12 @@ Backlogs: a work queue that several processes share, kept by PostgreSQL, Redis o
     memory_engine         in this process: for tests, and as the shortest example of an engine
     postgres_engine       PostgreSQL 13 and newer
     postgres_connections  its connections, and what their errors mean
+    postgres_session      opening one connection, also through a pooler
+    postgres_url          URLs as libpq reads them
     postgres_statements   its tables, and all that is asked of them
     redis_engine          Redis 6.2 and newer, and Valkey
     redis_connections     its connections, and what their errors mean
+    redis_url             URLs as redis-cli reads them
     redis_scripts         what runs inside of it
     texts                 entries as engines store them
 """
@@ -57,11 +60,11 @@ __all__ = [
 
 def postgres(url: str, *, name: str = "opkit") -> Backlog:
     """
-    A backlog in PostgreSQL 13 or newer. Needs `opkit-k8s[postgres]`.
+    Return a backlog in PostgreSQL 13 or newer. Needs asyncpg, which the `postgres` extra installs.
 
-    `url` is as psql takes it, `postgresql://user:password@host:5432/database`. `name` is the schema that its tables are
-    in, made if it is missing: one for each operator and cluster. It can't be reached through PgBouncer in transaction
-    mode. Raises `BacklogError` if the driver is not installed.
+    `url` is a URL that psql accepts, such as `postgresql://user:password@host:5432/database`. `name` is the schema of
+    the tables, which is created if it is missing; use one for each operator and cluster. PgBouncer must be in session
+    mode. Raises `BacklogError` if the driver is missing, or if the URL is invalid or can't be honored.
     """
     from opkit.backlog.postgres_engine import PostgresBacklog
 
@@ -70,10 +73,11 @@ def postgres(url: str, *, name: str = "opkit") -> Backlog:
 
 def redis(url: str, *, name: str = "opkit") -> Backlog:
     """
-    A backlog in Redis 6.2 or newer, or in Valkey. Needs `opkit-k8s[redis]`.
+    Return a backlog in Redis 6.2 or newer, or in Valkey. Needs redis-py, which the `redis` extra installs.
 
-    `url` is as redis-cli takes it, `redis://:password@host:6379/0`, or `rediss://` for TLS. `name` stands before all of
-    its keys: one for each operator and cluster. Raises `BacklogError` if the driver is not installed.
+    `url` is a URL that redis-cli accepts, such as `redis://:password@host:6379/0`, or `rediss://` for TLS. `name` is
+    the prefix of the keys; use one for each operator and cluster. Raises `BacklogError` if the driver is missing or the
+    URL is invalid.
     """
     from opkit.backlog.redis_engine import RedisBacklog
 
@@ -89,10 +93,11 @@ def memory() -> Backlog:
 
 def from_url(url: str, *, name: str = "opkit") -> Backlog:
     """The backlog that a URL means, as `opkit run --queue` takes it. Raises `BacklogError` for any other URL."""
+    url = url.strip()
     scheme = url.partition("://")[0]  # the rest may be unreadable, and has to be told without its password
     if scheme in ("postgres", "postgresql"):
         return postgres(url, name=name)
-    if scheme in ("redis", "rediss", "valkey", "valkeys"):
+    if scheme.lower() in ("redis", "rediss", "valkey", "valkeys"):
         return redis(url, name=name)
     # Anything but a scheme may contain a password, as libpq's `host=... password=...` does.
     problem = f"{scheme}:// is no queue" if re.match(r"[\w+.-]+://", url) else "the address is not a URL"

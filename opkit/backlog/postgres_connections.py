@@ -8,16 +8,18 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import ssl
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
-from urllib.parse import urlsplit
 
 import asyncpg
 
+from opkit.backlog import postgres_session, postgres_url
 from opkit.backlog import postgres_statements as sql
 from opkit.errors import BacklogError, BacklogUnavailable
+from opkit.flow.workqueue.backlog import WritesRejectedError
 
 PATIENCE = 10.0
 """Seconds after which a server that does not answer is away."""
@@ -30,19 +32,26 @@ _AWAY = (
     asyncpg.OperatorInterventionError,
     asyncpg.InsufficientResourcesError,
     asyncpg.TransactionRollbackError,
-    asyncpg.ReadOnlySQLTransactionError,
     asyncpg.InterfaceError,
     asyncpg.InternalClientError,
     OSError,
 )
-"""Errors that pass by themselves; a server that only reads is a standby, and another one leads soon."""
+"""Errors that pass by themselves."""
 
 _ADVICE = {
     asyncpg.InvalidAuthorizationSpecificationError: "correct user and password in the queue's URL",
     asyncpg.InvalidCatalogNameError: "create it, or correct the queue's URL",
     asyncpg.InsufficientPrivilegeError: "grant the queue's user CREATE on the database, or all rights on the schema",
     ssl.SSLCertVerificationError: "name the authority in the queue's URL: sslrootcert=FILE",
-    asyncpg.ProtocolViolationError: "the queue needs PostgreSQL itself, not PgBouncer",
+    asyncpg.UndefinedObjectError: "correct the parameters in the queue's URL",
+}
+# PgBouncer reports all its errors as protocol violations, including temporary ones.
+_POOLER_ADVICE = {
+    "authentication failed": _ADVICE[asyncpg.InvalidAuthorizationSpecificationError],
+    "no such user": _ADVICE[asyncpg.InvalidAuthorizationSpecificationError],
+    "no such database": "add it to PgBouncer's [databases], or correct the queue's URL",
+    "unsupported startup parameter": "remove it from the queue's URL, or add it to ignore_startup_parameters",
+    "SSL required": "set sslmode=require in the queue's URL",
 }
 
 
@@ -50,7 +59,8 @@ class Connections:
     """Those of one client to the schema of one backlog."""
 
     def __init__(self, url: str, name: str, hear: Callable[[str | None], None]) -> None:
-        self._url, self._name = url, name
+        self._target, self._name = postgres_url.parse(url), name
+        self._where = self._target.name
         self._hear = hear
         """Told what other clients say; `None`: something may have been missed."""
         self._idle: list[Any] = []
@@ -62,6 +72,8 @@ class Connections:
 
     async def open(self) -> None:
         """Connect, and make the tables if they are missing."""
+        async with self._told():
+            await postgres_session.check_pooler(self._target, PATIENCE)
         async with self._use() as connection:
             try:
                 version = await connection.fetchval(sql.READ_LAYOUT)
@@ -151,20 +163,7 @@ class Connections:
 
     async def _connect(self) -> Any:
         settings = {**sql.SETTINGS, "search_path": _quoted(self._name), "statement_timeout": f"{PATIENCE:g}s"}
-        try:
-            connection = await asyncpg.connect(self._url, server_settings=settings)
-        except ValueError as error:
-            if isinstance(error, OSError):
-                raise
-            # Its text may have a part of the password.
-            raise BacklogError(
-                "the queue's URL can't be read: it is postgresql://user:password@host:5432/database, with %40 for an @ "
-                "in the password"
-            ) from None
-        if (version := connection.get_server_version()).major < 13:
-            connection.terminate()
-            raise BacklogError(f"{self._where} is PostgreSQL {version.major}: the queue needs 13 or newer")
-        return connection
+        return await postgres_session.connect(self._target, PATIENCE, settings)
 
     @contextlib.asynccontextmanager
     async def _told(self) -> AsyncIterator[None]:
@@ -175,8 +174,14 @@ class Connections:
         except TimeoutError:
             self._drop_idle()
             raise BacklogUnavailable(f"{self._where} does not answer for {PATIENCE:g} s") from None
+        except (asyncpg.ReadOnlySQLTransactionError, asyncpg.TargetServerAttributeNotMatched) as error:
+            # New connections may reach another server.
+            self._drop_idle()
+            if self._listener is not None:
+                self._listener.terminate()
+            raise WritesRejectedError(f"{self._where} {_read_only(error)}") from error
         except (asyncpg.PostgresError, *_AWAY) as error:
-            advice = next((text for kind, text in _ADVICE.items() if isinstance(error, kind)), None)
+            advice = _advice(error)
             if advice is None and isinstance(error, _AWAY):
                 self._drop_idle()
                 raise BacklogUnavailable(f"{self._where} can't be reached: {_line(error)}") from error
@@ -188,13 +193,17 @@ class Connections:
         while self._idle:
             self._idle.pop().terminate()
 
-    @property
-    def _where(self) -> str:
-        """The server, without what is secret."""
-        netloc = urlsplit(self._url).netloc
-        host = netloc.rpartition("@")[2]
-        # With a later @, what was parsed as the host may be a part of the password.
-        return f"PostgreSQL at {host}" if host and netloc.count("@") == self._url.count("@") else "PostgreSQL"
+
+def _read_only(error: Exception) -> str:
+    if re.search("standby|read-only", str(error)) and isinstance(error, asyncpg.TargetServerAttributeNotMatched):
+        return "has no host that matches target_session_attrs; the queue writes, so set it to read-write"
+    return "is read-only; connect to the primary, or turn off default_transaction_read_only"
+
+
+def _advice(error: BaseException) -> str | None:
+    if isinstance(error, asyncpg.ProtocolViolationError):
+        return next((text for words, text in _POOLER_ADVICE.items() if words in str(error)), None)
+    return next((text for kind, text in _ADVICE.items() if isinstance(error, kind)), None)
 
 
 def _line(error: BaseException) -> str:

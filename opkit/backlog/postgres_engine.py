@@ -66,7 +66,7 @@ class PostgresBacklog:
         try:
             from opkit.backlog.postgres_connections import Connections
         except ModuleNotFoundError:
-            raise BacklogError("a queue in PostgreSQL needs asyncpg: pip install 'opkit-k8s[postgres]'") from None
+            raise BacklogError("a queue in PostgreSQL needs asyncpg: pip install asyncpg") from None
         if not 0 < len(name.encode()) < 64:
             raise BacklogError(f"a queue in PostgreSQL has a name of 1 to 63 letters, not {name!r}")
         self._connections = Connections(url, name, self._hear)
@@ -79,6 +79,7 @@ class PostgresBacklog:
         await self._connections.close()
 
     async def identity(self) -> str:
+        await self._connections.fetch(sql.CHECK_WRITABLE)
         while not (rows := await self._connections.fetch(sql.IDENTITY)):
             await self._connections.fetch(sql.MARK)
         return str(rows[0][0])

@@ -17,7 +17,6 @@ SILENCE = 5.0
 """Seconds without a word after which the listening connection may be broken, which no one would tell."""
 
 SETTINGS = {
-    "application_name": "opkit",
     "default_transaction_isolation": "read committed",
     "enable_seqscan": "off",
     "jit": "off",
@@ -52,6 +51,9 @@ CREATE SEQUENCE IF NOT EXISTS tokens;
 CREATE UNLOGGED TABLE IF NOT EXISTS starts (id int PRIMARY KEY, marker text NOT NULL);
 CREATE TABLE IF NOT EXISTS layout AS SELECT {LAYOUT} AS version;
 """
+
+# Changes nothing, but fails on a read-only server.
+CHECK_WRITABLE = "DELETE FROM entries WHERE false"
 
 # A marker lies in each table, so that whoever empties one of them removes it.
 IDENTITY = """

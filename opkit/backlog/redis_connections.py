@@ -31,8 +31,10 @@ from redis.exceptions import (
     TryAgainError,
 )
 
+from opkit.backlog import redis_url
 from opkit.backlog.redis_scripts import FORMAT, SCRIPT, UNKNOWN_FORMAT
 from opkit.errors import BacklogError, BacklogUnavailable
+from opkit.flow.workqueue.backlog import WritesRejectedError
 
 logger = logging.getLogger("opkit.backlog")
 
@@ -42,10 +44,29 @@ TIMEOUT = 10.0
 _PAUSE = 0.2
 """Seconds between two tries to hear of news again."""
 
-_TEMPORARY = (ClusterDownError, OutOfMemoryError, ReadOnlyError, TryAgainError)
-_TEMPORARY_WORDS = ("BUSY", "MISCONF", "NOREPLICAS", "-OOM", "-READONLY")
-"""Answers of a server that can't write now: it is full or busy, or has become a replica. Older ones give them within a
-text of their own."""
+# Older servers wrap the code of an error in a script in their own text.
+_NO_WRITES = {
+    (ReadOnlyError, "-READONLY"): "connect to the primary",
+    (OutOfMemoryError, "-OOM"): "free memory, or raise maxmemory",
+    ((), "MISCONF"): "repair its persistence",
+    ((), "NOREPLICAS"): "restore its replicas, or lower min-replicas-to-write",
+}
+"""The classes and codes of errors that reject writes, with their fixes."""
+
+
+def _client(url: str) -> Redis:
+    # A request that is sent twice would take entries that nobody runs, so only the caller retries.
+    client: Redis = Redis.from_url(
+        url, protocol=2, retry=Retry(NoBackoff(), 0), socket_connect_timeout=TIMEOUT, socket_timeout=TIMEOUT
+    )
+    pool = client.connection_pool
+    pool.connection_class(**pool.connection_kwargs)  # rejects unknown options
+    return client
+
+
+def _text(error: Exception) -> str:
+    """Return the message of an error without the arguments that Redis echoes, which may include the password."""
+    return re.split(", with args beginning with| script: ", str(error))[0].rstrip(".")
 
 
 @contextlib.contextmanager
@@ -67,23 +88,13 @@ class Connections:
     def __init__(self, url: str, name: str, tell: Callable[[str | None], None]) -> None:
         self._name, self._tell = f"{{{name}}}", tell
         try:
-            if re.match(r"(?!unix:)\w+://[^/?#]*(/[^?]*|\?[^=]*|#.*)@", url):
-                raise ValueError("the driver would use a part of the password as the host, and quote it")
-            # A request that is sent twice would take entries for nobody, so that the caller alone tries again.
-            self._client = Redis.from_url(
-                re.sub("^valkey", "redis", url),
-                protocol=2,
-                retry=Retry(NoBackoff(), 0),
-                socket_connect_timeout=TIMEOUT,
-                socket_timeout=TIMEOUT,
-            )
-            pool = self._client.connection_pool
-            pool.connection_class(**pool.connection_kwargs)  # options that there are not are found out only now
+            self._clients = [_client(reading) for reading in redis_url.readings(url)]
         except (TypeError, ValueError):  # its text may have a part of the password
             raise BacklogError(
                 "the queue's URL can't be read: it is redis://user:password@host:6379/0, with %40 for an @ in the "
                 "password"
             ) from None
+        self._client = self._clients[0]
         options = self._client.connection_pool.connection_kwargs
         self._where = f"Redis at {options.get('path') or options.get('host', 'localhost')}"
         if "path" not in options:
@@ -97,6 +108,7 @@ class Connections:
         """Connect, and hear of news from now on."""
         try:
             async with self._told():
+                await self._authenticate()
                 await self._check_server()
                 await self.run("check")
                 channel = await self._subscribe()
@@ -105,6 +117,19 @@ class Connections:
             raise
         self._hears.set()
         self._listener = asyncio.create_task(self._listen(channel), name="opkit backlog news")
+
+    async def _authenticate(self) -> None:
+        """Choose the reading of the URL whose credentials the server accepts. The last one needs no test."""
+        for client in self._clients:
+            self._client, self._script = client, client.register_script(SCRIPT)
+            if client is self._clients[-1]:
+                return
+            try:
+                with contextlib.suppress(NoPermissionError):
+                    await client.execute_command("PING")
+                return
+            except AuthenticationError:
+                await client.aclose()
 
     async def close(self) -> None:
         """Disconnect."""
@@ -135,7 +160,7 @@ class Connections:
                 if isinstance(answer, Exception):
                     raise answer
         # Where nobody may ask for it, each break of a connection may have been a start.
-        started = server["run_id"] if isinstance(server, dict) else self._breaks
+        started = server.get("run_id", self._breaks) if isinstance(server, dict) else self._breaks
         return f"{mark.decode()}-{started}"
 
     async def hears(self) -> None:
@@ -203,31 +228,35 @@ class Connections:
             raise BacklogUnavailable(f"{self._where} does not answer for {TIMEOUT:g} s") from None
         except (AuthenticationError, NoPermissionError) as error:
             raise BacklogError(
-                f"{self._where} refuses the queue: {error}; give a user who may use it in the URL, as in "
+                f"{self._where} refuses the queue: {_text(error)}; give a user who may use it in the URL, as in "
                 "redis://user:password@host"
             ) from error
         except (RedisError, OSError) as error:
-            text = str(error)
+            text = _text(error)
             if text.startswith(UNKNOWN_FORMAT):
                 raise BacklogError(
                     f"the queue {self._name[1:-1]!r} in {self._where} has format version {text.partition(' ')[2]}, "
                     f"but this opkit supports only version {FORMAT}: upgrade to the newer opkit that wrote it, or use "
                     "another queue name"
                 ) from None
-            passes = isinstance(error, _TEMPORARY) or any(word in text for word in _TEMPORARY_WORDS)
-            if isinstance(error, ResponseError) and not passes:
-                raise BacklogError(f"{self._where} refuses the queue: {text}") from error
-            # After a failover, the name may lead to another server.
-            await self._client.connection_pool.disconnect(inuse_connections=False)
+            fix = next((fix for (kind, code), fix in _NO_WRITES.items() if isinstance(error, kind) or code in text), "")
+            is_temporary = fix or isinstance(error, (ClusterDownError, TryAgainError)) or "BUSY" in text
+            if isinstance(error, ResponseError) and not is_temporary:
+                raise BacklogError(f"{self._where} refuses the queue: {text}") from None
+            # After a failover, the name may lead to another server. A full server would only briefly gain memory.
+            if "maxmemory" not in text:
+                await self._client.connection_pool.disconnect(inuse_connections=False)
+            if fix:
+                raise WritesRejectedError(f"{self._where} rejects writes: {text}; {fix}") from error
             raise BacklogUnavailable(f"{self._where} can't be used now: {text}") from error
 
     async def _check_server(self) -> None:
         """Refuse a server that is too old, and warn of one that loses entries by its settings."""
         try:
             facts = await self._client.info()
-        except NoPermissionError:
-            return  # not everybody may ask
-        version = str(facts["redis_version"])
+        except ResponseError:
+            return  # INFO is denied or renamed; any other problem also fails the next command
+        version = str(facts.get("redis_version", "6.2"))
         if tuple(int(part) for part in version.split(".")[:2]) < (6, 2):
             raise BacklogError(f"{self._where} is version {version}: the queue needs Redis 6.2 or newer, or Valkey")
         policy = str(facts.get("maxmemory_policy", ""))

@@ -97,7 +97,7 @@ class RedisBacklog:
         try:
             from opkit.backlog.redis_connections import Connections
         except ImportError:
-            raise BacklogError("a queue in Redis needs redis-py: pip install 'opkit-k8s[redis]'") from None
+            raise BacklogError("a queue in Redis needs redis-py: pip install redis") from None
         if not name or "}" in name:
             raise BacklogError(f"a queue in Redis has a name without braces, not {name!r}")
         self._connections = Connections(url, name, self._hear)

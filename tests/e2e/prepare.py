@@ -84,6 +84,11 @@ def installed_postgres() -> Path | None:
     return Path(initdb).resolve().parent if initdb else None
 
 
+def installed_pgbouncer() -> str | None:
+    """Return this machine's PgBouncer, which Debian puts into /usr/sbin."""
+    return shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
+
+
 def configured_controller_manager() -> str | None:
     """Return kube-controller-manager from KUBEBUILDER_ASSETS, if it is there."""
     folder = configured_assets()
@@ -173,6 +178,7 @@ RECIPES = {
             "This needs Debian; Debian 12 has kubectl 1.20.",
         ),
         debian("postgresql", installed_postgres),
+        debian("pgbouncer", installed_pgbouncer),
         debian("redis-server", lambda: shutil.which("redis-server")),
         debian("prometheus", lambda: shutil.which("promtool") and shutil.which("prometheus")),
         debian("chromium", lambda: shutil.which("chromium")),

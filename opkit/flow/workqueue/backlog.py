@@ -15,11 +15,16 @@ import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
+from opkit.errors import BacklogUnavailable
 from opkit.flow.workqueue.requests import RESYNC_ONLY, Request, merge
 from opkit.triggers import Trigger
 
 PATIENCE = 5
 """The run of an entry has never come to an end so many times in a row: it may be what ends its workers."""
+
+
+class WritesRejectedError(BacklogUnavailable):
+    """Report an engine that responds but does not accept writes, such as a standby."""
 
 
 class Place(NamedTuple):
@@ -167,6 +172,8 @@ class Backlog(Protocol):
         """
         Which data these are. Another answer than before means that entries may have been lost: the engine was emptied,
         restored, or restarted without all that it had confirmed.
+
+        This is also the readiness check: raise `BacklogUnavailable` while the engine rejects writes.
         """
 
     async def put(self, entries: Sequence[Entry]) -> None:

@@ -10,16 +10,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import logging
 import math
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 from opkit.clock import Clock
 from opkit.errors import BacklogError, BacklogUnavailable
 from opkit.flow.leadership.lead import Lead
 from opkit.flow.observe.meters import BacklogMeter
-from opkit.flow.workqueue.backlog import PATIENCE, Backlog, End, Entry, Hold, Taken, moved
+from opkit.flow.workqueue.backlog import PATIENCE, Backlog, End, Entry, Hold, Taken, WritesRejectedError, moved
 from opkit.flow.workqueue.outbox import Ends, Outbox
 
 logger = logging.getLogger("opkit.backlog")
@@ -38,6 +39,8 @@ _COUNTS = 15.0
 
 # Seconds between two warnings of an engine that comes and goes.
 _WORDS = 60.0
+
+T = TypeVar("T")
 
 Step = Callable[[], Awaitable[None]]
 """One turn of something that goes on for ever. Raises `BacklogError`."""
@@ -108,24 +111,39 @@ class Exchange:
         self._takers: set[asyncio.Task[None]] = set()
         self.error = "it has not answered yet"
         """Why the engine can't be used at the moment; empty while it can."""
-        self._is_told = False
-        self._next_word = -math.inf
+        # By whether the cause is rejected writes, which is logged even if the outage began with a lost connection.
+        self._logged: set[bool] = set()
+        self._next_warning = {False: -math.inf, True: -math.inf}
+        self._failed_senders: set[Step] = set()
 
     # From the beginning to the end.
 
     async def run(self) -> None:
         """Connect, and do what is to be done, until cancelled. Raises `BacklogError` if the engine refuses."""
-        while True:
-            try:
-                await self._backlog.open()
-                self._identity = await self._backlog.identity()
-                break
-            except BacklogUnavailable as error:
-                await self._fail(error)
+        await self._when_available(self._backlog.open)
+        self._identity = await self._when_available(self._backlog.identity)
         self._answered()
         self._opened.set()
-        steps = [self.outbox.send, self._ends.send, self._look]
-        await asyncio.gather(*map(self._repeat, steps + [self._count] * self._watches))
+        steps: list[Step] = [functools.partial(self._send, sender) for sender in (self.outbox.send, self._ends.send)]
+        await asyncio.gather(*map(self._repeat, [*steps, self._look] + [self._count] * self._watches))
+
+    async def _when_available(self, call: Callable[[], Awaitable[T]]) -> T:
+        while True:
+            try:
+                return await call()
+            except BacklogUnavailable as error:
+                await self._fail(error)
+
+    async def _send(self, sender: Step) -> None:
+        """Run a sender, and record whether its writes fail: successful reads do not end such an outage."""
+        try:
+            await sender()
+        except Exception:
+            self._failed_senders.add(sender)
+            raise
+        if sender in self._failed_senders:
+            self._failed_senders.remove(sender)
+            self._look_now.set()
 
     def serve(self, fill: Step) -> None:
         """Let a queue fetch what it wants, until `leave`."""
@@ -178,9 +196,10 @@ class Exchange:
 
     async def _fail(self, error: BacklogError, unknown: Exception | None = None) -> None:
         """Say it once until it is over; once a minute, if it comes and goes. What is `unknown` is shown whole."""
-        now = self._clock.now()
-        if not self._is_told and now >= self._next_word:
-            self._is_told, self._next_word = True, now + _WORDS
+        now, cause = self._clock.now(), isinstance(error, WritesRejectedError)
+        if not self._logged & {cause, True} and now >= self._next_warning[cause]:
+            self._logged.add(cause)
+            self._next_warning[cause] = now + _WORDS
             why = str(error).rstrip(".")
             logger.warning(
                 "The shared queue can't be used: %s. Trying until it works; nothing is lost.", why, exc_info=unknown
@@ -191,8 +210,8 @@ class Exchange:
 
     def _answered(self) -> None:
         self.error, self.outbox.is_away = "", False
-        if self._is_told:
-            self._is_told = False
+        if self._logged:
+            self._logged.clear()
             logger.info("The shared queue works again.")
 
     # Taking, and giving back.
@@ -272,6 +291,8 @@ class Exchange:
         for entry in await self._backlog.reclaim(self._delay_of):
             self._tell_return(entry)
         identity = await self._backlog.identity()
+        if self._failed_senders:
+            return
         self._answered()  # first: while it counts as away, the outbox refuses what is put again
         if identity != self._identity or self.outbox.has_refused:
             self.outbox.has_refused = False

@@ -9,14 +9,16 @@ import os
 import pwd
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import time
 from pathlib import Path
 
 from opkit.testing.ports import free_port
-from tests.e2e.prepare import installed_postgres
+from tests.e2e.prepare import installed_pgbouncer, installed_postgres
 from tests.e2e.requirements import unpacked
+from tests.support.client import eventually
 
 PASSWORD = "nobody-may-see"
 
@@ -48,15 +50,53 @@ class PostgresServer:
     def url(self, *, user="opkit", password=PASSWORD, database="postgres"):
         return f"postgresql://{user}:{password}@127.0.0.1:{self._port}/{database}"
 
-    def _run(self, program, *arguments):
-        libraries = ":".join(str(path) for path in self._folder.glob("package/usr/lib/*-linux-*"))
+    @property
+    def port(self):
+        return self._port
+
+    @property
+    def folder(self):
+        """Return the directory of the Unix socket and of the data directory."""
+        return self._folder
+
+    @contextlib.contextmanager
+    def pgbouncer(self, mode):
+        """Run PgBouncer in front of this server, and yield its URL."""
+        if not (program := installed_pgbouncer()):
+            if not (package := self._folder / "pgbouncer").exists():
+                shutil.copytree(unpacked("pgbouncer"), package, symlinks=True)
+            program = package / "usr/sbin/pgbouncer"
+        port = free_port()
+        (self._folder / "users.txt").write_text(f'"opkit" "{PASSWORD}"\n')
+        (self._folder / "pgbouncer.ini").write_text(
+            f"[databases]\npostgres = host=127.0.0.1 port={self._port}\n"
+            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\npool_mode = {mode}\n"
+            "auth_type = scram-sha-256\nauth_file = users.txt\nserver_login_retry = 1\n"
+        )
+
+        def is_listening():
+            assert process.poll() is None, "PgBouncer did not start"
+            with socket.socket() as sock:
+                return sock.connect_ex(("127.0.0.1", port)) == 0
+
+        with subprocess.Popen([program, "-q", "pgbouncer.ini"], **self._process_options()) as process:
+            try:
+                eventually(is_listening)
+                yield self.url().replace(f":{self._port}/", f":{port}/")
+            finally:
+                process.kill()
+
+    def _process_options(self):
+        libraries = ":".join(str(path) for path in self._folder.glob("*/usr/lib/*-linux-*"))
         environment = {"PATH": os.environ["PATH"], "LC_ALL": "C", "LD_LIBRARY_PATH": libraries, "PGPASSWORD": PASSWORD}
         account = {} if self._user is None else {"user": self._user.pw_uid, "group": self._user.pw_gid}
+        return {"env": environment, "cwd": self._folder, **account}
+
+    def _run(self, program, *arguments):
         with (self._folder / "output").open("w+") as output:
             done = subprocess.run(
-                [program, *map(str, arguments)],
-                env=environment, cwd=self._folder, stdout=output, stderr=output, timeout=60, **account,
-            )  # fmt: skip
+                [program, *map(str, arguments)], stdout=output, stderr=output, timeout=60, **self._process_options()
+            )
             output.seek(0)
             text = output.read()
         assert done.returncode == 0, text
@@ -69,7 +109,12 @@ class PostgresServer:
         (self._folder / "password").chmod(0o644)
         how = ["--auth=scram-sha-256", f"--pwfile={self._folder / 'password'}", "--username=opkit", "--encoding=UTF8"]
         self._run(self._bin / "initdb", "--no-sync", *how, self._data)
-        settings = {**SETTINGS, "port": self._port, "listen_addresses": "127.0.0.1", "unix_socket_directories": ""}
+        settings = {
+            **SETTINGS,
+            "port": self._port,
+            "listen_addresses": "127.0.0.1",
+            "unix_socket_directories": self._folder,
+        }
         with (self._data / "postgresql.conf").open("a") as file:
             file.writelines(f"{name} = '{value}'\n" for name, value in settings.items())
 
@@ -101,6 +146,7 @@ class PostgresServer:
             time.sleep(0.01)
         # Its number may soon be another process's.
         (self._data / "postmaster.pid").unlink()
+        (self._folder / f".s.PGSQL.{self._port}.lock").unlink()
 
     @contextlib.contextmanager
     def frozen(self):

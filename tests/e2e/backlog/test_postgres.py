@@ -304,5 +304,5 @@ def test_the_driver_is_an_extra(monkeypatch):
     """Who has not installed it is told how."""
     monkeypatch.setitem(sys.modules, "asyncpg", None)
     monkeypatch.delitem(sys.modules, "opkit.backlog.postgres_connections")
-    with pytest.raises(BacklogError, match=r"needs asyncpg: pip install 'opkit-k8s\[postgres\]'"):
+    with pytest.raises(BacklogError, match=r"needs asyncpg: pip install asyncpg"):
         postgres("postgresql://localhost")

@@ -240,7 +240,8 @@ def test_refusals_say_what_to_do(tmp_path):
     refusals = {
         "redis://:secret@127.0.0.1:{port}": r"refuses the queue: .* as in redis://user:password@host$",
         "valkey://127.0.0.1:{port}": r"refuses the queue: .* as in redis://user:password@host$",
-        "redis://:sec/ret@127.0.0.1:{port}": r"^the queue's URL can't be read: .* %40 for an @ in the password$",
+        "redis://secret@127.0.0.1:{port}": r"refuses the queue: .* as in redis://user:password@host$",
+        "redis://:sec@/ret@127.0.0.1:{port}": r"^the queue's URL can't be read: .* %40 for an @ in the password$",
         "redis://:right@127.0.0.1:{port}/99": r"refuses the queue: DB index is out of range$",
     }
 
@@ -369,5 +370,50 @@ def test_without_the_driver(monkeypatch):
     monkeypatch.delitem(sys.modules, "opkit.backlog.redis_connections")
     monkeypatch.delattr(opkit.backlog, "redis_connections")
     monkeypatch.setitem(sys.modules, "redis.asyncio", None)
-    with pytest.raises(BacklogError, match=r"pip install 'opkit-k8s\[redis\]'"):
+    with pytest.raises(BacklogError, match=r"pip install redis"):
         opkit.backlog.redis("redis://127.0.0.1")
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "redis://p%2Fw%3F%23+=@",
+        "redis://p/w?#+=@",
+        "redis://:p/w?#+=@",
+        "REDIS://default:p%2Fw%3F%23%2B%3D@",
+        "valkey://worker:a%40b:c@",
+        "redis://worker:a@b:c@",
+        "redis://guest@",
+    ],
+)
+def test_urls_of_redis_cli(tmp_path, start):
+    """A word before the @ is the password, or else a user who needs none."""
+    rights = ("~*", "&*", "+@all")
+    users = ("--user", "worker", "on", ">a@b:c", *rights, "--user", "guest", "on", "nopass", *rights)
+
+    async def check():
+        async with opened(f"{start}127.0.0.1:{server.port}/3") as backlog:
+            await backlog.put([entry("a")])
+        async with opened(f"redis://worker:a%40b%3Ac@127.0.0.1:{server.port}?db=3") as backlog:
+            assert uids_of(await take(backlog)) == ["a"]
+
+    with redis_server(tmp_path, "--requirepass", "p/w?#+=", *users) as server:
+        asyncio.run(check())
+
+
+def test_info_and_config_may_be_renamed(tmp_path):
+    async def check():
+        async with opened(server.url) as backlog:
+            identity = await backlog.identity()
+            await hears(backlog, lambda: backlog.put([entry("a")]))
+            assert await backlog.identity() == identity
+
+    with redis_server(tmp_path, "--rename-command", "INFO", "", "--rename-command", "CONFIG", "") as server:
+        asyncio.run(check())
+
+
+def test_a_password_that_the_server_echoes_is_not_shown(tmp_path):
+    with redis_server(tmp_path, "--rename-command", "AUTH", "") as server:
+        with pytest.raises(BacklogError, match="unknown command") as caught:
+            asyncio.run(opkit.backlog.redis(server.url.replace("//", "//:hunter2@")).open())
+    assert "hunter2" not in str(caught.value)

@@ -9,7 +9,7 @@ from opkit import Registry
 from opkit.backlog import End, Hold
 from opkit.choices import Role
 from opkit.clock import LoopClock
-from opkit.errors import BacklogError
+from opkit.errors import BacklogError, BacklogUnavailable
 from opkit.flow.workqueue.outbox import Ends
 from opkit.testing.backlog_tools import entry
 from tests.unit.backlog.group import Group, add, settings
@@ -245,3 +245,24 @@ def test_a_failure_that_goes_on_is_told_once(group, runs, caplog):
     told = [record for record in caplog.records if "can't be used" in record.message]
     assert len(told) == 1
     assert told[0].exc_info[0] is ValueError
+
+
+def test_successful_reads_do_not_end_an_outage_of_writes(group, runs, caplog):
+    """A database with a full disk behaves like this."""
+    caplog.set_level("INFO", "opkit.backlog")
+    group.start("a")
+    group.advance(1)
+
+    async def rejected(entries):
+        raise BacklogUnavailable("the disk is full")
+
+    group.watcher.put = rejected
+    add(group, 1)
+    for _ in range(300):
+        group.advance(0.3)
+        assert group.operator.exchange.error == "the disk is full"
+    assert caplog.text.count("the disk is full") == 1 and "works again" not in caplog.text
+    del group.watcher.put
+    group.advance(3)
+    assert not group.operator.exchange.error and runs.names == ["s000"]
+    assert caplog.text.count("works again") == 1
