@@ -16,6 +16,9 @@ from opkit.safe_text import without_credentials
 LOOPBACK = "127.0.0.1"
 """Where a door is if no host is named: one that anybody can reach has to be asked for."""
 
+ALL_INTERFACES = "*"
+"""The host for every IPv4 and IPv6 address of the machine. `0.0.0.0` and `[::]` each mean one family."""
+
 # A host with colons stands in brackets, or its end could not be told from the port.
 _ADDRESS = r"(?:(?:\[(?P<six>[0-9A-Fa-f:.%\w]+)\]|(?P<host>[^\s:/\[\]]+))?:)?(?P<port>[0-9]{1,5})"
 
@@ -41,7 +44,7 @@ class Address(NamedTuple):
 
 
 def parse_address(text: str, option: str) -> Address:
-    """The address in `:8080`, `8080`, `host:8080` or `[::1]:8080`. Raises `ValueError` that names the option."""
+    """Parse `:8080`, `8080`, `host:8080`, `[::1]:8080` or `*:8080`. Raises `ValueError` that names the option."""
     found = re.fullmatch(_ADDRESS, text)
     if found is None or int(found["port"]) > 65535:
         shown = without_credentials(text)

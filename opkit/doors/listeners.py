@@ -13,12 +13,15 @@ import dataclasses
 import errno
 import itertools
 import logging
+import socket
+import ssl
 from collections.abc import AsyncIterator, Iterable, Sequence
 from pathlib import Path
 
+import aiohttp.typedefs
 import aiohttp.web
 
-from opkit.doors.address import Address
+from opkit.doors.address import ALL_INTERFACES, Address
 from opkit.doors.certificates import Certificates
 from opkit.doors.face import Door, Face
 from opkit.doors.lag import meter
@@ -114,11 +117,41 @@ async def _open(listener: Listener) -> AsyncIterator[Address]:
             context = certificates.context
             await stack.enter_async_context(certificates.renewing())
         runner = await stack.enter_async_context(answering([door.face for door in listener.doors]))
-        await aiohttp.web.TCPSite(runner, *listener.address, ssl_context=context).start()
+        await _site(runner, listener.address, context).start()
         address = listener.address._replace(port=runner.addresses[0][1])
         logger.info("Serving %s at %s.", listener.what, address)
         yield address
         logger.debug("No longer serving %s at %s.", listener.what, address)
+
+
+def _site(runner: aiohttp.web.AppRunner, address: Address, context: ssl.SSLContext | None) -> aiohttp.web.BaseSite:
+    """Return the site for an address. For all interfaces, one socket serves both families, so they share port 0 too."""
+    if address.host != ALL_INTERFACES:
+        return aiohttp.web.TCPSite(runner, *address, ssl_context=context)
+    if socket.has_dualstack_ipv6():
+        try:
+            both = socket.create_server(("::", address.port), family=socket.AF_INET6, dualstack_ipv6=True)
+        except OSError as error:
+            if error.errno == errno.EADDRINUSE:
+                raise
+            logger.debug("Cannot listen on IPv6, so port %s serves only IPv4: %s", address.port, error)
+        else:
+            return aiohttp.web.SockSite(runner, both, ssl_context=context)
+    return aiohttp.web.TCPSite(runner, "0.0.0.0", address.port, ssl_context=context)
+
+
+@aiohttp.web.middleware
+async def _log_failures(request: aiohttp.web.Request, handler: aiohttp.typedefs.Handler) -> aiohttp.web.StreamResponse:
+    """Log the traceback of a failed request. aiohttp's own logger is silent without `--debug`."""
+    try:
+        return await handler(request)
+    except Exception as error:
+        is_intended = isinstance(error, aiohttp.web.HTTPException) and error.status != 500
+        has_disconnected = request.transport is None or request.transport.is_closing()
+        if not is_intended and not (has_disconnected and isinstance(error, ConnectionError)):
+            # The encoded path cannot contain line breaks. The query is left out, since it may contain a token.
+            logger.exception("Request %s %s failed.", request.method, request.rel_url.raw_path)
+        raise
 
 
 @contextlib.asynccontextmanager
@@ -126,7 +159,7 @@ async def answering(faces: Iterable[Face]) -> AsyncIterator[aiohttp.web.AppRunne
     """A server for these faces, with what runs beside them. It listens nowhere yet."""
     faces = list(faces)
     # No face reads bodies, so nothing of any size is taken in.
-    app = aiohttp.web.Application(client_max_size=1024)
+    app = aiohttp.web.Application(client_max_size=1024, middlewares=[_log_failures])
     app[CLOSING] = closing = asyncio.Event()
 
     async def close(app: aiohttp.web.Application) -> None:

@@ -2,11 +2,16 @@
 
 import asyncio
 import contextlib
+import errno
+import logging
 import socket
 
 import aiohttp
 import pytest
+from aiohttp import web
 
+from opkit.doors.address import Address
+from opkit.doors.face import Door, Face
 from opkit.doors.lag import meter
 from opkit.doors.listeners import Unavailable, arrange, opened
 from opkit.testing.ports import free_port
@@ -102,3 +107,102 @@ def test_a_face_has_company_while_it_is_open(make_door):
         assert not meter.running.is_running
 
     asyncio.run(main())
+
+
+def reachable(door):
+    """Open a listener, and return the loopback addresses at which it responds."""
+
+    async def main():
+        found = set()
+        async with opened(arrange([door])) as (address,):
+            for host in ("127.0.0.1", "::1"):
+                with contextlib.suppress(aiohttp.ClientConnectorError):
+                    assert await ask(Address(host, address.port), "/a") == (200, "it")
+                    found.add(host)
+        return found
+
+    return asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("host", "expected"), [("*", {"127.0.0.1", "::1"}), ("0.0.0.0", {"127.0.0.1"}), ("::", {"::1"})]
+)
+def test_only_the_star_serves_both_ip_families(make_door, host, expected):
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        pytest.skip("needs IPv6 on loopback")
+    assert reachable(make_door("/a", address=(host, 0))) == expected
+
+
+@pytest.mark.parametrize(("method", "code"), [("__init__", errno.EAFNOSUPPORT), ("bind", errno.EADDRNOTAVAIL)])
+def test_the_star_serves_ipv4_where_ipv6_is_disabled(make_door, monkeypatch, method, code):
+    original = getattr(socket.socket, method)
+
+    def without_ipv6(self, *args, **options):
+        family = self.family if method == "bind" else options.get("family", args[0] if args else None)
+        if family == socket.AF_INET6:
+            raise OSError(code, "IPv6 is disabled")
+        return original(self, *args, **options)
+
+    monkeypatch.setattr(socket.socket, method, without_ipv6)
+    assert reachable(make_door("/a", address=("*", 0))) == {"127.0.0.1"}
+
+
+def test_the_star_fails_if_one_family_has_the_port_in_use(make_door):
+    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(Unavailable, match="in use"):
+        reachable(make_door("/a", address=("*", taken.getsockname()[1])))
+
+
+def serving(handler):
+    return opened(arrange([Door("--it", Address("127.0.0.1", 0), Face("it", (web.get("/a", handler),)))]))
+
+
+def errors(caplog):
+    return [record for record in caplog.records if record.name == "opkit.doors" and record.levelno >= logging.ERROR]
+
+
+@pytest.mark.parametrize(
+    ("error", "status"),
+    [
+        (NameError("Member"), 500),
+        (ConnectionResetError("by the database"), 500),
+        (web.HTTPInternalServerError(), 500),
+        (web.HTTPServiceUnavailable(), 503),
+        (web.HTTPNotFound(), 404),
+    ],
+)
+def test_a_500_is_logged_with_its_traceback(caplog, error, status):
+    async def fail(request):
+        raise error
+
+    async def main():
+        async with serving(fail) as (address,):
+            assert (await ask(address, "/a?token=secret"))[0] == status
+
+    asyncio.run(main())
+    expected = [("Request GET /a failed.", error)] if status == 500 else []
+    assert [(record.getMessage(), record.exc_info[1]) for record in errors(caplog)] == expected
+
+
+def test_a_client_that_disconnects_is_no_error(caplog):
+    ended = asyncio.Event()
+
+    async def stream(request):
+        response = web.StreamResponse()
+        await response.prepare(request)
+        try:
+            while True:
+                await response.write(b"line\n")
+                await asyncio.sleep(0.01)
+        finally:
+            ended.set()
+
+    async def main():
+        async with serving(stream) as (address,):
+            async with aiohttp.request("GET", f"http://{address}/a") as response:
+                assert await response.content.readline() == b"line\n"
+            await ended.wait()
+
+    asyncio.run(main())
+    assert errors(caplog) == []

@@ -11,6 +11,7 @@ from opkit.doors.address import Address, parse_address, parse_url
         ("8080", ("127.0.0.1", 8080), "127.0.0.1:8080"),
         (":8080", ("127.0.0.1", 8080), "127.0.0.1:8080"),
         ("0.0.0.0:8080", ("0.0.0.0", 8080), "0.0.0.0:8080"),
+        ("*:8080", ("*", 8080), "*:8080"),
         ("shop.example.com:0", ("shop.example.com", 0), "shop.example.com:0"),
         ("[::1]:8080", ("::1", 8080), "[::1]:8080"),
         ("[fe80::1%eth0]:8080", ("fe80::1%eth0", 8080), "[fe80::1%eth0]:8080"),
@@ -38,6 +39,7 @@ def test_what_is_no_address_is_told_with_its_option(text):
     [
         ("http://0.0.0.0:8080/live", (("0.0.0.0", 8080), "/live")),
         ("http://[::]:8080", (("::", 8080), "/healthz")),
+        ("http://*:8080", (("*", 8080), "/healthz")),
         ("http://:8080", (("127.0.0.1", 8080), "/healthz")),
         ("http://:0/healthz", (("127.0.0.1", 0), "/healthz")),
         ("http://localhost/healthz", (("localhost", 80), "/healthz")),
