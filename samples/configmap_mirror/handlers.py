@@ -17,8 +17,15 @@ CONFIGMAPS = ("v1", "configmaps")
 ENABLED = "mirror.example.com/enabled"
 NAMESPACES = "mirror.example.com/namespaces"
 SOURCE = "mirror.example.com/source-uid"
+SOURCE_NAMESPACE = "mirror.example.com/source-namespace"
 
 LOOK_AGAIN = 60
+
+
+# Owner references cannot cross namespaces, so a label leads from a changed or deleted copy to its original.
+@opkit.secondary(*CONFIGMAPS, of=CONFIGMAPS)
+def original_of(name: str, labels: dict[str, str]) -> tuple[str, str] | None:
+    return (labels[SOURCE_NAMESPACE], name) if SOURCE_NAMESPACE in labels else None
 
 
 # For `opkit generate rbac`: to reconcile them takes no more than to read and to patch them.
@@ -41,7 +48,7 @@ async def mirror(
             if existing is not None and existing.labels.get(SOURCE) != uid:
                 event("NotMirrored", f"There is another ConfigMap {name} in {target}.", type="Warning")
                 continue
-            await cluster.apply(copy_of(body, target))
+            await cluster.apply(copy_of(body, target), force=True)  # `force` reverts manual edits
         except opkit.NotFound:
             missing.add(target)
     if missing:
@@ -74,10 +81,11 @@ def wanted_namespaces(body: Body) -> set[str]:
 
 def copy_of(body: Body, namespace: str) -> dict[str, Any]:
     """The copy. It has none of the original's labels: with them, it would be mirrored in its turn."""
+    labels = {SOURCE: body.uid, SOURCE_NAMESPACE: body.namespace}
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": {"name": body.name, "namespace": namespace, "labels": {SOURCE: body.uid}},
+        "metadata": {"name": body.name, "namespace": namespace, "labels": labels},
         "data": body.get("data") or {},
         "binaryData": body.get("binaryData") or {},
     }

@@ -38,6 +38,15 @@ def test_follows_the_original(op, original):
     assert op.get("configmaps", "cm", "two")["data"] == {"a": "2"}
 
 
+def test_restores_edited_and_deleted_copies(op, original):
+    op.modify(("configmaps", "cm", "one"), {"data": {"a": "edited"}})
+    op.drain()
+    assert op.get("configmaps", "cm", "one")["data"] == {"a": "1"}
+    op.delete(("configmaps", "cm", "two"))
+    op.drain()
+    assert op.get("configmaps", "cm", "two")["data"] == {"a": "1"}
+
+
 def test_removes_what_is_not_wanted_any_more(op, original):
     """A namespace that is taken off the list loses its copy."""
     op.modify(original, {"metadata": {"annotations": {TARGETS: "one"}}})

@@ -52,6 +52,12 @@ def test_guards_its_index(op, shop):
     assert index(op)[0] == "# The shop"
 
 
+def test_reverts_an_edit_of_its_index(op, shop):
+    op.modify(("configmaps", "shop-index"), {"data": {"text": "edited"}})
+    op.drain()
+    assert index(op)[0] == "# The shop"
+
+
 def test_leaves_nothing_behind(op, shop):
     """Its host is free again before it goes."""
     op.delete(shop)

@@ -15,9 +15,8 @@ import opkit
 from opkit import Body
 
 
-# For `opkit generate rbac`, which does not know what this client is used for.
-@opkit.rbac("persistentvolumeclaims", verbs=["create", "get", "patch"])
-@opkit.reconcile("example.com", "v1", "disks")
+# With `owns`, a claim that changes or is deleted triggers its Disk, and `opkit generate` grants access to claims.
+@opkit.reconcile("example.com", "v1", "disks", owns=[("v1", "persistentvolumeclaims")])
 def claim(
     disk: Body,
     spec: dict[str, Any],

@@ -57,3 +57,17 @@ def test_gives_up_on_less_until_it_is_changed(op, core):
     op.modify(disk, {"spec": {"size": "2Gi"}})
     op.settle()
     assert op.calls("claim")[-1].outcome == "success"
+
+
+def test_claims_again_when_the_claim_is_deleted(op, core):
+    core.read_namespaced_persistent_volume_claim.side_effect = kubernetes.client.ApiException(status=404)
+    core.create_namespaced_persistent_volume_claim.return_value = claim("1Gi", "Pending")
+    op.add("disks", "data", spec={"size": "1Gi"})
+    op.drain()
+    ((_, body), _) = core.create_namespaced_persistent_volume_claim.call_args
+    created = op.add("persistentvolumeclaims", "data", metadata=body["metadata"], spec=body["spec"])  # as the mock did not
+    op.drain()
+    core.reset_mock()
+    op.delete(created)
+    op.drain()
+    core.create_namespaced_persistent_volume_claim.assert_called_once()

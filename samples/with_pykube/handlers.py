@@ -19,9 +19,8 @@ from opkit import Body
 ALPHABET = string.ascii_letters + string.digits
 
 
-# For `opkit generate rbac`, which does not know what this client is used for.
-@opkit.rbac("secrets", verbs=["create", "get"])
-@opkit.reconcile("example.com", "v1", "passwords")
+# With `owns`, a deleted Secret triggers its Password, and `opkit generate` grants access to Secrets.
+@opkit.reconcile("example.com", "v1", "passwords", owns=[("v1", "secrets")])
 def generate(
     password: Body,
     spec: dict[str, Any],

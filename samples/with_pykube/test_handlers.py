@@ -37,3 +37,15 @@ def test_leaves_a_password_that_is_there(op, secret):
     op.add("passwords", "db", spec={"length": 99})
     op.drain()
     secret.assert_not_called()
+
+
+def test_creates_a_deleted_secret_again(op, secret):
+    op.add("passwords", "db", spec={"length": 12})
+    op.drain()
+    ((_, body), _) = secret.call_args
+    created = op.add("secrets", "db", metadata=body["metadata"])  # the mock did not store it
+    op.drain()
+    secret.reset_mock()
+    op.delete(created)
+    op.drain()
+    secret.return_value.create.assert_called_once()

@@ -27,3 +27,12 @@ def test_says_how_many_are_ready(event_injector: Injector) -> None:
     op.drain()
     assert op.get(shop).status == {"replicas": 2}
     op.check_idempotent(shop)
+
+
+def test_reverts_manual_changes(event_injector: Injector) -> None:
+    op = event_injector(HANDLERS)
+    op.add("shops", "first", spec={"replicas": 2})
+    op.drain()
+    op.modify(("deployments", "first"), {"spec": {"replicas": 0}})
+    op.drain()
+    assert op.get("deployments", "first").spec["replicas"] == 2

@@ -1,4 +1,4 @@
-"""What each object gets in the cluster."""
+"""Keep a Deployment for each object."""
 
 from typing import Any
 
@@ -7,16 +7,18 @@ import opkit
 RESOURCE = ("example.com", "v1", "shops")
 
 
-# Called with the object as it is now: when it is new, when its spec has changed,
-# when somebody has changed its Deployment, and after a restart. So it says what
-# there should be, and can be called once more than needed at any time.
+# Called with the object's current state: when it is created, when its spec or its
+# Deployment changes, and after a restart. It may run at any time, so keep it
+# idempotent.
 @opkit.reconcile(*RESOURCE, owns=[("apps/v1", "deployments")])
 async def reconcile(
     shop: opkit.Body,
     patch: opkit.Patch,
     cluster: opkit.Cluster,
 ) -> None:
-    deployment = await cluster.apply(deployment_of(shop), owner=shop)
+    desired = deployment_of(shop)
+    # `force` takes back fields that someone else has changed, as `kubectl scale` does.
+    deployment = await cluster.apply(desired, owner=shop, force=True)
     patch.status["replicas"] = deployment.status.get("readyReplicas", 0)
 
 

@@ -1,4 +1,4 @@
-"""The custom resource: its definition is made of these classes."""
+"""The custom resource. opkit generates its CRD from these classes."""
 
 from typing import Annotated
 
@@ -7,14 +7,14 @@ from pydantic import BaseModel, Field
 
 
 class ShopSpec(BaseModel):
-    """What is wanted."""
+    """Desired state."""
 
     image: str = "registry.k8s.io/pause:3.10"
     replicas: Annotated[int, Field(ge=0, le=100)] = 1
 
 
 class ShopStatus(BaseModel):
-    """What there is."""
+    """Observed state."""
 
     replicas: int = 0
 

@@ -44,7 +44,7 @@ def test_it_has_all_that_an_operator_needs(project):
 
 def test_its_checks_pass(project):
     """Its tests, the plan, the generated files; and no line is longer than formatters make them."""
-    assert "2 passed" in run(project, "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio")
+    assert "3 passed" in run(project, "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio")
     assert "1 resource, 1 controller" in run(project, "opkit", "check")
     run(project, "opkit", "generate", "--check")
     assert max(len(line) for file in project.glob("*.py") for line in file.read_text().splitlines()) <= 88

@@ -48,7 +48,7 @@ def test_shown_handlers_compile(source):
 
 
 def test_the_readmes_example_works(event_injector):
-    """The first thing that the README shows makes what it says."""
+    """The first thing that the README shows creates its ConfigMap, and repairs it."""
     source = next(iter(blocks(ROOT / "README.md"))).values[0]
     with opkit.Registry().as_default() as registry:
         exec(compile(source, "<readme>", "exec"), {})
@@ -57,6 +57,12 @@ def test_the_readmes_example_works(event_injector):
     op.drain()
     assert op.get("configmaps", "home")["data"] == {"index.html": "<h1>Hello</h1>"}
     assert op.get(site).status == {"observedGeneration": 1}
+    op.modify(("configmaps", "home"), {"data": {"index.html": "edited"}})
+    op.drain()
+    assert op.get("configmaps", "home")["data"] == {"index.html": "<h1>Hello</h1>"}
+    op.delete(("configmaps", "home"))
+    op.drain()
+    assert op.exists("configmaps", "home")
 
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.name)

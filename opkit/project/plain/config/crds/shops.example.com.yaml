@@ -21,7 +21,7 @@ spec:
           type: object
           properties:
             spec:
-              description: What is wanted.
+              description: Desired state.
               type: object
               default: {}
               properties:
@@ -34,7 +34,7 @@ spec:
                   maximum: 100
                   default: 1
             status:
-              description: What there is.
+              description: Observed state.
               type: object
               properties:
                 replicas:
