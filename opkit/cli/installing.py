@@ -10,6 +10,7 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import click
@@ -17,8 +18,11 @@ import click
 from opkit.choices import LeaderElectionMode
 from opkit.cli.failure import told_plainly
 from opkit.cli.namespaces import namespace_list
+from opkit.generate.crd_files import kinds_in_files
 from opkit.generate.image import Source
 from opkit.generate.installation import Installation
+from opkit.generate.kinds import Kinds
+from opkit.generate.opkit_source import OpkitSource
 from opkit.loading import checked_plan, load
 from opkit.loading.source_files import handlers_here
 from opkit.plan.plan import Plan
@@ -44,7 +48,7 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
         help="Namespaces or patterns to serve, separated by commas. May be repeated.",
     )
     @click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Serve all namespaces, as without -n.")
-    @click.option("--leader-election", "mode", type=click.Choice(_MODES), help="How replicas agree on who works.")
+    @click.option("--leader-election", "mode", type=click.Choice(_MODES), help="The leader election mode.")
     @click.option(
         "--lease", metavar="NAME", help="The Lease that replicas compete for.  [default: the operator's name]"
     )
@@ -54,7 +58,8 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
     def wrapper(
         paths: tuple[str, ...], modules: tuple[str, ...], name: str | None, namespace: str | None,
         served: tuple[str, ...], clusterwide: bool, mode: str | None, lease: str | None, lease_namespace: str | None,
-        debug: bool, image: str | None = None, metrics_tls: str | None = None, **options: Any,
+        debug: bool, image: str | None = None, metrics_tls: str | None = None, no_create_namespace: bool = False,
+        **options: Any,
     ) -> Any:  # fmt: skip
         if served and clusterwide:
             raise click.UsageError("either -n or --all-namespaces can be used, not both")
@@ -75,10 +80,36 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
                 lease=lease,
                 lease_namespace=lease_namespace,
                 metrics_tls=metrics_tls,
+                is_namespace_named=bool(namespace),
+                create_namespace=not no_create_namespace,
             )
             return function(plan=plan, source=source, installation=installation, **options)
 
     return wrapper
+
+
+def opkit_source_option(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Add `--opkit-source`, which the command receives as `opkit_source`."""
+
+    def parse(context: click.Context, parameter: click.Parameter, text: str | None) -> OpkitSource | None:
+        try:
+            return None if text is None else OpkitSource.parse(text)
+        except ValueError as error:
+            raise click.BadParameter(str(error)) from error
+
+    return click.option(
+        "--opkit-source",
+        metavar="URL|WHEEL",
+        callback=parse,
+        help="Where the image gets opkit.  [default: a wheel of this opkit, written into the project]",
+    )(function)
+
+
+def known_kinds(plan: Plan, source: Source) -> Kinds:
+    """Return the kinds that are built in, typed, or defined in CRD files beside the handlers."""
+    own = (Path(handler.file).absolute().parent for handler in plan.handlers())
+    folders = [*sorted({folder for folder in own if folder.is_relative_to(source.folder)}), source.folder]
+    return Kinds(plan.definitions, kinds_in_files(folders, functools.partial(click.echo, err=True)))
 
 
 def _name_of(plan: Plan) -> str:

@@ -9,13 +9,13 @@ from collections.abc import Iterable, Mapping
 import click
 
 from opkit.cli.connecting import chosen_cluster
-from opkit.cli.installing import installation_options
+from opkit.cli.installing import installation_options, known_kinds
 from opkit.cli.output import echo
 from opkit.cluster.access import is_allowed
 from opkit.cluster.remote import RemoteCluster
 from opkit.generate.image import Source
 from opkit.generate.installation import Installation
-from opkit.generate.rules import Place, Rule, rules_for
+from opkit.generate.rules import Place, Rule, assumptions, rules_for
 from opkit.plan.plan import Plan
 
 # Questions that wait for an answer at the same time.
@@ -35,11 +35,16 @@ def rbac_check(
 
     In a pod, these are the credentials of its service account. The exit status is 1 if a right is missing.
     """
-    rules = rules_for(plan, installation)
+    kinds = known_kinds(plan, source)
+    rules = rules_for(plan, installation, kinds=kinds)
+    for warning in assumptions(kinds, installation):
+        echo(warning, err=True)
     with chosen_cluster(kubeconfig, context):
         missing = asyncio.run(_missing(rules, kubeconfig, context))
     for line in missing:
         echo(line)
+    if not missing:
+        echo("No permission is missing.", err=True)
     return 1 if missing else 0
 
 

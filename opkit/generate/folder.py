@@ -11,9 +11,9 @@ import difflib
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-import yaml
-
+from opkit import user_files
 from opkit.cluster.body import Raw
+from opkit.errors import OpkitError
 from opkit.generate.breaking import breaking_changes
 from opkit.generate.manifests import DEFINITIONS, MARK, file_of
 
@@ -57,17 +57,29 @@ def broken(folder: Path, definitions: Iterable[Raw]) -> Iterator[str]:
         yield f"{path.stem}: no class defines it any more"
     for definition in definitions:
         name = definition["metadata"]["name"]
-        there = yaml.safe_load(_read(folder / file_of(definition)) or "")
-        for change in breaking_changes(there, definition) if there else ():
-            yield f"{name}: {change}"
+        path = folder / file_of(definition)
+        try:
+            there = next(filter(None, user_files.read_documents(path)), None) if path.exists() else None
+            changes = list(breaking_changes(there, definition)) if there else []
+        except user_files.FileError as error:
+            changes = [f"cannot be compared with the previous CRD: {error}"]
+        except (KeyError, TypeError, AttributeError):
+            changes = [f"cannot be compared with the previous CRD: {path} does not contain one"]
+        except OSError as error:
+            raise OpkitError(f"cannot read {path}: {error.strerror}") from error
+        yield from (f"{name}: {change}" for change in changes)
 
 
 def _read(path: Path) -> str | None:
-    """The text of a file, to the byte; `None` if there is none."""
+    """Return the text of a file, or `None` if it is missing. Line endings and a byte order mark make no difference."""
     try:
-        return path.read_bytes().decode("utf-8", errors="replace")
+        return user_files.read_text(path)
     except FileNotFoundError:
         return None
+    except user_files.FileError as error:
+        return f"{error}\n"  # differs from every generated file, and a diff shows why
+    except OSError as error:
+        raise OpkitError(f"cannot read {path}: {error.strerror}") from error
 
 
 def _left_over(folder: Path, files: Mapping[str, str]) -> list[Path]:

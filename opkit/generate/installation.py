@@ -17,7 +17,7 @@ class Installation:
     """One operator in one cluster."""
 
     name: str
-    """That of the Deployment, the service account and the roles."""
+    """That of the Deployment and the service account."""
     namespace: str
     """Where the operator itself is."""
     image: str
@@ -30,11 +30,29 @@ class Installation:
     lease_namespace: str | None = None
     metrics_tls: str | None = None
     """The folder with the certificate of the metrics, in the container."""
+    is_namespace_named: bool = False
+    """Whether the user chose the namespace. Other workloads may use it then."""
+    create_namespace: bool = True
 
     def metadata(self, namespace: str | None) -> Raw:
         """The metadata of an object of the operator's; without a namespace, of one that is in none."""
         place = {} if namespace is None else {"namespace": namespace}
         return {"name": self.name, **place, "labels": {**self.selector, "app.kubernetes.io/managed-by": "opkit"}}
+
+    @property
+    def has_default_namespace(self) -> bool:
+        """Return whether the namespace is the one that is derived from the name."""
+        return self.namespace == f"{self.name}-system"
+
+    @property
+    def role_name(self) -> str:
+        """
+        Return the name of the roles and their bindings, which is unique in the cluster.
+
+        Roles need that too, since several installations may need one in the same namespace. Neither part can contain
+        a dot, and only one installation of a name can be in the derived namespace.
+        """
+        return self.name if self.has_default_namespace else f"{self.name}.{self.namespace}"
 
     @property
     def selector(self) -> Raw:

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 
 from opkit.cluster.body import Raw
 from opkit.generate.installation import Installation
-from opkit.generate.kinds import Kinds
+from opkit.generate.kinds import Kind, Kinds
 from opkit.generate.monitoring import monitoring
 from opkit.generate.roles import account, roles
 from opkit.generate.rules import Place, Rule
@@ -48,9 +48,9 @@ class Part(enum.StrEnum):
 class Manifests:
     """All manifests of one operator."""
 
-    def __init__(self, plan: Plan, installation: Installation, rules: dict[Place, list[Rule]]) -> None:
+    def __init__(self, plan: Plan, installation: Installation, rules: dict[Place, list[Rule]], kinds: Kinds) -> None:
         self.definitions: Sequence[Raw] = plan.definitions
-        self.undefined = _undefined(plan, self.definitions)
+        self.undefined = _undefined(plan, kinds)
         """Custom resources whose definition is the author's to write."""
         self._installation = installation
         self._rules = rules
@@ -90,9 +90,8 @@ class Manifests:
         """Which definitions are missing here, as a comment."""
         if not self.undefined:
             return ""
-        return (
-            f"# Not defined by a class of the handlers, so apply their definitions too: {', '.join(self.undefined)}\n"
-        )
+        names = ", ".join(map(str, self.undefined))
+        return f"# Not defined by a class of the handlers, so apply their definitions too: {names}\n"
 
     def _kustomization(self, files: Iterable[str]) -> Raw:
         # Only what the kustomize in every kubectl since 1.14 knows.
@@ -118,8 +117,7 @@ def file_of(definition: Raw) -> str:
     return f"{DEFINITIONS}/{definition['metadata']['name']}.yaml"
 
 
-def _undefined(plan: Plan, definitions: Iterable[Raw]) -> list[str]:
-    """The primary resources of the plan, as `plural.group`, that are neither defined nor built in."""
-    kinds = Kinds(definitions)
+def _undefined(plan: Plan, kinds: Kinds) -> list[Kind]:
+    """Return the primary resources of the plan that are neither typed nor built in."""
     found = (kinds.find(resource.resource) for resource in plan.resources)
-    return sorted({f"{kind.plural}.{kind.group}" for kind in found if not kind.is_known})
+    return sorted({kind for kind in found if kind.is_external}, key=str)

@@ -25,13 +25,13 @@ def roles(installation: Installation, rules: Mapping[Place, Sequence[Rule]]) -> 
     subject = {"kind": "ServiceAccount", "name": installation.name, "namespace": installation.namespace}
     for place, found in rules.items():
         kind = "ClusterRole" if place is None else "Role"
-        metadata = installation.metadata(place)
+        metadata = {**installation.metadata(place), "name": installation.role_name}
         yield {"apiVersion": f"{_GROUP}/v1", "kind": kind, "metadata": metadata, "rules": _written(found)}
         yield {
             "apiVersion": f"{_GROUP}/v1",
             "kind": f"{kind}Binding",
             "metadata": metadata,
-            "roleRef": {"apiGroup": _GROUP, "kind": kind, "name": installation.name},
+            "roleRef": {"apiGroup": _GROUP, "kind": kind, "name": installation.role_name},
             "subjects": [subject],
         }
 

@@ -2,7 +2,7 @@
 Rules: the smallest set of rights under which an operator does its work.
 
 Takes a plan and an installation; gives the rules for each namespace, and for the whole cluster. They have to allow what
-the flow asks of a server: `tests/kube/test_generated.py` has operators work under them.
+the flow asks of a server: `tests/e2e/kube/test_generated.py` has operators work under them.
 """
 
 from __future__ import annotations
@@ -77,14 +77,16 @@ class Rules:
         }
 
 
-def rules_for(plan: Plan, installation: Installation, usage: Usage | None = None) -> dict[Place, list[Rule]]:
+def rules_for(
+    plan: Plan, installation: Installation, usage: Usage | None = None, kinds: Kinds | None = None
+) -> dict[Place, list[Rule]]:
     """
     The rules by place. With `usage`, what tests have used stands in for guesses.
 
     Raises `RegistrationError` with a problem for each resource that is named in a way that no rule can be.
     """
     rules = Rules(installation)
-    kinds = Kinds(plan.definitions)
+    kinds = kinds or Kinds(plan.definitions)
     resources = _Plan(rules, kinds, usage)
     for resource in plan.resources:
         resources.add(resource)
@@ -92,10 +94,19 @@ def rules_for(plan: Plan, installation: Installation, usage: Usage | None = None
         raise RegistrationError(resources.problems)
     _add_installation(rules, installation)
     for one in plan.permissions:
-        kind = kinds.named(one.group, one.resource.partition("/")[0])
-        places = rules.places_of(kind) if one.namespace is None else (one.namespace,)
+        plural = one.resource.partition("/")[0]
+        places = rules.places_of(kinds.named(one.group, plural)) if one.namespace is None else (one.namespace,)
         rules.add(one.group, one.resource, one.verbs, names=one.names, at=places)
     return rules.found()
+
+
+def assumptions(kinds: Kinds, installation: Installation) -> Iterator[str]:
+    """Yield a warning for each kind whose unknown scope decided between a Role and a ClusterRole."""
+    for kind in kinds.assumed if None not in installation.places else ():
+        yield (
+            f"{kind} is assumed to be namespaced; if it is cluster-scoped, save its CRD beside the handlers: "
+            f"kubectl get crd {kind} -o yaml > {kind}.yaml"
+        )
 
 
 def not_allowed(usage: Usage, rules: Mapping[Place, Iterable[Rule]]) -> Iterator[str]:

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 
+from opkit import user_files
 from opkit.errors import OpkitError
 from opkit.generate.kinds import Kind
 
@@ -31,13 +31,16 @@ class Usage:
     def read(cls, file: str) -> Usage:
         """Raises `UnusableUsage`."""
         try:
-            rules = json.loads(Path(file).read_bytes())["rules"]
+            (document,) = user_files.read_documents(file)
+            rules = document["rules"]
             return cls({
                 (group, resource): frozenset(map(str, rule["verbs"]))
                 for rule in rules for group in rule["apiGroups"] for resource in rule["resources"]
             })  # fmt: skip
         except OSError as error:
             raise UnusableUsage(f"{file} can't be read: {error.strerror}") from error
+        except user_files.FileError as error:
+            raise UnusableUsage(f"{file} is no file of `pytest --opkit-rbac`: {error}") from error
         except (ValueError, TypeError, KeyError) as error:
             raise UnusableUsage(f"{file} is no file of `pytest --opkit-rbac`") from error
 

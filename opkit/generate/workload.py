@@ -6,11 +6,13 @@ Takes an installation, gives objects. The pods are allowed where Pod Security as
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Any
 
 from opkit.choices import LeaderElectionMode
 from opkit.cluster.body import Raw
+from opkit.cluster.namespace_patterns import matches
 from opkit.generate.installation import Installation
 from opkit.settings import ShutdownSettings
 
@@ -19,8 +21,7 @@ HEALTH_PORT, METRICS_PORT = 8081, 8080
 # Not among the ports of the container: it is on its loopback, where only `kubectl port-forward` gets.
 PAGE_PORT = 8091
 
-# The user of images without a user of their own, as in distroless ones.
-NOBODY = 65532
+_OF_THE_PLATFORM = re.compile(r"default|kube-(system|public|node-lease)|openshift(-operators)?")
 
 # Seconds beyond the grace of handlers: for what follows them, and for the interpreter.
 _LAST_WORDS = 15
@@ -28,15 +29,19 @@ _LAST_WORDS = 15
 
 def namespace(installation: Installation) -> Raw | None:
     """
-    The operator's own namespace; `None` if others use it.
+    Return the operator's Namespace, or `None` for one that must not be deleted with the operator.
 
-    Their pods may not be fit for the level, and would go with the namespace when the operator is deleted.
+    It enforces a Pod Security level only if it is the operator's alone: the pods of others may not meet that level.
     """
-    if installation.namespace in ("default", *installation.served):
+    name = installation.namespace
+    if not installation.create_namespace or name in installation.served or _OF_THE_PLATFORM.fullmatch(name):
         return None
-    metadata = installation.metadata(None)
-    labels = {**metadata["labels"], "pod-security.kubernetes.io/enforce": "restricted"}
-    return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": installation.namespace, "labels": labels}}
+    metadata: Raw = {"name": name}
+    is_watched = any(matches(name, pattern) for pattern in installation.served)
+    if installation.has_default_namespace and not installation.is_namespace_named and not is_watched:
+        labels = installation.metadata(None)["labels"]
+        metadata["labels"] = {**labels, "pod-security.kubernetes.io/enforce": "restricted"}
+    return {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}
 
 
 def lease(installation: Installation) -> Raw | None:
@@ -78,12 +83,8 @@ def _pod(installation: Installation) -> Raw:
     return {
         "serviceAccountName": installation.name,
         "terminationGracePeriodSeconds": int(ShutdownSettings.grace) + _LAST_WORDS,
-        "securityContext": {
-            "runAsNonRoot": True,
-            "runAsUser": NOBODY,
-            "runAsGroup": NOBODY,
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
+        # No user or group ID: OpenShift admits only those of the namespace's range, and the image has its own.
+        "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
         "containers": [_container(installation)],
         "volumes": volumes,
     }
@@ -133,8 +134,9 @@ def _arguments(installation: Installation) -> Iterator[str]:
         if installation.lease_namespace is not None:
             yield f"--lease-namespace={installation.lease_namespace}"
     yield "--log-format=json"
-    yield f"--liveness=http://0.0.0.0:{HEALTH_PORT}/healthz"
-    yield f"--metrics=0.0.0.0:{METRICS_PORT}"
+    # Probes and scrapes use the pod's address, which may be IPv4 or IPv6.
+    yield f"--liveness=http://*:{HEALTH_PORT}/healthz"
+    yield f"--metrics=*:{METRICS_PORT}"
     if installation.metrics_tls is not None:
         yield f"--metrics-tls={installation.metrics_tls}"
     yield f"--page=127.0.0.1:{PAGE_PORT}"

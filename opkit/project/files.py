@@ -9,15 +9,27 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
+from opkit.generate.opkit_source import OpkitSource
 from opkit.project.names import Names
 
 _HERE = Path(__file__).parent
 
+_VENDORED = "# opkit is not on PyPI. The Dockerfile and README.md install its wheel from _vendor/."
 
-def project_files(names: Names, *, typed: bool) -> dict[str, str]:
+
+def project_files(names: Names, *, typed: bool, opkit: OpkitSource | None = None) -> dict[str, str]:
     """All files, by their paths in the project."""
     files = {**_read("common"), **_read("typed" if typed else "plain")}
-    return {names.put_into(name): names.put_into(text) for name, text in files.items()}
+    opkit = opkit or OpkitSource()
+    extras = ["metrics", "models"] if typed else ["metrics"]
+    # pyproject.toml cannot refer to a relative path, and a bare name would be looked up on PyPI.
+    dependency = f'"{opkit.requirement(extras)}",' if opkit.url else _VENDORED
+
+    def filled(text: str) -> str:
+        text = names.put_into(text).replace("# <opkit dependency>", dependency)
+        return text.replace("<opkit requirement>", opkit.requirement([*extras, "cel"]))
+
+    return {names.put_into(name): filled(text) for name, text in files.items()}
 
 
 def _read(folder: str) -> dict[str, str]:

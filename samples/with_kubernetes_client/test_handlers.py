@@ -65,7 +65,9 @@ def test_claims_again_when_the_claim_is_deleted(op, core):
     op.add("disks", "data", spec={"size": "1Gi"})
     op.drain()
     ((_, body), _) = core.create_namespaced_persistent_volume_claim.call_args
-    created = op.add("persistentvolumeclaims", "data", metadata=body["metadata"], spec=body["spec"])  # as the mock did not
+    created = op.add(
+        "persistentvolumeclaims", "data", metadata=body["metadata"], spec=body["spec"]
+    )  # as the mock did not
     op.drain()
     core.reset_mock()
     op.delete(created)

@@ -59,7 +59,7 @@ class Site:
 def at_work(deployment, folder, kubeconfig, log):
     """The container of a Deployment as a process: with its arguments, but for what is elsewhere on this machine."""
     (container,) = deployment["spec"]["template"]["spec"]["containers"]
-    places = {"/app": str(folder), "0.0.0.0": "127.0.0.1"}
+    places = {"/app": str(folder), "*:": "127.0.0.1:"}
     places |= {f":{port}": f":{free_port()}" for port in (HEALTH_PORT, METRICS_PORT, PAGE_PORT)}
     arguments = []
     for word in container["args"]:

@@ -1,6 +1,5 @@
 """What docs/deploying.md tells people to type works, from the first line to the last."""
 
-import importlib.metadata
 import os
 import re
 import shutil
@@ -8,7 +7,6 @@ import subprocess
 import sys
 import sysconfig
 import threading
-import zipfile
 from pathlib import Path
 
 import pytest
@@ -45,22 +43,6 @@ class Controllers(threading.Thread):
         self.join()
 
 
-def wheel(folder):
-    """This very opkit, as an image would get it from an index."""
-    installed = importlib.metadata.distribution("opkit-k8s")
-    about = f"opkit_k8s-{installed.version}.dist-info"
-    sources = [path for path in (ROOT / "opkit").rglob("*") if path.suffix in (".py", ".json", ".yaml", ".typed")]
-    files = {path.relative_to(ROOT).as_posix(): path.read_text() for path in sources}
-    files[f"{about}/WHEEL"] = "Wheel-Version: 1.0\nGenerator: test\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
-    # The second one is what an editable installation leaves beside the sources.
-    files[f"{about}/METADATA"] = installed.read_text("METADATA") or installed.read_text("PKG-INFO")
-    files[f"{about}/entry_points.txt"] = installed.read_text("entry_points.txt")
-    files[f"{about}/RECORD"] = "".join(f"{name},,\n" for name in (*files, f"{about}/RECORD"))
-    with zipfile.ZipFile(folder / f"opkit_k8s-{installed.version}-py3-none-any.whl", "w") as archive:
-        for name, text in files.items():
-            archive.writestr(name, text)
-
-
 def libraries(folder):
     """All that opkit needs, from where it is installed for the tests: nothing has to be fetched."""
     for path in Path(sysconfig.get_path("purelib")).iterdir():
@@ -71,16 +53,15 @@ def libraries(folder):
 @pytest.fixture
 def environment(kube, tmp_path):
     """Commands as people have them, but for docker: its place takes what follows the Dockerfile on this machine."""
-    programs, wheels, others = folders = [tmp_path / name for name in ("programs", "wheels", "libraries")]
+    programs, others = folders = [tmp_path / name for name in ("programs", "libraries")]
     for folder in folders:
         folder.mkdir()
-    wheel(wheels)
     libraries(others)
     python = sys.executable
     for name, command in {
         "opkit": f"{python} -m opkit",
         "pytest": f"{python} -m pytest -p no:cacheprovider",
-        "docker": f"env PYTHONPATH={others} {python} {ROOT / 'tests/e2e/kube/dockerfile.py'}",
+        "docker": f"env PYTHONPATH={others} {python} {ROOT / 'tests/support/dockerfile.py'}",
     }.items():
         (programs / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
         (programs / name).chmod(0o755)
@@ -90,7 +71,6 @@ def environment(kube, tmp_path):
         "PYTHONPATH": str(ROOT),
         "KUBECONFIG": str(kube.kubeconfig),
         "IMAGES": str(tmp_path / "images"),
-        "PIP_FIND_LINKS": str(wheels),
         "PIP_NO_INDEX": "1",
     }
 

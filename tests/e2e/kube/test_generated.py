@@ -1,5 +1,6 @@
 """What `opkit generate` makes, on real servers: it is taken as it is, and operators work under the rights in it."""
 
+import json
 import shutil
 
 import click.testing
@@ -7,6 +8,7 @@ import pytest
 import yaml
 
 from opkit.cli import main
+from opkit.generate.kinds import Kinds
 from opkit.testing.kube import KubeServer
 from tests.support.client import eventually
 
@@ -41,7 +43,7 @@ SPARE = {
         "patch events",
         "patch persistentvolumeclaims",
     },
-    "with_pykube": {"update passwords/finalizers", "patch passwords", "create events", "patch events"},
+    "with_pykube": {"update passwords/finalizers", "patch passwords", "create events", "patch events", "patch secrets"},
 }
 
 
@@ -152,3 +154,60 @@ def test_the_pods_are_allowed_where_all_is_restricted(site):
     site.kubectl("create", "-f", "-", text=yaml.safe_dump(pod))
     del pod["spec"]["securityContext"]["seccompProfile"]
     site.kubectl("create", "-f", "-", text=yaml.safe_dump(pod), status=1)
+
+
+def test_the_scope_of_every_built_in_kind_is_known(site):
+    kinds, wrong = Kinds(), []
+    for line in site.kubectl("api-resources", "--no-headers").splitlines():
+        plural, *_, api_version, namespaced, _ = line.split()
+        kind = kinds.named(api_version.rpartition("/")[0], plural)
+        if kind.namespaced != (namespaced == "true"):
+            wrong.append(str(kind))
+    assert wrong == []
+
+
+ZONES = """
+import opkit
+
+@opkit.reconcile("zones.test", "v1", "zones", owns=["runtimeclasses.node.k8s.io", "configmaps"])
+async def reconcile(zone, name, cluster, event, secondary, patch):
+    runtime = {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": name}, "handler": "runc"}
+    await cluster.apply(runtime, owner=zone, force=True)
+    event("Reconciled", "The RuntimeClass exists.")
+    patch.status["drivers"] = len(secondary("csidrivers"))
+
+@opkit.secondary("storage.k8s.io", "v1", "csidrivers", of=("zones.test", "v1", "zones"))
+def zone_of(name):
+    return name
+"""
+
+
+def test_two_installations_with_cluster_scoped_kinds(kube, tmp_path):
+    """The first one still has all that it needs after the second one is applied."""
+    site, project = Site(kube), tmp_path / "project"
+    project.mkdir()
+    (project / "handlers.py").write_text(ZONES)
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    version = {"name": "v1", "served": True, "storage": True, "schema": schema, "subresources": {"status": {}}}
+    spec = {
+        "group": "zones.test",
+        "scope": "Cluster",
+        "names": {"plural": "zones", "kind": "Zone"},
+        "versions": [version],
+    }
+    crd = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "spec": spec}
+    (project / "crd.json").write_text(json.dumps({**crd, "metadata": {"name": "zones.zones.test"}}))
+    site.kubectl("apply", "-f", project / "crd.json")
+    site.kubectl("wait", "--for=condition=Established", "-f", project / "crd.json")
+    for namespace in ("zones-a", "zones-b"):
+        site.kubectl("create", "namespace", namespace)
+    first, _ = (Installed(site, project, "-n", name, "--namespace", name) for name in ("zones-a", "zones-b"))
+    for api_version, kind in (("zones.test/v1", "Zone"), ("storage.k8s.io/v1", "CSIDriver")):
+        body = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "north"}, "spec": {}}
+        site.kubectl("apply", "-f", "-", text=json.dumps(body))
+    with first.at_work(tmp_path):
+        eventually(lambda: site.kubectl("get", "zone", "north", "-o=jsonpath={.status.drivers}") == "1", 30)
+        eventually(lambda: "Reconciled" in site.kubectl("get", "events", "-n", "default"), 30)
+        site.kubectl("delete", "runtimeclass", "north", "--wait=false")
+        eventually(lambda: "north" in site.kubectl("get", "runtimeclasses"), 30)
+    site.kubectl("delete", "-f", project / "crd.json")

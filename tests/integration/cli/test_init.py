@@ -1,15 +1,19 @@
 """`opkit init`: the new project works as it is."""
 
 import contextlib
+import io
 import re
+import shutil
 import signal
 import subprocess
 import sys
 import tomllib
+import zipfile
 from pathlib import Path
 
 import pytest
 
+from opkit.generate.wheel import build_wheel, wheel_name
 from tests.integration.cli.test_dev import Developing
 
 
@@ -36,7 +40,9 @@ def test_it_has_all_that_an_operator_needs(project):
         "handlers.py", "test_handlers.py", "sample.yaml", "pyproject.toml", "README.md", "Dockerfile", ".dockerignore",
         "config/crds/webproxies.proxies.example.org.yaml", "config/operator.yaml", "config/rbac.yaml",
     }  # fmt: skip
-    texts = "".join((project / file).read_text() for file in files if "__pycache__" not in file)
+    assert f"_vendor/{wheel_name()}" in files
+    texts = "".join((project / file).read_text() for file in files if not file.endswith((".pyc", ".whl")))
+    assert "opkit-k8s" not in texts  # pip would look that name up on PyPI
     assert not re.search("shop|example.com", texts, re.IGNORECASE)
     modules = tomllib.loads((project / "pyproject.toml").read_text())["tool"]["setuptools"]["py-modules"]
     assert {f"{name}.py" for name in modules} == {one for one in files if re.fullmatch(r"(?!test_)\w+\.py", one)}
@@ -82,3 +88,48 @@ def test_without_pydantic(folder, opkit_command, monkeypatch):
     result = opkit_command("init", "shop")
     assert result.exit_code == 1 and "or add --plain" in result.stderr
     assert not Path("shop").exists()
+
+
+def test_git_does_not_ignore_the_wheel(project, tmp_path):
+    if shutil.which("git") is None:
+        pytest.skip("needs git")
+    git = ["git", f"--git-dir={tmp_path}", f"--work-tree={project}", "-c", "core.excludesFile="]
+    subprocess.run([*git, "init", "-q"], check=True)
+    listed = subprocess.check_output([*git, "ls-files", "--others", "--exclude-standard"], cwd=project, text=True)
+    assert f"_vendor/{wheel_name()}" in listed.split()
+
+
+def test_a_url_replaces_the_wheel(folder, opkit_command):
+    url = "git+https://example.com/shop/opkit.git@v1"
+    assert opkit_command("init", "cake", "--group", "cakes.test", "--opkit-source", url).exit_code == 0
+    dependencies = tomllib.loads(Path("cake/pyproject.toml").read_text())["project"]["dependencies"]
+    assert f"opkit-k8s[metrics,models] @ {url}" in dependencies
+    assert f"pip install 'opkit-k8s[cel,metrics,models] @ {url}'" in Path("cake/README.md").read_text()
+    assert not Path("cake/_vendor").exists() and "_vendor" not in Path("cake/Dockerfile").read_text()
+
+
+def test_a_named_wheel_is_copied(folder, opkit_command):
+    name = "opkit_k8s-9.0-py3-none-any.whl"
+    Path(name).write_bytes(build_wheel())
+    assert opkit_command("init", "cake", "--opkit-source", name).exit_code == 0
+    assert [path.name for path in Path("cake/_vendor").iterdir()] == [name]
+    assert name in Path("cake/Dockerfile").read_text() and name in Path("cake/README.md").read_text()
+
+
+def test_an_invalid_source_leaves_no_project(folder, opkit_command):
+    result = opkit_command("init", "cake", "--opkit-source", "missing.whl")
+    assert result.exit_code == 2 and "missing.whl is neither a URL nor an existing wheel" in result.stderr
+    assert not Path("cake").exists()
+
+
+def test_an_installed_opkit_needs_only_itself_to_pack_the_wheel(tmp_path):
+    """The wheel that it came from is deleted. Nothing is downloaded."""
+    wheel, site = tmp_path / wheel_name(), tmp_path / "site"
+    wheel.write_bytes(expected := build_wheel())
+    run(tmp_path, "pip", "install", "--no-index", "--no-deps", "--no-compile", "--target", site, wheel)
+    wheel.unlink()
+    (site / "opkit/marker.txt").write_text("")
+    run(site, "opkit", "init", tmp_path / "shop")
+    with zipfile.ZipFile(tmp_path / "shop/_vendor" / wheel.name) as new, zipfile.ZipFile(io.BytesIO(expected)) as old:
+        assert set(new.namelist()) == {*old.namelist(), "opkit/marker.txt"}
+        assert all(new.read(name) == old.read(name) for name in old.namelist() if not name.endswith("/RECORD"))

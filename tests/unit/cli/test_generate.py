@@ -1,9 +1,12 @@
 """`opkit generate`: what it writes, what it leaves alone, and what it says."""
 
 import json
+import zipfile
 
 import pytest
 import yaml
+
+from opkit.generate.wheel import wheel_name
 
 HANDLERS = """
 import opkit
@@ -67,10 +70,114 @@ def test_objects_are_printed_in_an_order_in_which_they_can_be_applied(generate, 
         assert listed["items"] == list(yaml.safe_load_all(result.stdout))
 
 
-@pytest.mark.parametrize("options", [["--namespace", "default"], ["--namespace", "shop", "-n", "shop", "-n", "other"]])
+@pytest.mark.parametrize(
+    "options",
+    [
+        *(["--namespace", name] for name in ("default", "kube-system", "kube-public", "openshift-operators")),
+        ["--name", "kube"],
+        ["--namespace", "shop", "-n", "shop", "-n", "other"],
+        ["-n", "webapp-operator-system"],
+        ["--namespace", "monitoring", "--no-create-namespace"],
+    ],
+)
 def test_a_namespace_of_others_is_left_alone(generate, options):
     """It would be deleted with the operator, and would refuse their pods before that."""
     assert kinds(generate("operator", *options).stdout) == ["Deployment"]
+
+
+@pytest.mark.parametrize("part", ["all", "operator", "rbac", "monitoring"])
+@pytest.mark.parametrize(
+    "options", [["--namespace", "monitoring"], ["--name", "flux", "--namespace", "flux-system"], ["-n", "*-system"]]
+)
+def test_a_namespace_that_others_may_use_gets_no_labels(generate, part, options):
+    created = next(yaml.safe_load_all(generate(part, *options).stdout))
+    assert (created["kind"], list(created["metadata"])) == ("Namespace", ["name"])
+
+
+def test_two_installations_share_no_object(generate, write):
+    """Not even the Roles that both need in a third namespace, or that one needs in the other's."""
+    nodes = 'opkit.reconcile("v1", "nodes")(lambda body: None)\n'
+    write(handlers=f'{HANDLERS}\n{nodes}opkit.rbac("secrets", verbs=["get"], namespace="vault")')
+    seen = set()
+    for options in ([], ["--namespace", "default"], ["--namespace", "a"], ["--namespace", "b"]):
+        text = generate("--name=shop", "-n", "a", "--leader-election=single", "--monitoring", *options).stdout
+        objects = list(yaml.safe_load_all(text))
+        keys = {(one["kind"], one["metadata"].get("namespace"), one["metadata"]["name"]) for one in objects}
+        assert {("ClusterRole", None), ("Role", "default"), ("Role", "vault")} <= {key[:2] for key in keys}
+        for one in objects:
+            if "roleRef" in one:
+                assert (one["roleRef"]["kind"], one["metadata"].get("namespace"), one["roleRef"]["name"]) in keys
+        assert not seen & keys
+        seen |= keys
+
+
+def crd(plural, scope, group="example.com"):
+    names = {"plural": plural, "kind": plural.title().removesuffix("s")}
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"{plural}.{group}"},
+        "spec": {"group": group, "scope": scope, "names": names, "versions": [{"name": "v1"}]},
+    }
+
+
+def granted(result):
+    """Return the resources of the generated roles by namespace."""
+    assert result.exit_code == 0, result.stderr
+    roles = (one for one in yaml.safe_load_all(result.stdout) if "rules" in one)
+    return {
+        one["metadata"].get("namespace"): {name for rule in one["rules"] for name in rule["resources"]} for one in roles
+    }
+
+
+class TestScope:
+    """With `-n`, the scope of a kind decides between a Role and a ClusterRole."""
+
+    TEXT = yaml.safe_dump(crd("webapps", "Cluster"))
+
+    @pytest.mark.parametrize(
+        ("path", "content"),
+        [
+            ("crd.yaml", TEXT.encode()),
+            ("manifests/all.yml", f"a: {{{{ .Values.a }}}}\n---\n{TEXT}---\n".encode()),
+            ("config/crds/all.json", json.dumps({"kind": "List", "items": [crd("webapps", "Cluster")]}).encode()),
+            ("crd.yaml", TEXT.replace("\n", "\r\n").encode("utf-16")),
+            ("crd.yaml", f"# café\n{TEXT}".encode("latin-1")),
+        ],
+        ids=["beside", "after a template", "in a list", "UTF-16", "Latin-1 comment"],
+    )
+    def test_a_crd_file_gives_the_scope(self, generate, folder, path, content):
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / path).write_bytes(content)
+        result = generate("rbac", "-n", "a")
+        primary = {"webapps", "webapps/status", "webapps/finalizers"}
+        assert (granted(result), result.stderr) == ({None: primary, "a": {"configmaps"}, "default": {"events"}}, "")
+        assert "apply their definitions too: webapps.example.com" in generate("crd").stdout
+
+    def test_owned_secondary_and_declared_kinds(self, generate, write, folder):
+        crds = [crd("webapps", "Namespaced"), *(crd(name, "Cluster") for name in ("zones", "plans", "tiers"))]
+        (folder / "crds.yaml").write_text(yaml.safe_dump_all([*crds, crd("services", "Cluster", "other.test")]))
+        write(
+            handlers=HANDLERS.replace(
+                '"configmaps"', '"services", "Zone", "clusterroles", "runtimeclasses.node.k8s.io"'
+            )
+            + 'opkit.secondary("plans.example.com", of="webapps.v1.example.com")(lambda body: None)\n'
+            + 'opkit.rbac("tiers/status", group="example.com", verbs=["get"])\n'
+            + 'opkit.rbac("tokenreviews", group="authentication.k8s.io", verbs=["create"])\n'
+        )
+        found = granted(generate("rbac", "-n", "a"))
+        assert found[None] == {"zones", "clusterroles", "runtimeclasses", "plans", "tiers/status", "tokenreviews"}
+        assert {"webapps", "services", "events"} <= found["a"]
+
+    def test_an_unknown_scope_is_reported_where_it_matters(self, generate):
+        assert generate("rbac", "-n", "a").stderr.startswith("webapps.example.com is assumed to be namespaced; if it")
+        assert generate("rbac").stderr == generate("rbac", "-n", "team-*").stderr == ""
+
+    @pytest.mark.parametrize("text", [f"{TEXT}a: [", TEXT.replace("scope: Cluster", "scope: Global")])
+    def test_an_invalid_crd_file_is_reported(self, generate, folder, text):
+        (folder / "crd.yaml").write_text(text)
+        result = generate("rbac", "-n", "a")
+        assert result.stderr.startswith(f"Ignoring a CRD: {folder / 'crd.yaml'}:") and set(granted(result)) == {"a"}
 
 
 def test_what_has_no_class_is_named(generate):
@@ -110,6 +217,22 @@ class TestFiles:
         result = generate("--check")
         assert result.exit_code == 1 and told in result.stdout
         assert {path: path.read_bytes() for path in folder.rglob("*.yaml")} == before
+
+    def test_the_line_endings_of_a_checkout_are_no_difference(self, generate, write, folder):
+        write(handlers=TYPED)
+        generate("--out", "config")
+        for path in folder.rglob("*.yaml"):
+            path.write_bytes(path.read_text().replace("\n", "\r\n").encode("utf-8-sig"))
+        assert generate("--check").exit_code == 0
+
+    @pytest.mark.parametrize("text", ["<<<<<<< HEAD\na: [", "a: 1", "- 1"])
+    def test_a_damaged_crd_is_replaced_only_on_request(self, generate, write, folder, text):
+        write(handlers=TYPED)
+        generate("crd", "--out", "config")
+        (file := folder / "config/crds/shops.example.com.yaml").write_text(text)
+        result = generate("crd", "--out", "config")
+        assert result.exit_code == 1 and "cannot be compared" in result.stderr and file.read_text() == text
+        assert generate("crd", "--out", "config", "--allow-breaking").exit_code == 0
 
     def test_a_definition_without_its_class_is_left_over(self, generate, write, folder):
         """One that somebody else has put there is none of ours."""
@@ -153,7 +276,7 @@ def test_a_dockerfile_is_replaced_only_by_force(generate, folder):
 @pytest.mark.parametrize(
     ("file", "line"),
     [
-        (None, '"opkit-k8s[metrics]"]'),
+        (None, '.whl[metrics]"]'),
         ("pyproject.toml", '"install", "--no-cache-dir", "."]'),
         ("requirements.txt", '"install", "--no-cache-dir", "-r", "requirements.txt"]'),
         ("uv.lock", 'RUN ["uv", "sync", "--frozen", "--no-dev", "--no-editable"]'),
@@ -176,9 +299,9 @@ def test_the_image_has_what_the_handlers_ask_for(generate, write):
     """Where no file lists it."""
     client = "import kubernetes.client\n" + HANDLERS.replace("(body)", "(body, api: kubernetes.client.ApiClient)")
     write(handlers=client)
-    assert '"opkit-k8s[kubernetes,metrics]"' in generate("dockerfile", "--out", "-").stdout
+    assert '.whl[kubernetes,metrics]"' in generate("dockerfile", "--out", "-").stdout
     write(handlers=TYPED)
-    assert '"opkit-k8s[metrics,models]"' in generate("dockerfile", "--out", "-").stdout
+    assert '.whl[metrics,models]"' in generate("dockerfile", "--out", "-").stdout
 
 
 @pytest.mark.parametrize(
@@ -197,6 +320,70 @@ def test_handlers_are_found_in_the_image(generate, write, words, command):
     write({f"shop/{name}.py": HANDLERS.replace("webapps", name.strip("_")) for name in ("__init__", "other")})
     dockerfile = generate("dockerfile", *words, "--out", "-").stdout
     assert json.loads(dockerfile.split("CMD ")[1]) == command
+
+
+class TestOpkitSource:
+    """The Dockerfile never asks an index for opkit."""
+
+    WHEEL = f"_vendor/{wheel_name()}"
+    URL = "git+https://example.com/team/opkit.git@v1"
+
+    @pytest.mark.parametrize(
+        "words", [["dockerfile"], ["dockerfile", "--out=-"], ["dockerfile", "--out=a"], ["--out=b"]]
+    )
+    def test_the_wheel_is_written_into_the_build_context(self, generate, folder, words):
+        result = generate(*words)
+        assert result.exit_code == 0 and "hides" not in result.stderr
+        assert zipfile.is_zipfile(folder / self.WHEEL)
+
+    def test_the_wheel_is_replaced_only_by_force(self, generate, folder):
+        generate("dockerfile")
+        for path in (self.WHEEL, "Dockerfile"):
+            (folder / path).write_text("mine")
+        generate("--out=config")
+        generate("dockerfile", "--out=-")
+        assert (folder / self.WHEEL).read_text() == "mine"
+        generate("dockerfile", "--out=-", "--force")
+        assert zipfile.is_zipfile(folder / self.WHEEL) and (folder / "Dockerfile").read_text() == "mine"
+
+    def test_a_url_is_used_as_it_is(self, generate, folder):
+        dockerfile = generate("dockerfile", "--out=-", "--opkit-source", self.URL).stdout
+        assert dockerfile.index("apt-get install") < dockerfile.index(f'"opkit-k8s[metrics] @ {self.URL}"]')
+        assert files(folder) == ["handlers.py"]
+
+    @pytest.mark.parametrize(
+        ("file", "text", "is_listed"),
+        [
+            ("requirements.txt", "opkit-k8s[metrics]>=0.1", False),
+            ("requirements.txt", f"# opkit-k8s @ {URL}", False),
+            ("requirements.txt", f"opkit-k8s[metrics] @ {URL}", True),
+            ("requirements.txt", URL, True),
+            ("requirements.txt", "./wheels/opkit_k8s-1.0-py3-none-any.whl[metrics]", True),
+            ("pyproject.toml", 'dependencies = ["opkit-k8s[metrics]"]', False),
+            ("pyproject.toml", f'dependencies = ["opkit_k8s@{URL}"]', True),
+            ("uv.lock", 'name = "opkit-k8s"\nversion = "1"\nsource = { editable = "../opkit" }', False),
+            ("uv.lock", 'name = "opkit-k8s"\nversion = "1"\nsource = { git = "https://example.com/o.git" }', True),
+            (
+                "uv.lock",
+                'name = "opkit-k8s"\nversion = "1"\nsource = { path = "w/opkit_k8s-1-py3-none-any.whl" }',
+                True,
+            ),
+        ],
+    )
+    def test_a_source_in_the_project_is_respected(self, generate, folder, file, text, is_listed):
+        (folder / file).write_text(text)
+        dockerfile = generate("dockerfile", "--out=-").stdout
+        assert (self.WHEEL in dockerfile) is (folder / self.WHEEL).exists() is (not is_listed)
+        result = generate("dockerfile", "--out=-", "--opkit-source", self.URL)
+        assert (f"{file} names a source of opkit already" in result.stderr) is is_listed
+
+    @pytest.mark.parametrize(
+        ("text", "is_hidden"),
+        [("**/*.whl", True), ("_*", True), ("*\n!*.py", True), ("*\n!_vendor/", False), ("*.whl\n# _vendor", False)],
+    )
+    def test_an_ignore_file_that_hides_the_wheel_is_reported(self, generate, folder, text, is_hidden):
+        (folder / ".dockerignore").write_text(text)
+        assert (f"add the line !{self.WHEEL}" in generate("dockerfile").stderr) is is_hidden
 
 
 class TestObserved:
@@ -226,6 +413,8 @@ class TestObserved:
         (["--name", "My operator"], "--name 'My operator' can't be a name"),
         (["--format", "json", "--out", "config"], "--format json is for the standard output"),
         (["--check", "--out", "-"], "--check is for the files in --out"),
+        (["dockerfile", "--opkit-source", "."], ". is a directory, which an image build cannot read"),
+        (["dockerfile", "--opkit-source", "opkit-k8s"], "opkit-k8s is neither a URL nor an existing wheel"),
         (["rback", "handlers.py"], "no such file or folder: rback"),
     ],
 )

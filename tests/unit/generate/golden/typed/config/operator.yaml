@@ -33,8 +33,6 @@ spec:
       terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -45,8 +43,8 @@ spec:
         - /app/handlers.py
         - "--all-namespaces"
         - "--log-format=json"
-        - "--liveness=http://0.0.0.0:8081/healthz"
-        - "--metrics=0.0.0.0:8080"
+        - "--liveness=http://*:8081/healthz"
+        - "--metrics=*:8080"
         - "--page=127.0.0.1:8091"
         env:
         - name: POD_NAME

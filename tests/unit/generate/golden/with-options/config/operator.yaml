@@ -3,10 +3,6 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: operators
-  labels:
-    app.kubernetes.io/name: shop
-    app.kubernetes.io/managed-by: opkit
-    pod-security.kubernetes.io/enforce: restricted
 ---
 apiVersion: coordination.k8s.io/v1
 kind: Lease
@@ -45,8 +41,6 @@ spec:
       terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -60,8 +54,8 @@ spec:
         - "--leader-election=single"
         - "--lease=shop"
         - "--log-format=json"
-        - "--liveness=http://0.0.0.0:8081/healthz"
-        - "--metrics=0.0.0.0:8080"
+        - "--liveness=http://*:8081/healthz"
+        - "--metrics=*:8080"
         - "--metrics-tls=/tls"
         - "--page=127.0.0.1:8091"
         env:

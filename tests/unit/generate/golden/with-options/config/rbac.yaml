@@ -11,7 +11,7 @@ metadata:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: shop
+  name: shop.operators
   namespace: operators
   labels:
     app.kubernetes.io/name: shop
@@ -31,7 +31,7 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: shop
+  name: shop.operators
   namespace: operators
   labels:
     app.kubernetes.io/name: shop
@@ -39,7 +39,7 @@ metadata:
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: shop
+  name: shop.operators
 subjects:
 - kind: ServiceAccount
   name: shop
@@ -48,7 +48,7 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: shop
+  name: shop.operators
   namespace: shop
   labels:
     app.kubernetes.io/name: shop
@@ -110,7 +110,7 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: shop
+  name: shop.operators
   namespace: shop
   labels:
     app.kubernetes.io/name: shop
@@ -118,7 +118,7 @@ metadata:
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: shop
+  name: shop.operators
 subjects:
 - kind: ServiceAccount
   name: shop
@@ -127,7 +127,7 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: shop
+  name: shop.operators
   namespace: stage
   labels:
     app.kubernetes.io/name: shop
@@ -189,7 +189,7 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: shop
+  name: shop.operators
   namespace: stage
   labels:
     app.kubernetes.io/name: shop
@@ -197,7 +197,7 @@ metadata:
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: shop
+  name: shop.operators
 subjects:
 - kind: ServiceAccount
   name: shop

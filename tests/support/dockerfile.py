@@ -41,8 +41,14 @@ class Stage:
         path = environment.get("PATH", "$PATH").replace("$PATH", os.environ["PATH"])
         self.place(self.home).mkdir(parents=True, exist_ok=True)
         words = [self.word(word) for word in words]
+        if words[0] in ("pip", "uv"):  # those of the base image, which must not change this machine's Python
+            base = self.folder.parent / "base"
+            if not base.exists():
+                subprocess.run([sys.executable, "-m", "venv", base], check=True)
+            words[0] = base / "bin" / words[0]
         words[0] = sys.executable if words[0] == "python" else words[0]
-        subprocess.run(words, cwd=self.place(self.home), env={**os.environ, **environment, "PATH": path}, check=True)
+        environment = {**os.environ, **environment, "PATH": path}
+        subprocess.run(words, cwd=self.place(self.home), env=environment, check=True, timeout=600)
 
 
 def build(context, image):

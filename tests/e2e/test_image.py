@@ -1,0 +1,103 @@
+"""Follow generated Dockerfiles in clean virtual environments. Dependencies come from pip's package index."""
+
+import json
+import os
+import shutil
+import stat
+import subprocess
+import sys
+import zipfile
+
+import pytest
+
+from opkit.generate.wheel import wheel_name
+from tests.support import ROOT
+from tests.support.dockerfile import build
+
+MINIMAL = ROOT / "samples/minimal"
+
+
+@pytest.fixture(autouse=True)
+def clean(monkeypatch):
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    monkeypatch.setenv("PIP_NO_COMPILE", "0")  # for pip, a false value turns this option on
+
+
+def run(folder, *command):
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=600)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def opkit(folder, *words):
+    return run(folder, sys.executable, "-m", "opkit", *words)
+
+
+def check_image(project, image, capfd, *manifests):
+    """Build the image, run its command with the embedded API server, and return the URL that opkit came from."""
+    stage = build(project, image)
+    capfd.readouterr()
+    options = ["--embedded", "--until-idle", "--metrics=127.0.0.1:0", *(f"--apply={one}" for one in manifests)]
+    stage.run([*stage.entrypoint, *stage.command, *options])
+    assert "success" in capfd.readouterr().out
+    assert stage.user.replace(":", "").isdigit()
+    assert all(path.stat().st_mode & stat.S_IROTH for path in stage.place("/app").rglob("*"))
+    (origin,) = stage.place("/venv").glob("lib/*/site-packages/opkit_k8s-*/direct_url.json")
+    return json.loads(origin.read_text())["url"]
+
+
+def test_a_new_project(tmp_path, capfd):
+    opkit(tmp_path, "init", "shop")
+    (tmp_path / "shop/handlers.py").chmod(0o600)
+    origin = check_image(tmp_path / "shop", tmp_path / "image", capfd, "config/crds", "sample.yaml")
+    assert origin.endswith(f"/_vendor/{wheel_name()}")
+
+
+def test_the_readme_of_a_new_project_installs_what_its_tests_need(tmp_path):
+    opkit(tmp_path, "init", "shop", "--plain")
+    run(tmp_path, sys.executable, "-m", "venv", "venv")
+    (command,) = (line for line in (tmp_path / "shop/README.md").read_text().splitlines() if "pip install" in line)
+    assert "3 passed" in run(tmp_path / "shop", "sh", "-ec", f". ../venv/bin/activate; {command}; pytest")
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"requirements.txt": "-r base.txt\n", "base.txt": "opkit-k8s[metrics]\n"},
+        # With automatic discovery, which a second top-level package would break.
+        {"pyproject.toml": '[project]\nname = "a"\nversion = "1"\ndependencies = ["opkit-k8s"]\n', "a/__init__.py": ""},
+    ],
+    ids=["requirements", "pyproject"],
+)
+def test_an_existing_project_that_only_names_opkit(tmp_path, capfd, files):
+    project = tmp_path / "project"
+    for name, text in {**files, "handlers.py": (MINIMAL / "handlers.py").read_text()}.items():
+        (project / name).parent.mkdir(parents=True, exist_ok=True)
+        (project / name).write_text(text)
+    opkit(project, "generate", "dockerfile")
+    assert check_image(project, tmp_path / "image", capfd, MINIMAL / "manifests").endswith(wheel_name())
+
+
+def test_a_git_url_as_the_source(tmp_path, capfd):
+    """The opkit that pip installs from there packs the same package as this one."""
+    if shutil.which("git") is None:
+        pytest.skip("needs git")
+    clone = tmp_path / "clone"
+    shutil.copytree(ROOT / "opkit", clone / "opkit", ignore=shutil.ignore_patterns("__pycache__"))
+    for name in ("setup.cfg", "setup.py", "pyproject.toml", "README.md", "LICENSE"):
+        shutil.copy(ROOT / name, clone)
+    git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", f"core.hooksPath={os.devnull}"]
+    for words in (["init"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "Add opkit"]):
+        run(clone, *git, *words)
+    opkit(tmp_path, "init", "shop", "--opkit-source", f"git+{clone.as_uri()}")
+    assert check_image(tmp_path / "shop", tmp_path / "image", capfd, "config/crds", "sample.yaml").endswith(str(clone))
+
+    shutil.rmtree(clone)
+    run(tmp_path, tmp_path / "image/venv/bin/opkit", "init", "theirs")
+    opkit(tmp_path, "init", "ours")
+
+    def package(project):
+        with zipfile.ZipFile(tmp_path / project / "_vendor" / wheel_name()) as wheel:
+            return {name: wheel.read(name) for name in wheel.namelist() if name.startswith("opkit/")}
+
+    assert package("theirs") == package("ours")
