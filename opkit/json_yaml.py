@@ -56,7 +56,12 @@ def load_all(text: str, *, allow_duplicate_keys: bool = False) -> list[Any]:
         return found
     if "\ufeff" in text:
         text = _MARK_AFTER_SEPARATOR.sub(r"\1", text)
-    return list(_Reader(text, aliases=True, twins=[] if allow_duplicate_keys else None).documents())
+    try:
+        return list(_Reader(text, aliases=True, twins=[] if allow_duplicate_keys else None).documents())
+    except (yaml.scanner.ScannerError, yaml.parser.ParserError):
+        if re.match(r'\s*{\s*"', text) and "\n---" not in text:
+            json.loads(text)  # its error points at the mistake, which YAML may read past
+        raise
 
 
 def load(text: str | bytes) -> tuple[Any, list[str]]:

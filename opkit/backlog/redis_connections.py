@@ -45,7 +45,7 @@ _PAUSE = 0.2
 """Seconds between two tries to hear of news again."""
 
 # Older servers wrap the code of an error in a script in their own text.
-_NO_WRITES = {
+_NO_WRITES: dict[tuple[type[Exception] | tuple[()], str], str] = {
     (ReadOnlyError, "-READONLY"): "connect to the primary",
     (OutOfMemoryError, "-OOM"): "free memory, or raise maxmemory",
     ((), "MISCONF"): "repair its persistence",
@@ -126,7 +126,7 @@ class Connections:
                 return
             try:
                 with contextlib.suppress(NoPermissionError):
-                    await client.execute_command("PING")
+                    await client.ping()
                 return
             except AuthenticationError:
                 await client.aclose()

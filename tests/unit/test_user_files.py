@@ -69,6 +69,7 @@ def test_documents(file, content, documents):
         ("hunter2: 1\nhunter2: 2\n", ":2: not YAML: this key appears twice"),
         ("a: 'hunter2\n", "check the indentation"),
         ('{"a": 1}\n{"b":\n hunter2}', ":3: not JSON"),
+        ('{"a": 1,\n// hunter2\n"b": {"c": 2}, "d" 3}', ":2: not JSON"),
     ],
 )
 def test_errors_are_one_line_without_content(file, content, message):
