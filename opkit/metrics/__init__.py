@@ -9,7 +9,7 @@ Metrics of a running operator, in Prometheus' terms and under controller-runtime
 
     prometheus_client.REGISTRY.register(opkit.metrics.Collector(operator))
 
-What is counted is counted anyway, as plain numbers. Only `collector` and `page` need the library: `opkit-k8s[metrics]`.
+What is counted is counted anyway, as plain numbers. Only `collector` and `page` need prometheus-client.
 """
 
 from __future__ import annotations
