@@ -12,7 +12,7 @@ BODY_BYTES = 3 * MIB
 # The limit of etcd.
 OBJECT_BYTES = 3 * MIB // 2
 # Copying, merging and validating recurse, with several stack frames for each level.
-DEPTH = 100
+DEPTH = 200
 # What all YAML aliases and merge keys of one file may expand to.
 ALIAS_VALUES = 100_000
 ALIAS_BYTES = 16 * MIB

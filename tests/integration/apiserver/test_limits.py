@@ -65,9 +65,9 @@ def alias_tree(leaf, use="[{}]"):
 ABOVE = {
     "file-size": (lambda: "#" * (limits.FILE_BYTES + 1), "limit of 64 MiB"),
     "object-size": (lambda: widget(long_string(limits.OBJECT_BYTES)), "limit of 1.5 MiB"),
-    "json-depth": (lambda: widget(nested(limits.DEPTH)), "limit of 100 levels"),
-    "json-depth-far": (lambda: widget(nested(1_000_000)), "limit of 100 levels"),
-    "yaml-depth": (lambda: yaml_widget("[" * 1_000_000), "limit of 100 levels"),
+    "json-depth": (lambda: widget(nested(limits.DEPTH)), "limit of 200 levels"),
+    "json-depth-far": (lambda: widget(nested(1_000_000)), "limit of 200 levels"),
+    "yaml-depth": (lambda: yaml_widget("[" * 1_000_000), "limit of 200 levels"),
     "alias-values": (lambda: yaml_widget(alias_tree("x")), "limit is 100,000 values"),
     "alias-bytes": (lambda: yaml_widget(alias_tree("x" * 100_000)), "limit is 16 MiB"),
     "merge-keys": (lambda: yaml_widget(alias_tree("{a: 1}", "{{k: {{<<: [{0}]}}, l: [{0}]}}")), "100,000 values"),
@@ -140,10 +140,26 @@ def test_request_bodies(api, case):
 
     assert send(nested(limits.DEPTH - 1)).ok()["spec"] == json.loads(nested(limits.DEPTH - 1))
     for levels in (limits.DEPTH, 100_000):
-        assert "limit of 100 levels" in send(nested(levels)).refused(400)["message"]
+        assert "limit of 200 levels" in send(nested(levels)).refused(400)["message"]
 
 
 def test_an_object_at_the_depth_limit_can_be_sent_back_with_its_managed_fields(api):
     stored = api.post(WIDGETS, widget(nested(limits.DEPTH - 1), "deep").encode()).ok()
     assert stored["metadata"]["managedFields"]
     assert api.put(f"{WIDGETS}/deep", stored).ok() == stored
+
+
+def test_a_crd_at_the_depth_limit_validates_its_objects(api):
+    """Each level of an object takes two levels in its schema."""
+    levels, schema = (limits.DEPTH - 6) // 2, {"type": "integer"}
+    for _ in range(levels):
+        schema = {"type": "object", "properties": {"a": schema}}
+    crd = json.loads(json.dumps(CRD).replace("example.com", "deep.example.com"))
+    crd["spec"]["versions"][0]["schema"] = {"openAPIV3Schema": schema}
+    crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+    api.patch(f"{crds}/{crd['metadata']['name']}", crd, type=APPLY, fieldManager="tests").ok()
+    api.get("/openapi/v2").ok()
+    body = {"apiVersion": "deep.example.com/v1", "kind": "Widget", "metadata": {"name": "one"}}
+    path = WIDGETS.replace("example.com", "deep.example.com")
+    api.post(path, body | json.loads(nested(levels).replace("1", "true"))).refused(422)
+    api.post(path, body | json.loads(nested(levels))).ok()

@@ -1,0 +1,33 @@
+"""Test the token files of --trigger-token and --page-token."""
+
+import click
+import pytest
+from click.testing import CliRunner
+
+from opkit.cli.doors import door_options
+
+
+class Tokens:
+    def triggers(self, token):
+        return token
+
+
+@click.command()
+@door_options
+def command(doors):
+    click.echo(repr(doors.asked[0].face(Tokens())))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_token_file_may_be_saved_on_windows(tmp_path, encoding):
+    (path := tmp_path / "token").write_text("hunter2\r\n", encoding)
+    result = CliRunner().invoke(command, ["--trigger", "127.0.0.1:0", "--trigger-token", str(path)])
+    assert result.output == "'hunter2'\n"
+
+
+@pytest.mark.parametrize("option", ["--trigger", "--page"])
+@pytest.mark.parametrize("content", [b"hunter2\nhunter3\n", b"hunter2\xff", b"\xef\xbb\xbf\r\n"])
+def test_an_invalid_token_file_is_named_and_not_quoted(tmp_path, option, content):
+    (path := tmp_path / "token").write_bytes(content)
+    result = CliRunner().invoke(command, [option, "127.0.0.1:0", f"{option}-token", str(path)])
+    assert result.exit_code == 2 and str(path) in result.output and "hunter2" not in result.output
