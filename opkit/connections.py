@@ -72,7 +72,10 @@ class Connections:
             libraries = {library for handler in self._plan.handlers() for _, library in handler.clients}
             if libraries:
                 live = cluster.credentials()
-                self._clients = {library: make_client(library, live, fence, self._on_write) for library in libraries}
+                self._clients = {
+                    library: make_client(library, live, fence, self._on_write, cluster.warnings)
+                    for library in libraries
+                }
             yield cluster
 
     @contextlib.asynccontextmanager

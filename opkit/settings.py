@@ -64,10 +64,11 @@ class WatchSettings(Group):
     """Seconds until a failed stream is restarted for the first time; doubles up to 32, with jitter."""
 
     server_timeout: float = 300.0
-    """Seconds after which the server ends a watch cleanly, so that connections are renewed."""
+    """Seconds after which the server ends a watch, which then resumes. Capped at 5/6 of `inactivity_timeout`."""
 
     inactivity_timeout: float = 90.0
-    """Seconds without an event or bookmark (servers send one per minute) after which a watch is considered dead."""
+    """Seconds without any data after which a watch's connection is considered dead. The server ends a quiet watch
+    before that, so this does not depend on bookmarks."""
 
 
 @dataclasses.dataclass(eq=False, repr=False)

@@ -50,6 +50,12 @@ def write_pair():
 
 
 @pytest.fixture(autouse=True)
+def outside_a_pod(monkeypatch):
+    """Keep tests that fake a service account away from the cluster that they may run in."""
+    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+
+
+@pytest.fixture(autouse=True)
 def unchanged_bodies(monkeypatch):
     """
     Fail a test in which anybody changes the body of an object that a store has.

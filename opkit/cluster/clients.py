@@ -11,17 +11,17 @@ from __future__ import annotations
 import contextlib
 import io
 import threading
-import urllib.parse
-from collections.abc import Callable, MutableMapping
-from typing import TYPE_CHECKING, Any, Protocol
+from collections.abc import Callable
+from typing import Any, Protocol
 
 from opkit.cluster.client_writes import ClientWrite, parse_write
+from opkit.cluster.credentials.connection_info import ConnectionInfo, impersonation_headers, tls_server_name
 from opkit.cluster.fence import Fence, is_write
 from opkit.cluster.secret_errors import is_secret_path, redacted_response
+from opkit.cluster.server_warnings import ServerWarnings
 from opkit.errors import CredentialsError
 
-if TYPE_CHECKING:
-    from opkit.cluster.credentials.connection_info import ConnectionInfo
+_PACKAGES = {"kubernetes": "kubernetes", "pykube": "pykube-ng"}
 
 
 class LiveCredentials(Protocol):
@@ -36,7 +36,11 @@ OnWrite = Callable[[ClientWrite], None]
 
 
 def make_client(
-    library: str, source: LiveCredentials, fence: Fence | None = None, on_write: OnWrite = lambda write: None
+    library: str,
+    source: LiveCredentials,
+    fence: Fence | None = None,
+    on_write: OnWrite = lambda write: None,
+    warnings: ServerWarnings | None = None,
 ) -> Any:
     """
     Return a client of the library (`kubernetes` or `pykube`) for these credentials.
@@ -45,19 +49,20 @@ def make_client(
     thread. Raises `CredentialsError` if the library is not installed.
     """
     makers: dict[str, Callable[[_Followed, OnWrite], Any]] = {"kubernetes": _kubernetes, "pykube": _pykube}
-    followed = _Followed(source, fence)
+    followed = _Followed(source, fence, warnings or ServerWarnings())
     try:
         return makers[library](followed, on_write)
     except ImportError as error:
         raise CredentialsError(
-            f"a handler asks for a {library} client, which is not installed: pip install 'opkit-k8s[{library}]'"
+            f"a handler asks for a {library} client, which is not installed: pip install {_PACKAGES[library]}"
         ) from error
 
 
 class _Followed:
     """The credentials of one client, with the files that it reads them from; used from any thread."""
 
-    def __init__(self, source: LiveCredentials, fence: Fence | None = None) -> None:
+    def __init__(self, source: LiveCredentials, fence: Fence | None, warnings: ServerWarnings) -> None:
+        self.warnings = warnings
         self._source = source
         self._fence = fence
         self._lock = threading.Lock()
@@ -65,8 +70,8 @@ class _Followed:
         self.authority = _file(info.ca_path, info.ca_data)
         self.certificate = _file(info.certificate_path, info.certificate_data)
         self.key = _file(info.private_key_path, info.private_key_data)
-        # How to forget the connections that were made with an old certificate.
-        self.forget: Callable[[], object] = lambda: None
+        self.reconnect: Callable[[ConnectionInfo], object] = lambda info: None
+        """Replace the client's pools, whose TLS context holds the certificates."""
 
     def follow(self, info: ConnectionInfo | None = None) -> ConnectionInfo:
         """The credentials of this moment. Certificates are put where the client reads them."""
@@ -77,9 +82,9 @@ class _Followed:
                 _rewrite(self.certificate, newest.certificate_path, newest.certificate_data)
                 _rewrite(self.key, newest.private_key_path, newest.private_key_data)
                 self.info = newest
-                # Open connections keep their certificate, while a token is sent with each request.
-                if newest.certificate_path or newest.certificate_data:
-                    self.forget()
+                # If the new certificates are invalid, the operator logs it and keeps its session as well.
+                with contextlib.suppress(OSError, ValueError):
+                    self.reconnect(newest)
         return newest
 
     def sent(self, method: str, send: Callable[[ConnectionInfo], Any], is_refused: Callable[[Any], bool]) -> Any:
@@ -127,34 +132,42 @@ def _reported(
 def _kubernetes(followed: _Followed, on_write: OnWrite) -> Any:
     from kubernetes import client
 
+    from opkit.cluster import client_pools
+
     info = followed.info
     configuration: Any = client.Configuration()
-    configuration.host = _server(info)
+    configuration.host = client_pools.without_user(info.server)
     configuration.retries = _retries()
+    # The rest of the configuration is for `kubernetes.stream`, which makes its own connections.
     configuration.verify_ssl = not info.insecure
     configuration.ssl_ca_cert = followed.authority
-    configuration.cert_file = followed.certificate
-    configuration.key_file = followed.key
-    if info.username and not info.token:
-        configuration.username, configuration.password = info.username, info.password
-    if info.proxy_url:
-        configuration.proxy = info.proxy_url
+    configuration.tls_server_name = tls_server_name(info)
+    proxy = client_pools.proxy_of(info)
+    configuration.proxy, configuration.no_proxy = proxy and client_pools.without_user(proxy), None
+    configuration.proxy_headers = client_pools.proxy_headers(info) or None
 
     def show_token(shown: Any) -> None:
-        if header := _authorization(followed.follow()):
+        newest = followed.follow()
+        if header := None if impersonation_headers(newest) else newest.as_http_headers().get("Authorization"):
             shown.api_key["authorization"] = shown.api_key["BearerToken"] = header
 
+    # `kubernetes.stream` can't impersonate. With the credentials, it would have more permissions than the operator.
+    if not impersonation_headers(info):
+        configuration.cert_file, configuration.key_file = followed.certificate, followed.key
     show_token(configuration)
-    # Asked before each request: for what makes connections of its own, as `kubernetes.stream` does.
     configuration.refresh_api_key_hook = show_token
     api = client.ApiClient(configuration)
     rest: Any = api.rest_client
     plain = rest.request
 
+    def reconnect(info: ConnectionInfo) -> None:
+        size = configuration.connection_pool_maxsize or 4
+        old, rest.pool_manager = rest.pool_manager, client_pools.pool_manager(info, retries=_retries(), maxsize=size)
+        old.clear()
+
     def request(method: str, url: str, *arguments: Any, **options: Any) -> Any:
         def send(info: ConnectionInfo) -> Any:
-            headers = dict(options.get("headers") or {})
-            _authorize(headers, info)
+            headers = client_pools.request_headers(options.get("headers") or {}, info)
             try:
                 return plain(method, url, *arguments, **{**options, "headers": headers})
             except client.ApiException as error:
@@ -169,6 +182,7 @@ def _kubernetes(followed: _Followed, on_write: OnWrite) -> Any:
             lambda answer: answer.status or 0,
             _kubernetes_content,
         )
+        followed.warnings.log(_kubernetes_warnings(answer))
         if answer.status >= 400 and is_secret_path(url):
             _redact_kubernetes(answer, options.get("body"))
         if isinstance(answer, client.ApiException):
@@ -176,7 +190,8 @@ def _kubernetes(followed: _Followed, on_write: OnWrite) -> Any:
         return answer
 
     rest.request = request
-    followed.forget = rest.pool_manager.clear
+    followed.reconnect = reconnect
+    reconnect(info)
     return api
 
 
@@ -193,6 +208,12 @@ def _retries() -> Any:
             return super().is_retry("GET" if is_throttled else method, status_code, has_retry_after)
 
     return Policy(Retry.DEFAULT.total, allowed_methods=Retry.DEFAULT_ALLOWED_METHODS - writes)
+
+
+def _kubernetes_warnings(answer: Any) -> list[str]:
+    """Return the `Warning` headers of a response, which the library's versions wrap in different ways."""
+    response = getattr(answer, "response", None) or getattr(answer, "urllib3_response", None) or answer
+    return [(response.headers or {}).get("Warning", "")]
 
 
 def _kubernetes_content(answer: Any) -> str | bytes:
@@ -227,23 +248,34 @@ def _replace_body(answer: Any, body: bytes) -> None:
     )
 
 
-def _server(info: ConnectionInfo) -> str:
-    """Return the server's URL without user and password, because the libraries quote it in their errors."""
-    parts = urllib.parse.urlsplit(info.server)
-    return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
-
-
 def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
     import pykube
     from pykube.http import KubernetesHTTPAdapter
 
+    from opkit.cluster import client_pools
+
     class Adapter(KubernetesHTTPAdapter):  # type: ignore[misc]  # pykube has no types
-        """pykube's own, with the credentials of this moment."""
+        """Send pykube's requests with the operator's current credentials and connection settings."""
+
+        poolmanager: Any
+
+        def reconnect(self, info: ConnectionInfo) -> None:
+            old, self.poolmanager = self.poolmanager, client_pools.pool_manager(info, maxsize=self._pool_maxsize)
+            old.clear()
+
+        def get_connection(self, url: str, proxies: Any = None) -> Any:
+            return self.poolmanager.connection_from_url(url)
+
+        def get_connection_with_tls_context(self, request: Any, *arguments: Any, **options: Any) -> Any:
+            return self.get_connection(request.url)
+
+        def cert_verify(self, *arguments: Any) -> None:
+            """Leave the pool as it is: its TLS context has the certificates."""
 
         def send(self, request: Any, **options: Any) -> Any:
             def send(info: ConnectionInfo) -> Any:
                 again = request.copy()
-                _authorize(again.headers, info)
+                again.headers = client_pools.request_headers(again.headers, info)
                 return super(Adapter, self).send(again, **options)
 
             response = _reported(
@@ -253,6 +285,7 @@ def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
                 lambda answer: answer.status_code,
                 lambda answer: answer.content,
             )
+            followed.warnings.log([response.headers.get("Warning", "")])
             if response.status_code >= 400 and is_secret_path(request.url):
                 # requests has no public way to replace the body from which pykube builds its error.
                 response._content = redacted_response(response.content, request.body).encode()
@@ -266,7 +299,7 @@ def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
         user["username"], user["password"] = info.username, info.password
     if followed.certificate and followed.key:
         user["client-certificate"], user["client-key"] = followed.certificate, followed.key
-    cluster: dict[str, Any] = {"server": _server(info)}
+    cluster: dict[str, Any] = {"server": client_pools.without_user(info.server)}
     if info.insecure:
         cluster["insecure-skip-tls-verify"] = True
     elif followed.authority:
@@ -282,27 +315,13 @@ def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
     )
     adapter = Adapter(config)
     api = pykube.HTTPClient(config, http_adapter=adapter)
-    if (url := urllib.parse.urlsplit(info.server)).password is not None:
-        api.session.auth = urllib.parse.unquote(url.username or ""), urllib.parse.unquote(url.password)
-    if info.proxy_url:
-        api.session.proxies = {"http": info.proxy_url, "https": info.proxy_url}
-        api.session.trust_env = False  # the environment's would win
-    followed.forget = adapter.poolmanager.clear
+    # The operator's connection has already taken what it should from the environment.
+    api.session.trust_env = False
+    if proxy := client_pools.proxy_of(info):
+        api.session.proxies = {"http": proxy, "https": proxy}
+    followed.reconnect = adapter.reconnect
+    adapter.reconnect(info)
     return api
-
-
-def _authorization(info: ConnectionInfo) -> str | None:
-    return f"{info.scheme or 'Bearer'} {info.token}" if info.token else None
-
-
-def _authorize(headers: MutableMapping[str, Any], info: ConnectionInfo) -> None:
-    """Put the token into the headers of a request, in the place of another one."""
-    header = _authorization(info)
-    if header is None:
-        return
-    for name in [name for name in headers if name.lower() == "authorization"]:
-        del headers[name]
-    headers["authorization"] = header
 
 
 def _file(path: Any, data: str | bytes | None) -> str | None:

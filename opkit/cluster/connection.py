@@ -12,6 +12,7 @@ import contextlib
 import functools
 import json
 import logging
+import os
 import threading
 import urllib.parse
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -22,12 +23,14 @@ from opkit.cluster.answers import may_pass, refusal, unreadable, words
 from opkit.cluster.body import Raw
 from opkit.cluster.credentials.connection_info import Infos
 from opkit.cluster.credentials.logins import login
+from opkit.cluster.credentials.proxies import ignored_proxy_hint
 from opkit.cluster.credentials.renewal import Keeper
 from opkit.cluster.decoding import decode
 from opkit.cluster.fence import Fence, is_write
 from opkit.cluster.kopf_logins import ask_handlers
 from opkit.cluster.permissions import explained
 from opkit.cluster.retries import has_unknown_outcome, is_repeatable, is_version_on_create
+from opkit.cluster.server_warnings import ServerWarnings
 from opkit.cluster.sessions import LiveCredentials, Session, Sessions
 from opkit.cluster.transport import Response
 from opkit.errors import ApiError, CredentialsError, Unreachable
@@ -41,9 +44,15 @@ OnAttempt = Callable[[str, str, str, float | None], None]
 # Seconds between the tries of one request. A server that is gone for longer is the caller's business.
 RETRIES = (0.5, 1.0, 2.0)
 
-# Seconds for a request, and for its connection to be there, unless `settings.kopf.networking` says something else.
+# Default timeouts in seconds, which `settings.kopf.networking` overrides. `_TOTAL` is also kopf's default.
 _TOTAL = 300.0
 _CONNECT = 30.0
+
+# The API server ends a request after 60 s, so a response that takes longer is lost.
+_RESPONSE = 70.0
+
+# Seconds after which a cancelled first request counts as a failure to connect.
+_HANGING = 10.0
 
 # Seconds between two logins when all credentials are refused; they grow.
 _LOGIN_PAUSE = 5.0
@@ -94,6 +103,8 @@ class Connection:
         self._sessions = Sessions(fence, connect=_CONNECT if connect is None else connect)
         self._retries = retries
         self._is_closed = False
+        self.warnings = ServerWarnings()
+        self._may_need_proxy = True
 
     # Life.
 
@@ -122,7 +133,7 @@ class Connection:
     @property
     def default_namespace(self) -> str | None:
         """The namespace that the credentials name, if they do."""
-        return next((session.default_namespace for session in self._sessions.current), None)
+        return next((session.info.default_namespace for session in self._sessions.current), None)
 
     def credentials(self) -> LiveCredentials:
         """The credentials for clients of other libraries, which stay fresh."""
@@ -189,19 +200,24 @@ class Connection:
         backoffs: Sequence[float] | None = None,
         total: float | None = None,
         read_timeout: float | None = None,
+        is_list: bool = False,
     ) -> Response:
         """
         Send one request; return the response, which the caller must close. Raises `ApiError`.
 
         A 401 is retried with new credentials. A temporary failure is retried after each of the `backoffs`, unless that
         could apply a write twice. `total` limits the whole response and `read_timeout` each wait for data, in seconds.
+        A list may take longer by default, as long as data keeps arriving.
         """
         target = f"{path}?{_query(tuple(params.items()))}" if params else path
         body = None if payload is None else _encode(payload).encode()
         headers = {} if body is None else {"Content-Type": media_type}
         if accept:
             headers["Accept"] = accept
-        total = self._total if total is None else total
+        if total is None:
+            total = self._total
+            if total == _TOTAL:
+                total, read_timeout = (total, read_timeout or _RESPONSE) if is_list else (_RESPONSE, read_timeout)
         pauses, logins = iter(self._retries if backoffs is None else backoffs), 0
         unconfirmed: ApiError | None = None
         while True:
@@ -246,7 +262,9 @@ class Connection:
                 response = await session.transport.send(
                     method, target, body, headers=headers, total=total, read_timeout=read_timeout
                 )
-                code = str(response.status)
+                code, self._may_need_proxy = str(response.status), False
+                if "Warning" in response.headers:
+                    self.warnings.log(response.header_values("Warning"))
                 if response.status < 300:
                     return response
                 error = await _refused(response)
@@ -255,12 +273,24 @@ class Connection:
                 raise
             except OSError as failure:
                 self._keeper.doubt()
+                self._report_ignored_proxy(session)
                 raise Unreachable(f"no response from the API server: {words(failure)}") from failure
+            except asyncio.CancelledError:
+                # A firewall that drops packets makes discovery time out before the connection does.
+                if self._loop.time() - started >= _HANGING:
+                    self._report_ignored_proxy(session)
+                raise
             finally:
                 self._tell(session, method, target, code, started)
             if error.status != 401:
                 raise error
         raise error or ApiError("the server refuses the credentials", status=401, reason="Unauthorized")
+
+    def _report_ignored_proxy(self, session: Session) -> None:
+        """Log once that a proxy variable is ignored, unless the server has responded before."""
+        if self._may_need_proxy and (hint := ignored_proxy_hint(session.info, os.environ)):
+            logger.warning("Can't connect to %s directly. %s", session.host, hint)
+        self._may_need_proxy = False
 
     def _tell(self, session: Session, method: str, target: str, code: str, started: float) -> None:
         if self._on_attempt is not None:

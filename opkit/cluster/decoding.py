@@ -39,9 +39,12 @@ def fallback(fast: Decode) -> Decode:
 
     def decode(text: bytes) -> Any:
         try:
-            return fast(text)
-        except ValueError:
-            return json.loads(text)
+            try:
+                return fast(text)
+            except ValueError:
+                return json.loads(text)
+        except RecursionError:
+            raise ValueError("the JSON is nested too deeply") from None
 
     return decode
 

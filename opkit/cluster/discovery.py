@@ -14,11 +14,12 @@ from collections.abc import AsyncGenerator, Iterable, Sequence
 from typing import Any, Protocol
 
 from opkit.cluster.body import Raw
-from opkit.cluster.namespaces import PATIENCE, PAUSE, Watchable, watch_namespaces
+from opkit.cluster.namespaces import PAUSE, watch_namespaces
 from opkit.cluster.pacing import Pacing, Spacing
 from opkit.cluster.protocol import Mark, Topology, WatchScope
 from opkit.cluster.resolution import resolution_error, unresolved
 from opkit.cluster.resource import Resource, ResourceSelector
+from opkit.cluster.resumable_watch import Watchable, resumable_watch
 from opkit.cluster.scanning import Found
 from opkit.errors import ApiError, NotFound
 
@@ -157,15 +158,20 @@ class Discovery:
                 await self._wait(known, watchers, None)
             last: Topology | None = None
             looks, settle = iter(_LOOK_AGAIN), _SETTLE
+            has_changed = True
             while True:
                 changed.clear()
+                if has_changed or any(one.group is None and one not in self._claims for one in selectors):
+                    await self._scan_all(selectors)
+                else:
+                    await self._scan_groups(self._groups_of(selectors))
                 claims = await self._served(selectors)
                 current = Topology.of(claims, namespaces, self._unresolved(selectors - claims.keys()))
                 if current != last:
                     last = current
                     yield current
                 wait = next(looks, _LOOK_AGAIN[-1] if self._is_unsettled(selectors) else None)
-                if await self._wait(changed, watchers, wait):
+                if has_changed := await self._wait(changed, watchers, wait):
                     looks = iter(_LOOK_AGAIN)
                     self._stale |= self._known.keys()  # those who ask once are to see the change, too
                     await asyncio.sleep(settle)
@@ -187,9 +193,18 @@ class Discovery:
         return unresolved(selectors, known, failed)
 
     def _is_unsettled(self, selectors: Iterable[ResourceSelector]) -> bool:
-        """Whether something may come to be served, or change, without anybody telling."""
-        partly = bool(self._incomplete())
-        return self._is_blind or partly or bool(self._failed) or any(one not in self._claims for one in selectors)
+        """Return whether one of the resources may appear or change without an event of the CRD watch."""
+        if any(one not in self._claims for one in selectors):
+            return True
+        groups = self._groups_of(selectors)
+        # The group of a CRD always contains a dot.
+        is_unwatched = self._is_blind and any("." in group for group in groups)
+        return is_unwatched or not groups.isdisjoint(self._failed | self._incomplete())
+
+    def _groups_of(self, selectors: Iterable[ResourceSelector]) -> set[str]:
+        """Return the API groups that the selectors name or are served from."""
+        groups = (self._claims[one].group if one in self._claims else one.group for one in selectors)
+        return {group for group in groups if group is not None}
 
     async def _wait(self, event: asyncio.Event, watchers: Sequence[asyncio.Future[None]], within: float | None) -> bool:
         """Wait for an event, at most so many seconds; whether there was one. Raises what has ended a watcher."""
@@ -205,18 +220,16 @@ class Discovery:
         return event.is_set()
 
     async def _served(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, Resource]:
-        """The resource for each selector that has one. Raises `ApiError` if nothing at all could be discovered."""
-        selectors = sorted(selectors, key=str)
-        await self._scan_all(selectors)
+        """Return the resource for each selector that has one."""
         served: dict[ResourceSelector, Resource] = {}
-        for selector in selectors:
+        for selector in sorted(selectors, key=str):
             if (resource := await self._choose(selector)) is not None:
                 served[selector] = resource
         self._claims = served
         return dict(served)
 
     async def _scan_all(self, selectors: Iterable[ResourceSelector]) -> None:
-        """Scan all groups that may be meant. What is known of one that fails stays, and is known to be old."""
+        """Scan all groups that the selectors may mean. Raises `ApiError` if none of them can be discovered."""
         groups = {selector.group for selector in selectors if selector.group is not None}
         errors: list[ApiError] = []
         if any(selector.group is None for selector in selectors):
@@ -228,7 +241,14 @@ class Discovery:
                 errors.append(error)
                 groups |= self._known.keys()
                 self._note("groups", f"The API groups can't be discovered, so new ones are not found: {error}")
-        named = sorted(groups)
+        self._failed &= groups
+        await self._scan_groups(groups, errors, is_required=True)
+
+    async def _scan_groups(
+        self, groups: set[str], earlier: Sequence[ApiError] = (), *, is_required: bool = False
+    ) -> None:
+        """Scan groups, keeping the known resources of those that fail. If `is_required`, not all of them may fail."""
+        named, errors = sorted(groups), list(earlier)
         for group, answer in zip(
             named, await asyncio.gather(*map(self._scan, named), return_exceptions=True), strict=True
         ):
@@ -239,8 +259,7 @@ class Discovery:
                 errors.append(answer)
             else:
                 raise answer
-        self._failed &= groups
-        if errors and (self._failed.issuperset(named) or any(error.status == 401 for error in errors)):
+        if errors and ((is_required and self._failed >= groups) or any(error.status == 401 for error in errors)):
             raise errors[0]
         for group in self._failed:
             self._note(group, f"The group {group} can't be discovered: its known resources are still served.")
@@ -326,7 +345,7 @@ class Discovery:
 
     async def _follow_crds(self, crds: Resource, changed: asyncio.Event) -> None:
         listed: dict[str, str] = {}
-        async for batch in self._cluster.watch(WatchScope(crds), patience=PATIENCE):
+        async for batch in resumable_watch(self._cluster, WatchScope(crds)):
             if batch is Mark.BEGIN_LIST:
                 listed = {}
             elif batch is Mark.END_LIST:

@@ -10,6 +10,7 @@ and error messages are the same for all requests. `ApiError` passes through kopf
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
 import logging
 import math
@@ -29,6 +30,7 @@ from opkit.cluster.answers import words
 from opkit.cluster.protocol import Batch, WatchEvent, WatchScope
 from opkit.cluster.resource import path_segment
 from opkit.cluster.transport import Response
+from opkit.cluster.undecodable import with_stubs
 from opkit.errors import ApiError, CredentialsError, Unreachable
 
 logger = logging.getLogger("opkit.cluster")
@@ -40,7 +42,8 @@ _EVENT_TYPES = frozenset({"ADDED", "MODIFIED", "DELETED", "BOOKMARK"})
 
 _DEFAULT_SETTINGS = kopf.OperatorSettings()
 
-_END = object()
+# kopf yields nothing before the first event. This line makes it return as soon as the response has begun.
+_OPENED = b"null\n"
 
 
 async def list_page(send: Send, path: str, params: Mapping[str, str]) -> Response:
@@ -57,40 +60,59 @@ async def list_page(send: Send, path: str, params: Mapping[str, str]) -> Respons
 
 
 async def watch(send: Send, scope: WatchScope, since: str | None, server_timeout: float) -> AsyncGenerator[Batch, None]:
-    """Yield the events of one watch request. Raises `ApiError` unless the server ends the watch cleanly."""
+    """
+    Yield an empty batch once the server accepts a watch request, and then its events.
+
+    Raises `ApiError` unless the server ends the watch cleanly.
+    """
     session = _Session(send)
-    events = _watch_objs(scope, since, server_timeout)
+    try:
+        while True:
+            try:
+                async with contextlib.aclosing(_batches(session, _watch_objs(scope, since, server_timeout))) as batches:
+                    async for batch in batches:
+                        yield batch
+                return
+            except (ValueError, KeyError, TypeError, RecursionError) as error:
+                if session.response is None:
+                    raise
+                # An exception ends kopf's generator. A new one continues with the same response.
+                if not session.response.replace_undecodable():
+                    raise Unreachable("the watch sent a line that is not an event") from error
+    finally:
+        if session.response is not None:
+            session.response.inner.close()
+
+
+async def _batches(session: _Session, events: AsyncGenerator[Any, None]) -> AsyncGenerator[Batch, None]:
+    """Group the events of kopf's generator that arrived together."""
+    batch: list[WatchEvent] = []
     try:
         # kopf reads this variable when it sends the request. It must not leak to the consumer across a yield.
         token = auth.vault_var.set(credentials.Vault({"opkit": session.info()}))
         try:
-            event: Any = await anext(events, _END)
+            await anext(events)  # the result of `_OPENED`
         finally:
             auth.vault_var.reset(token)
         assert session.response is not None
-        batch: list[WatchEvent] = []
-        while event is not _END:
+        yield ()
+        async for event in events:
             type_, raw = event["type"], event["object"]
             if type_ in _EVENT_TYPES:
                 batch.append((type_, raw))
             elif type_ == "ERROR":
-                if batch:
-                    yield batch
                 raise ApiError.of_body(raw, http_status=500)
             else:
                 logger.warning("Ignoring a watch event of the unknown type %.20r.", type_)
-            session.response.undecoded -= 1
-            if not session.response.undecoded:  # events that arrive together are one batch
+            session.response.undecoded.popleft()
+            if not session.response.undecoded:
                 yield batch
                 batch = []
-            event = await anext(events, _END)
-    except (ValueError, KeyError, TypeError) as error:
-        if session.response is None:
-            raise
-        raise Unreachable("the watch sent a line that is not an event") from error
+    except Exception:
+        if batch:
+            yield batch
+        raise
     finally:
-        if session.response is not None:
-            session.response.inner.close()
         await events.aclose()
 
 
@@ -133,9 +155,10 @@ class _Session:
         return kopf.AiohttpSession(server="", aiohttp_session=cast(aiohttp.ClientSession, self))
 
     async def request(self, method: str, url: str, **_: object) -> _Response:
-        path, _separator, query = url.partition("?")
-        params = dict(urllib.parse.parse_qsl(query))
-        self.response = _Response(await self._send(method.upper(), path, params=params))
+        if self.response is None:
+            path, _separator, query = url.partition("?")
+            params = dict(urllib.parse.parse_qsl(query))
+            self.response = _Response(await self._send(method.upper(), path, params=params))
         return self.response
 
 
@@ -150,8 +173,9 @@ class _Response(contextlib.nullcontext[None]):
         super().__init__()
         self.status = response.status
         self.inner = response
-        self.undecoded = 0
-        """The number of lines passed to kopf that it has not yet returned as events."""
+        self.undecoded: collections.deque[bytes] = collections.deque()
+        """The lines passed to kopf that it has not yet returned as events."""
+        self._fragments: list[bytes] = []
 
     @property
     def content(self) -> Self:
@@ -159,20 +183,29 @@ class _Response(contextlib.nullcontext[None]):
 
     async def iter_chunked(self, _size: int) -> AsyncGenerator[bytes, None]:
         """Yield complete, non-blank lines: kopf fails on a proxy's keep-alive whitespace and on a final fragment."""
-        pending: list[bytes] = []
+        yield _OPENED + b"\n".join((*self.undecoded, b""))
         try:
             async for chunk in self.inner:
                 head, newline, tail = chunk.rpartition(b"\n")
-                if newline:
-                    lines = [line for line in b"".join((*pending, head)).split(b"\n") if line and not line.isspace()]
-                    pending.clear()
-                    self.undecoded = len(lines)
-                    yield b"\n".join((*lines, b""))
-                pending.append(tail)
+                if not newline:
+                    self._fragments.append(tail)
+                    continue
+                lines = b"".join((*self._fragments, head)).split(b"\n")
+                self._fragments = [tail]
+                self.undecoded.extend(line for line in lines if line and not line.isspace())
+                yield b"\n".join((*self.undecoded, b""))
         except TimeoutError as error:
             raise Unreachable("the watch was silent for too long") from error
         except OSError as error:
             raise Unreachable(f"the watch was interrupted: {words(error)}") from error
+
+    def replace_undecodable(self) -> bool:
+        """Put a stub into the line on which kopf failed. Return whether that line had an undecodable object."""
+        with contextlib.suppress(ValueError):
+            if self.undecoded and (line := with_stubs(self.undecoded[0], 1)) != self.undecoded[0]:
+                self.undecoded[0] = line
+                return True
+        return False
 
 
 async def authenticate(registry: kopf.OperatorRegistry | None, settings: kopf.OperatorSettings | None) -> list[Any]:

@@ -7,13 +7,13 @@ twice and stops the event loop for seconds; here what is complete is decoded pie
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Sequence
 from typing import Any
 
 from opkit.cluster.body import Raw
 from opkit.cluster.decoding import Decode, decode
+from opkit.cluster.undecodable import containers, with_stubs
 
 # Where the objects begin, in the compact form that API servers write. Other forms are decoded at the end, as a whole.
 _ITEMS = b'"items":['
@@ -59,7 +59,7 @@ class ListDecoder:
 
     def end(self) -> Any:
         """The list, with the objects that `feed` has not given. Raises `ValueError` if it is no JSON."""
-        return decode(b"".join((self._head, *self._pieces)))
+        return _with_stubs(decode, b"".join((self._head, *self._pieces)), depth=2)
 
     def _begin(self, text: bytes) -> bytes:
         """Keep what stands before the objects, and see how they are told apart; the objects' part of the text."""
@@ -86,22 +86,25 @@ class ListDecoder:
                 cut = _end_of_whole_objects(text)
         if cut <= 0:
             return (), text
-        return self._decode_items(b"[" + text[:cut] + b"]"), text[cut + 1 :]
+        return _with_stubs(self._decode_items, b"[" + text[:cut] + b"]", depth=1), text[cut + 1 :]
+
+
+def _with_stubs(decoder: Decode, text: bytes, depth: int) -> Any:
+    """Decode text, with stubs for the undecodable objects inside `depth` levels of brackets."""
+    try:
+        return decoder(text)
+    except ValueError:
+        return decoder(with_stubs(text, depth))
 
 
 def _end_of_whole_objects(text: bytes) -> int:
-    """Where the last object ends that another one follows, found from the front; 0 if there is none."""
-    scan = json.JSONDecoder().raw_decode
-    characters = text.decode("latin-1")  # one for each byte: what strings say does not matter for where they end
-    end = position = 0
-    while True:
-        try:
-            _, position = scan(characters, position)
-        except ValueError:
-            return end
-        if characters[position : position + 1] != ",":
-            return end
-        end, position = position, position + 1
+    """Return the end of the last object that another one follows, or 0 if there is none."""
+    found = 0
+    for _, end in containers(text, 0):
+        if text[end : end + 1] != b",":
+            break
+        found = end
+    return found
 
 
 def _is_whole(text: bytes) -> bool:

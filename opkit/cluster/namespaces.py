@@ -9,29 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator, Callable
-from typing import Protocol
+from collections.abc import Callable
 
 from opkit.cluster import namespace_patterns
 from opkit.cluster.body import metadata
 from opkit.cluster.pacing import Pacing
-from opkit.cluster.protocol import Batch, Mark, WatchScope
+from opkit.cluster.protocol import Mark, WatchScope
 from opkit.cluster.resource import Resource
+from opkit.cluster.resumable_watch import Watchable, resumable_watch
 from opkit.errors import ApiError
 
 _NAMESPACES = Resource(group="", version="v1", plural="namespaces", kind="Namespace", namespaced=False)
 
 # Seconds before a watch of definitions or namespaces that has failed is asked for again, at first.
 PAUSE = 1.0
-
-# Seconds without any sign of life after which a watch of definitions or namespaces counts as dead.
-PATIENCE = 90.0
-
-
-class Watchable(Protocol):
-    """A server, as far as it takes to know its namespaces. A watch raises `ApiError`."""
-
-    def watch(self, scope: WatchScope, *, patience: float | None = None) -> AsyncGenerator[Batch, None]: ...
 
 
 async def watch_namespaces(
@@ -84,7 +75,7 @@ async def _follow(
     known: asyncio.Event,
 ) -> None:
     listed: set[str] = set()
-    async for batch in cluster.watch(WatchScope(_NAMESPACES), patience=PATIENCE):
+    async for batch in resumable_watch(cluster, WatchScope(_NAMESPACES)):
         if batch is Mark.BEGIN_LIST:
             listed = set()
         elif batch is Mark.END_LIST:

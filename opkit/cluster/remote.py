@@ -10,12 +10,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import logging
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any
 
 from opkit.cluster import kopf_adapter, managed_fields
 from opkit.cluster.answers import unreadable
-from opkit.cluster.body import Raw
+from opkit.cluster.body import Raw, reference
 from opkit.cluster.connection import RETRIES, Connection
 from opkit.cluster.decoding import Decode, decode
 from opkit.cluster.discovery import Discovery
@@ -24,18 +25,21 @@ from opkit.cluster.protocol import Batch, EventType, Mark, PatchType, Propagatio
 from opkit.cluster.resource import Resource, ResourceSelector
 from opkit.cluster.scanning import scan_group, scan_groups
 from opkit.cluster.transport import Response
+from opkit.cluster.undecodable import reason_of
 from opkit.errors import ApiError, NotFound
+
+logger = logging.getLogger("opkit.cluster")
 
 _NO_RETRIES: tuple[float, ...] = ()
 
-# Tries of a list whose pages take longer than the server remembers its version.
-_LISTINGS = 3
+# Seconds by which the server may be late in ending a watch.
+_WATCH_GRACE = 30.0
 
-# A watch is cut by the server at `server_timeout`; this is the patience beyond it.
-_PATIENCE = 30.0
+# Bookmarks are optional, so a quiet watch must be ended by the server before it looks like a dead connection.
+_SHARE_OF_INACTIVITY_TIMEOUT = 5 / 6
 
-# Pages in a row that hold nothing and promise more: no server makes many of them.
-_EMPTY_PAGES = 3
+# A page can be empty after filtering. This limit only stops a server that invents continue tokens forever.
+_MAX_EMPTY_PAGES = 10_000
 
 _MEDIA_TYPES = {
     "merge": "application/merge-patch+json",
@@ -66,6 +70,8 @@ class RemoteCluster(Connection):
         self._chunk_size = chunk_size
         self._server_timeout = server_timeout
         self._discovery = Discovery(self)
+        self._expired: set[WatchScope] = set()
+        """Scopes whose last list lost its continue token. Their next list is not paged."""
 
     def _note_refusal(self, error: ApiError, path: str) -> None:
         if isinstance(error, NotFound) and not error.is_about_an_object:
@@ -90,14 +96,17 @@ class RemoteCluster(Connection):
         field_selector: str | None = None,
     ) -> Sequence[Raw]:
         scope = WatchScope(resource, namespace, label_selector, field_selector)
-        for tries_left in reversed(range(_LISTINGS)):
-            try:
-                async with contextlib.aclosing(self._pages(scope)) as pages:
-                    return [item async for items, _ in pages for item in items]
-            except ApiError as error:
-                if error.status != 410 or not tries_left:  # the token of the pages has expired: start over
-                    raise
-        raise AssertionError("the last try gives or raises")
+        try:
+            return await self._list(scope, is_paged=True)
+        except ApiError as error:
+            if error.status != 410:
+                raise
+        # The continue token expired, and would again. client-go's pager does the same.
+        return await self._list(scope, is_paged=False)
+
+    async def _list(self, scope: WatchScope, *, is_paged: bool) -> Sequence[Raw]:
+        async with contextlib.aclosing(self._pages(scope, is_paged=is_paged)) as pages:
+            return [item async for items, _ in pages for item in items if _is_decoded(item)]
 
     async def create(
         self,
@@ -173,6 +182,7 @@ class RemoteCluster(Connection):
         scope: WatchScope,
         backoffs: Sequence[float] = RETRIES,
         *,
+        is_paged: bool,
         cached: bool = False,
         decode_items: Decode = decode,
     ) -> AsyncGenerator[tuple[Sequence[Raw], Raw], None]:
@@ -183,10 +193,10 @@ class RemoteCluster(Connection):
         on: the server needs as long for it as we do.
         """
         path, params = scope.resource.path(scope.namespace), _selecting(scope)
-        if self._chunk_size:
+        if self._chunk_size and is_paged:
             params["limit"] = str(self._chunk_size)
 
-        send = functools.partial(self.request, backoffs=backoffs)
+        send = functools.partial(self.request, backoffs=backoffs, is_list=True)
 
         def ask(**more: str) -> asyncio.Task[Response]:
             return asyncio.ensure_future(kopf_adapter.list_page(send, path, {**params, **more}))
@@ -194,17 +204,20 @@ class RemoteCluster(Connection):
         # Servers with a cache give all of it at once, whatever the limit; those without still make pages.
         coming = ask(resourceVersion="0") if cached else ask()
         token: str | None = None
+        tokens: set[str] = set()
         empty = 0
         try:
             while True:
-                asked, found = token, False
+                found = False
                 async with contextlib.aclosing(_parts(await coming, f"GET {path}", decode_items)) as parts:
                     async for items, meta in parts:
                         found = found or bool(items)
                         if token := meta.get("continue"):
                             empty = 0 if found else empty + 1
-                            if token == asked or empty > _EMPTY_PAGES:
-                                raise ApiError(f"the pages of {path} never end: one points to itself", status=502)
+                            if not isinstance(token, str) or token in tokens or empty > _MAX_EMPTY_PAGES:
+                                why = "its continue tokens lead to no further objects"
+                                raise ApiError(f"the pages of {path} never end: {why}", status=502)
+                            tokens.add(token)
                             coming = ask(**{"continue": token})
                         yield _with_kind(items, scope.resource), meta
                         del items  # not to be kept while the next ones are made
@@ -221,27 +234,35 @@ class RemoteCluster(Connection):
     ) -> AsyncGenerator[Batch, None]:
         if since is None:
             own: Raw = {}
+            is_paged = scope not in self._expired
+            self._expired.discard(scope)
             yield Mark.BEGIN_LIST
-            # Whoever keeps the stream alive waits between its tries, and tells what is wrong.
-            async with contextlib.aclosing(
-                self._pages(scope, _NO_RETRIES, cached=cached, decode_items=self._decode_items)
-            ) as pages:
-                async for items, meta in pages:
-                    yield [(EventType.LISTED, item) for item in items]
-                    count = len(items)
-                    del items
-                    await _let_others_work(count)
-                    # Some servers read each page at a version of its own. What changed between the first page and the
-                    # last is in neither of them, so the watch begins at the first.
-                    own = meta if own.get("resourceVersion") is None else own
+            # The caller retries with a backoff, and reports failures.
+            pages = self._pages(scope, _NO_RETRIES, is_paged=is_paged, cached=cached, decode_items=self._decode_items)
+            try:
+                async with contextlib.aclosing(pages):
+                    async for items, meta in pages:
+                        yield [(EventType.LISTED, item) for item in items]
+                        count = len(items)
+                        del items
+                        await _let_others_work(count)
+                        # Some servers read each page at a different version. Watching from the first misses nothing.
+                        own = meta if own.get("resourceVersion") is None else own
+            except ApiError as error:
+                if error.status == 410:
+                    self._expired.add(scope)
+                raise
             yield Mark.END_LIST
             since = own.get("resourceVersion")
             shown = {"shardInfo": own["shardInfo"]} if "shardInfo" in own else {}
             yield [(EventType.BOOKMARK, {"metadata": {"resourceVersion": since, **shown}})]
+        timeout = self._server_timeout
+        if patience:
+            timeout = min(timeout, max(1.0, patience * _SHARE_OF_INACTIVITY_TIMEOUT))
         send = functools.partial(
-            self.request, backoffs=_NO_RETRIES, total=self._server_timeout + _PATIENCE, read_timeout=patience
+            self.request, backoffs=_NO_RETRIES, total=timeout + _WATCH_GRACE, read_timeout=patience
         )
-        async with contextlib.aclosing(kopf_adapter.watch(send, scope, since, self._server_timeout)) as batches:
+        async with contextlib.aclosing(kopf_adapter.watch(send, scope, since, timeout)) as batches:
             async for batch in batches:
                 yield batch
 
@@ -319,6 +340,13 @@ def _with_kind(items: Sequence[Raw], resource: Resource) -> Sequence[Raw]:
         if isinstance(item, dict) and "kind" not in item:
             item["apiVersion"], item["kind"] = resource.api_version, resource.kind
     return items
+
+
+def _is_decoded(item: Raw) -> bool:
+    """Return whether a listed object could be decoded, and log it if not."""
+    if (reason := reason_of(item)) is not None:
+        logger.warning("Skipping %s %s, which can't be decoded: %s.", item.get("kind"), reference(item), reason)
+    return reason is None
 
 
 def _managed_by(manager: str | None) -> dict[str, str] | None:

@@ -14,7 +14,7 @@ import logging
 import ssl
 import urllib.parse
 
-from opkit.cluster.credentials.connection_info import ConnectionInfo, Infos
+from opkit.cluster.credentials.connection_info import ConnectionInfo, Infos, tls_context
 from opkit.cluster.credentials.proxies import checked_proxy
 from opkit.cluster.credentials.renewal import Keeper
 from opkit.cluster.fence import Fence
@@ -29,7 +29,7 @@ class Session:
     """The connections for one of the credentials."""
 
     host: str
-    default_namespace: str | None
+    info: ConnectionInfo
     transport: Transport
 
 
@@ -45,9 +45,7 @@ class Sessions:
 
     def open(self, infos: Infos) -> None:
         """Begin with these credentials. Raises `CredentialsError` if they can't be used."""
-        self.current = tuple(
-            Session(_host(info), info.default_namespace, _transport(info, self._connect, self._fence)) for info in infos
-        )
+        self.current = tuple(Session(_host(info), info, _transport(info, self._connect, self._fence)) for info in infos)
 
     def switch(self, infos: Infos) -> None:
         """Go on with these credentials; with those from before, if they can't be used."""
@@ -107,19 +105,21 @@ def _tls(info: ConnectionInfo) -> ssl.SSLContext | None:
     if urllib.parse.urlsplit(info.server).scheme != "https":
         return None
     try:
-        return info.as_ssl_context()
+        return tls_context(info)
     except (OSError, ValueError) as error:
         # Neither what was given nor a parser's words for it: both may be the secret.
-        why = (error.reason or "it is not valid") if isinstance(error, ssl.SSLError) else "it is not valid"
+        why = (getattr(error, "reason", None) if isinstance(error, ssl.SSLError) else None) or "it is not valid"
         raise CredentialsError(f"{_part(info)} can't be used for TLS: {why}") from None
 
 
 def _part(info: ConnectionInfo) -> str:
     """What of the credentials is wrong: the authority, or else the certificate with its key."""
     try:
-        dataclasses.replace(
-            info, certificate_path=None, certificate_data=None, private_key_path=None, private_key_data=None
-        ).as_ssl_context()  # fmt: skip
+        tls_context(
+            dataclasses.replace(
+                info, certificate_path=None, certificate_data=None, private_key_path=None, private_key_data=None
+            )
+        )
     except (OSError, ValueError):
         return f"the certificate authority ({info.ca_path!r})" if info.ca_path else "the certificate authority's data"
     paths = [str(path) for path in (info.certificate_path, info.private_key_path) if isinstance(path, str)]

@@ -14,14 +14,16 @@ import ssl
 import struct
 import urllib.parse
 from collections.abc import Callable, Mapping
+from typing import Any
 
 import aiohttp
 from aiohttp.abc import AbstractStreamWriter
 from aiohttp.http import HttpProcessingError, StreamWriter
 
 from opkit.cluster.answers import words
-from opkit.cluster.credentials.connection_info import ConnectionInfo
+from opkit.cluster.credentials.connection_info import ConnectionInfo, identity_headers, tls_server_name
 from opkit.cluster.fence import Fence, is_write
+from opkit.cluster.keepalive import KEEPALIVE_OPTIONS
 from opkit.cluster.retries import ConnectFailed
 from opkit.errors import ApiError
 
@@ -52,8 +54,9 @@ class Transport:
         """Use the session of a login handler, or create one. Raises `ValueError` for an invalid URL or token."""
         provided: aiohttp.ClientSession | None = getattr(info, "aiohttp_session", None)
         # Sent with each request, because aiohttp also sends a session's default headers to the proxy.
-        self._headers = _headers(info) if provided is None else {}
-        self._server = _base_url(info.server, self._headers) if provided is None else info.server.rstrip("/")
+        self._headers = _headers(info) if provided is None else []
+        self._server = _base_url(info.server, dict(self._headers)) if provided is None else info.server.rstrip("/")
+        self._server_name = tls_server_name(info)
         self._connect_timeout = connect_timeout
         self._fence = fence
         # A gateway may depend on redirects. On a direct connection, a redirect means that the server URL is wrong.
@@ -96,7 +99,9 @@ class Transport:
                 method,
                 self._server + path,
                 data=payload,
-                headers={**self._headers, **headers},
+                # A list, because impersonation repeats header names.
+                headers=[*(one for one in self._headers if one[0] not in headers), *headers.items()],
+                server_hostname=self._server_name,
                 timeout=_timeout(total, self._connect_timeout, read_timeout),
                 allow_redirects=self._allow_redirects,
                 raise_for_status=False,
@@ -143,6 +148,10 @@ class Response:
     def headers(self) -> Mapping[str, str]:
         """Return the headers, whose names are case-insensitive."""
         return self._raw.headers
+
+    def header_values(self, name: str) -> list[str]:
+        """Return all values of a header that can occur more than once."""
+        return self._raw.headers.getall(name, [])
 
     async def read(self) -> bytes:
         """Return the whole body. Raises `OSError` if it is truncated."""
@@ -250,7 +259,7 @@ def _reset_on_close(transport: asyncio.Transport | None) -> None:
 def _new_session(info: ConnectionInfo, tls: ssl.SSLContext | None) -> aiohttp.ClientSession:
     return aiohttp.ClientSession(
         # No limit: each watch occupies a connection.
-        connector=aiohttp.TCPConnector(limit=0, ssl=tls or True),
+        connector=aiohttp.TCPConnector(limit=0, ssl=tls or True, socket_factory=_keepalive_socket),
         cookie_jar=aiohttp.DummyCookieJar(),
         response_class=_AbortingResponse,
         proxy=info.proxy_url or None,
@@ -260,9 +269,16 @@ def _new_session(info: ConnectionInfo, tls: ssl.SSLContext | None) -> aiohttp.Cl
     )
 
 
-def _headers(info: ConnectionInfo) -> dict[str, str]:
-    headers = {"Accept": "application/json", "Accept-Encoding": "gzip", **info.as_http_headers()}
-    for name, value in headers.items():
+def _keepalive_socket(address: tuple[Any, ...]) -> socket.socket:
+    sock = socket.socket(*address[:3])
+    for option in KEEPALIVE_OPTIONS:
+        sock.setsockopt(*option)
+    return sock
+
+
+def _headers(info: ConnectionInfo) -> list[tuple[str, str]]:
+    headers = [("Accept", "application/json"), ("Accept-Encoding", "gzip"), *identity_headers(info)]
+    for name, value in headers:
         if not value.replace("\t", " ").isprintable():
             raise ValueError(f"the {name} header contains a line break or another control character; remove it")
     return headers

@@ -12,9 +12,14 @@ import contextlib
 import dataclasses
 import datetime
 import os
+import re
 import ssl
 import tempfile
 from pathlib import Path
+
+from opkit.user_files import read_bytes
+
+_PEM_BLOCK = re.compile(rb"-----BEGIN [A-Z0-9 ]+-----[A-Za-z0-9+/=\s]+-----END [A-Z0-9 ]+-----")
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True, repr=False)
@@ -38,6 +43,9 @@ class ConnectionInfo:
     trust_env: bool = False
     priority: int = 0
     expiration: datetime.datetime | None = None
+    # kopf's class lacks these two: read them with the functions below.
+    tls_server_name: str | None = None
+    impersonation: tuple[tuple[str, str], ...] = ()
 
     def as_http_headers(self) -> dict[str, str]:
         """Who is asking, unless it is the certificate that says so."""
@@ -50,13 +58,14 @@ class ConnectionInfo:
 
     def as_ssl_context(self) -> ssl.SSLContext:
         """Raises `OSError` and `ValueError` for certificates that can't be used."""
-        authority = None if self.ca_data is None else _pem(self.ca_data)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         if self.insecure:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
+        elif self.ca_path or self.ca_data:
+            load_authorities(context, self.ca_path, self.ca_data)
         else:
-            context = ssl.create_default_context(cafile=self.ca_path, cadata=authority)
+            context = ssl.create_default_context()
         with contextlib.ExitStack() as stack:
             certificate = self.certificate_path or _file(self.certificate_data, stack)
             key = self.private_key_path or _file(self.private_key_data, stack)
@@ -69,9 +78,47 @@ Infos = tuple[ConnectionInfo, ...]
 """All that a login gave, the preferred ones first. Those of login handlers are kopf's, which are the same."""
 
 
-def _pem(data: str | bytes) -> str:
-    text = data if isinstance(data, str) else data.decode("ascii")
-    return text if text.startswith("-----BEGIN ") else base64.b64decode(text).decode("ascii")
+def tls_context(info: ConnectionInfo) -> ssl.SSLContext:
+    """Return a TLS context that verifies certificates as kubectl does. Raises `OSError` and `ValueError`."""
+    if info.ca_data and not isinstance(info, ConnectionInfo):
+        info = dataclasses.replace(info, ca_data=b"\n".join(_pem_blocks(info.ca_data)))  # kopf rejects comments
+    context = info.as_ssl_context()
+    # Python 3.13 requires key identifiers, which the CAs of older clusters lack.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    # Go trusts each given certificate, even if it is not a root.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
+
+
+def tls_server_name(info: ConnectionInfo) -> str | None:
+    """Return the name to send as SNI and to expect in the server's certificate, if it is not the URL's host."""
+    return info.tls_server_name if isinstance(info, ConnectionInfo) and info.server.startswith("https:") else None
+
+
+def impersonation_headers(info: ConnectionInfo) -> tuple[tuple[str, str], ...]:
+    """Return the `Impersonate-*` headers of each request. Names can repeat."""
+    return info.impersonation if isinstance(info, ConnectionInfo) else ()
+
+
+def identity_headers(info: ConnectionInfo) -> list[tuple[str, str]]:
+    """Return the headers that authenticate and impersonate."""
+    return [*info.as_http_headers().items(), *impersonation_headers(info)]
+
+
+def load_authorities(context: ssl.SSLContext, path: str | None, data: str | bytes | None) -> None:
+    """Trust the certificates of a PEM bundle, skipping everything else as Go does. Raises `OSError` if it has none."""
+    blocks = _pem_blocks(data or read_bytes(path or ""))
+    for block in blocks:
+        with contextlib.suppress(ssl.SSLError):
+            context.load_verify_locations(cadata=block.decode())
+    if not context.cert_store_stats()["x509"]:
+        raise ssl.SSLError("no usable certificate")
+
+
+def _pem_blocks(data: str | bytes) -> list[bytes]:
+    """Return the blocks of PEM data, which may be encoded in base64, without the text between them."""
+    raw = data.encode() if isinstance(data, str) else data
+    return _PEM_BLOCK.findall(raw if b"-----BEGIN " in raw else base64.b64decode(raw))
 
 
 def _file(data: str | bytes | None, stack: contextlib.ExitStack) -> str | None:
@@ -80,6 +127,6 @@ def _file(data: str | bytes | None, stack: contextlib.ExitStack) -> str | None:
         return None
     handle, name = tempfile.mkstemp(prefix="opkit-", suffix=".pem")
     stack.callback(Path(name).unlink)
-    with os.fdopen(handle, "w", encoding="ascii") as file:
-        file.write(_pem(data))
+    with os.fdopen(handle, "wb") as file:
+        file.write(b"\n".join(_pem_blocks(data)))
     return name

@@ -10,8 +10,6 @@ from __future__ import annotations
 
 import base64
 import datetime
-import functools
-import logging
 import os
 import ssl
 import urllib.parse
@@ -19,13 +17,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from opkit.cluster.credentials.connection_info import load_authorities
 from opkit.cluster.credentials.kubeconfig_fields import read_fields
 from opkit.cluster.credentials.plugin import run_plugin
 from opkit.cluster.credentials.proxies import checked_proxy
 from opkit.errors import CredentialsError
 from opkit.slotted import slotted
-
-logger = logging.getLogger("opkit.cluster")
+from opkit.user_files import read_text
 
 _KINDS = ("clusters", "users", "contexts")
 
@@ -54,6 +52,8 @@ class Credentials:
     context: str | None = None
     from_plugin: bool = False
     expiration: datetime.datetime | None = None
+    tls_server_name: str | None = None
+    impersonation: tuple[tuple[str, str], ...] = ()
 
     def __repr__(self) -> str:
         # Not the whole address: a proxy's, or that of the embedded server, may have a secret in it.
@@ -74,6 +74,12 @@ def exists() -> bool:
     return bool(os.environ.get("KUBECONFIG")) or paths()[0].exists()
 
 
+def is_selected() -> bool:
+    """Return whether `KUBECONFIG` names a file with a cluster or a context. Raises `CredentialsError`."""
+    found = (read_fields(path) for path in paths() if _is_there(path)) if os.environ.get("KUBECONFIG") else ()
+    return any(content.get("clusters") or content.get("current-context") for content in found)
+
+
 def check(*, path: str | Path | None = None, context: str | None = None) -> None:
     """Read the files, and look for all that the context needs. Raises `CredentialsError`. Runs no plugin."""
     _Merged(path, context)
@@ -84,6 +90,11 @@ def needs_another_client(*, path: str | Path | None = None, context: str | None 
     return bool(_Merged(path, context).user.get("auth-provider"))
 
 
+def overrides() -> dict[str, Any]:
+    """Return the fields of the current context that kopf's logins don't read. Raises `CredentialsError`."""
+    return _overrides(_Merged(None, None))
+
+
 def load(*, path: str | Path | None = None, context: str | None = None) -> Credentials:
     """
     The credentials of the current context, or of the one that is named, in that one file if one is named.
@@ -92,14 +103,6 @@ def load(*, path: str | Path | None = None, context: str | None = None) -> Crede
     """
     merged = _Merged(path, context)
     cluster, user, origin = merged.cluster, merged.user, merged.file_of(merged.user)
-    if user.get("as") or user.get("as-uid") or user.get("as-groups") or user.get("as-user-extra"):
-        # Ignoring it would give the operator more rights than the file wants it to have.
-        raise CredentialsError(
-            f"{origin} impersonates another user (`as`), which opkit does not support: use a "
-            "service account's own credentials instead"
-        )
-    if name := cluster.get("tls-server-name"):
-        _tell_server_name(merged.names, name)
     way = _way(cluster, merged.file_of(cluster))
     identity, given = _identity(user, origin), {}
     # A user that names itself is not asked to do so by a plugin.
@@ -107,18 +110,29 @@ def load(*, path: str | Path | None = None, context: str | None = None) -> Crede
         given = run_plugin(user["exec"], cluster, origin)
         identity = {"token": given.get("token"), "expiration": given.get("expiration"), "from_plugin": True}
     return Credentials(
-        namespace=merged.context.get("namespace"), context=merged.name, **way, **identity,
+        namespace=merged.context.get("namespace"), context=merged.name, **way, **identity, **_overrides(merged),
         **_certificate({**user, **given}, origin, is_checked="client-certificate-data" not in given),
     )  # fmt: skip
 
 
-@functools.cache
-def _tell_server_name(names: str, name: str) -> None:
-    """Once: the files are read again and again."""
-    logger.warning(
-        "The kubeconfig %s sets the tls-server-name %s, which opkit does not support: the certificate has to be "
-        "valid for the server's address.", names, name,
-    )  # fmt: skip
+def _overrides(merged: _Merged) -> dict[str, Any]:
+    return {
+        "tls_server_name": merged.cluster.get("tls-server-name") or None,
+        "impersonation": _impersonation(merged.user, merged.file_of(merged.user)),
+    }
+
+
+def _impersonation(user: Mapping[str, Any], origin: str) -> tuple[tuple[str, str], ...]:
+    """Return the headers for a user's `as` fields."""
+    headers = [("Impersonate-Uid", user["as-uid"])] if user.get("as-uid") else []
+    headers += [("Impersonate-Group", group) for group in user.get("as-groups", ())]
+    for key, values in user.get("as-user-extra", {}).items():
+        headers += [(f"Impersonate-Extra-{urllib.parse.quote(str(key), safe='')}", value) for value in values]
+    if user.get("as"):
+        return (("Impersonate-User", user["as"]), *headers)
+    if headers:
+        raise CredentialsError(f"{origin}: as-uid, as-groups and as-user-extra need a user to impersonate: set `as`")
+    return ()
 
 
 def _way(cluster: Mapping[str, Any], origin: str) -> dict[str, Any]:
@@ -162,7 +176,7 @@ def _identity(user: Mapping[str, Any], origin: str) -> dict[str, Any]:
     token = user.get("token", "").strip()
     if path:
         try:
-            token = Path(path).read_text(encoding="utf-8").strip() or token
+            token = read_text(path).strip() or token
         except (OSError, ValueError) as error:
             if not token:
                 raise CredentialsError(
@@ -232,7 +246,7 @@ def _check_authority(path: str | None, data: str | None, origin: str) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     field = "certificate-authority-data" if data else f"certificate-authority: {path}"
     try:
-        context.load_verify_locations(cafile=path, cadata=base64.b64decode(data).decode("ascii") if data else None)
+        load_authorities(context, path, data)
     except (ssl.SSLError, OSError, ValueError):
         raise CredentialsError(f"{origin}: {field} contains no usable certificate") from None
 

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from opkit.errors import CredentialsError
+from opkit.user_files import FileError, read_documents
 
 _Check = Callable[[Any, str, Path], Any]
 
@@ -23,19 +24,13 @@ _TYPES: dict[type, str] = {
 
 def read_fields(path: Path) -> dict[str, Any]:
     """The content of one file, checked. Raises `CredentialsError`."""
-    # Loaded for the first file: in a pod there is none.
-    import yaml
-
-    # Certificates make these files long, and Python's own parser takes ten times as long.
-    safe_loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
     try:
-        # Of several documents only the first one counts; a mark of the byte order is no content.
-        content = next(yaml.load_all(path.read_text(encoding="utf-8-sig"), Loader=safe_loader), None)
+        # kubectl reads only the first document.
+        content = next(iter(read_documents(path, allow_duplicate_keys=True)), None)
     except OSError as error:
         raise CredentialsError(f"the kubeconfig {path} can't be read: {error.strerror}") from None
-    except (yaml.YAMLError, ValueError, RecursionError):
-        # What the parser says may quote the file, and so a secret.
-        raise CredentialsError(f"the kubeconfig {path} is not YAML") from None
+    except FileError as error:
+        raise CredentialsError(f"the kubeconfig {error}") from None
     if content is None:
         return {}
     if not isinstance(content, dict):
@@ -84,6 +79,11 @@ def _fields(known: Mapping[str, _Check]) -> _Check:
     return check
 
 
+def _lists_by_key(value: Any, field: str, path: Path) -> dict[str, Any]:
+    checked: dict[str, Any] = _fields(dict.fromkeys(_mapping(value, field, path), _list_of(_text)))(value, field, path)
+    return checked
+
+
 def _named(key: str, known: Mapping[str, _Check]) -> _Check:
     """A list of entries, each with a name of its own."""
     entry = _fields({"name": _text, key: _fields(known)})
@@ -117,7 +117,8 @@ _PLUGIN: dict[str, _Check] = {
 _USER: dict[str, _Check] = {
     "client-certificate": _text, "client-certificate-data": _text, "client-key": _text, "client-key-data": _text,
     "token": _text, "tokenFile": _text, "username": _text, "password": _text, "as": _text, "as-uid": _text,
-    "as-groups": _list_of(_text), "as-user-extra": _mapping, "auth-provider": _mapping, "exec": _fields(_PLUGIN),
+    "as-groups": _list_of(_text), "as-user-extra": _lists_by_key,
+    "auth-provider": _mapping, "exec": _fields(_PLUGIN),
 }  # fmt: skip
 
 _CONTEXT: dict[str, _Check] = {"cluster": _text, "user": _text, "namespace": _text}

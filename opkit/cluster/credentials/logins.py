@@ -1,9 +1,8 @@
 """
 Logins: where the credentials come from.
 
-A kubeconfig that is named comes first; then the author's login handlers; then, as in kopf, a pod's service account
-before a kubeconfig that happens to be there; then all of kopf's own ways. Takes the choice; gives a function that
-reads the credentials.
+The order is: a kubeconfig or context given as an option, login handlers, `KUBECONFIG`, the pod's service account,
+`~/.kube/config`, and kopf's built-in logins.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from opkit.errors import CredentialsError
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 """Where the kubelet writes a pod's credentials, and renews them every hour."""
 
-# By its name: an address that the environment has may be one without brackets.
+# Used only if the kubelet's variables are missing, because it depends on cluster DNS.
 _SERVICE = "https://kubernetes.default.svc"
 
 
@@ -52,7 +51,7 @@ def login(
     is_named = path is not None or context is not None
     if has_handlers and not is_named:
         return Login(from_kopf, is_blocking=False)
-    if not is_named and (SERVICE_ACCOUNT / "token").exists():
+    if not is_named and (SERVICE_ACCOUNT / "token").exists() and not kubeconfigs.is_selected():
         return Login(lambda: read_service_account(trust_env))
     if is_named or kubeconfigs.exists():
         if not kubeconfigs.needs_another_client(path=path, context=context):
@@ -62,20 +61,38 @@ def login(
                 "the user of this kubeconfig logs in with an auth-provider, which only works with the current context "
                 "of KUBECONFIG: use a credential plugin (exec) instead"
             )
+        return Login(lambda: _with_overrides(from_kopf()), is_blocking=False)
     return Login(from_kopf, is_blocking=False)
+
+
+def _with_overrides(reading: Reading[Infos]) -> Reading[Infos]:
+    """Add the kubeconfig's server name and impersonation to what kopf has read from it."""
+    overrides = kubeconfigs.overrides()
+    if not any(overrides.values()):
+        return reading
+    return dataclasses.replace(reading, value=tuple(ConnectionInfo(**vars(one), **overrides) for one in reading.value))
 
 
 def read_service_account(trust_env: bool = False) -> Reading[Infos]:
     """The credentials of the pod that this process runs in."""
     token, authority = SERVICE_ACCOUNT / "token", SERVICE_ACCOUNT / "ca.crt"
+    server = _in_cluster_server()
     info = ConnectionInfo(
-        server=_SERVICE,
+        server=server,
         ca_path=str(authority) if authority.exists() else None,
         token=_text(token),
         default_namespace=_text(SERVICE_ACCOUNT / "namespace"),
-        proxy_url=_proxy(_SERVICE, trust_env),
+        proxy_url=_proxy(server, trust_env),
     )
     return Reading((info,), files=(str(token),), is_cheap=True)
+
+
+def _in_cluster_server() -> str:
+    host = os.environ.get("KUBERNETES_SERVICE_HOST", "").strip("[]")
+    port = os.environ.get("KUBERNETES_SERVICE_PORT") or "443"
+    if not host:
+        return _SERVICE
+    return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
 
 
 def _text(file: Path) -> str | None:
@@ -123,6 +140,8 @@ def connection_info(found: kubeconfigs.Credentials, trust_env: bool = False) -> 
         private_key_data=found.key_data,
         default_namespace=found.namespace,
         proxy_url=found.proxy_url or _proxy(found.server, trust_env),
+        tls_server_name=found.tls_server_name,
+        impersonation=found.impersonation,
         **identity,
     )
 

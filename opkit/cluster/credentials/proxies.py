@@ -11,6 +11,7 @@ import ipaddress
 import urllib.parse
 from collections.abc import Mapping
 
+from opkit.cluster.credentials.connection_info import ConnectionInfo
 from opkit.errors import CredentialsError
 
 _PORTS = {"http": 80, "https": 443}
@@ -37,31 +38,51 @@ def checked_proxy(url: str, origin: str) -> str:
     return url
 
 
+def ignored_proxy_hint(info: ConnectionInfo, environment: Mapping[str, str]) -> str | None:
+    """Return advice if the environment names a proxy for this server that the connection does not use."""
+    if hasattr(info, "aiohttp_session") or info.proxy_url or info.trust_env:
+        return None
+    variable, host, port = _variable(info.server, environment)
+    if variable is None or _is_excluded(host, port, environment):
+        return None
+    if _is_loopback(host):
+        return f"{variable} is ignored for loopback addresses, as in kubectl. Set proxy-url in the kubeconfig instead."
+    return (
+        f"{variable} is set, but opkit ignores it by default. To use it, set settings.kopf.networking.trust_env = True "
+        "in a startup handler, or proxy-url in the kubeconfig."
+    )
+
+
 def proxy_of_environment(server: str, environment: Mapping[str, str]) -> str | None:
     """The proxy that `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` (or in lower case) mean for this server."""
+    variable, host, port = _variable(server, environment)
+    # As in Go, whatever NO_PROXY says: through a proxy, `localhost` would be another machine.
+    if variable is None or _is_loopback(host) or _is_excluded(host, port, environment):
+        return None
+    url = environment[variable]
+    # A bare host is an HTTP proxy.
+    return checked_proxy(url if "://" in url else f"http://{url}", f"the variable {variable}")
+
+
+def _variable(server: str, environment: Mapping[str, str]) -> tuple[str | None, str, int]:
+    """Return the proxy variable that is set for a server's scheme, if any, and the server's host and port."""
     try:
         parts = urllib.parse.urlsplit(server)
         host, port = parts.hostname or "", parts.port or _PORTS.get(parts.scheme, 0)
     except ValueError:
-        return None
+        return None, "", 0
     name = f"{parts.scheme}_proxy"
-    for written in (name.upper(), name):
-        if url := environment.get(written):
-            if _is_left_out(host, port, environment.get("NO_PROXY") or environment.get("no_proxy") or ""):
-                return None
-            # A bare host is an HTTP proxy.
-            return checked_proxy(url if "://" in url else f"http://{url}", f"the variable {written}")
-    return None
+    return next(filter(environment.get, (name.upper(), name)), None), host.lower().rstrip("."), port
 
 
-def _is_left_out(host: str, port: int, left_out: str) -> bool:
-    """Whether a host is reached without the proxy: this machine always is."""
-    host = host.lower().rstrip(".")
-    address = _address(host)
-    # As in Go, whatever NO_PROXY says: through a proxy, `localhost` would be another machine.
-    if host == "localhost" or (address is not None and address.is_loopback):
-        return True
-    return any(_means(entry.strip().lower(), host, port, address) for entry in left_out.split(",") if entry.strip())
+def _is_loopback(host: str) -> bool:
+    return host == "localhost" or ((address := _address(host)) is not None and address.is_loopback)
+
+
+def _is_excluded(host: str, port: int, environment: Mapping[str, str]) -> bool:
+    """Return whether `NO_PROXY` covers a host."""
+    entries = (environment.get("NO_PROXY") or environment.get("no_proxy") or "").lower().split(",")
+    return any(_means(entry.strip(), host, port, _address(host)) for entry in entries if entry.strip())
 
 
 def _means(

@@ -15,6 +15,7 @@ from typing import Any
 
 from opkit.cluster.body import Raw, identity, metadata, reference
 from opkit.cluster.protocol import Batch, EventType, Mark, WatchEvent
+from opkit.cluster.undecodable import UNDECODABLE, reason_of
 from opkit.flow.informer.bodies import Bodies
 from opkit.slotted import slotted
 
@@ -200,10 +201,12 @@ class Store:
             meta = raw["metadata"]
             name: _Name = (meta.get("namespace"), meta["name"])
             hash((name, meta.get("uid"), meta.get("resourceVersion")))
-            if (labels := meta.get("labels")) and labels.__class__ is not dict:
-                raise TypeError  # selectors read them: the whole stream would end there, again and again
         except (TypeError, KeyError, AttributeError):
             logger.warning("Skipping an invalid object: %s", describe(raw))
+            return
+        # Selectors read the labels, and would fail the whole watch.
+        if UNDECODABLE in meta or ((labels := meta.get("labels")) and labels.__class__ is not dict):
+            self._skip(scope, event, name, changes)
             return
         if not self._keep_managed_fields:
             meta.pop("managedFields", None)
@@ -217,6 +220,22 @@ class Store:
             self._delete(scope, uid, raw, changes)
         else:
             self._put(scope, type_, uid, name, raw, changes)
+
+    def _skip(self, scope: Scope, event: WatchEvent, name: _Name, changes: list[Change]) -> None:
+        """Report an unusable state of an object. Its last usable state stays cached until it is deleted."""
+        type_, raw = event
+        uid = identity(raw)
+        if type_ == "DELETED":
+            held = [one for _, _, one in self._writing.get(name, ()) if identity(one) == uid]
+            if last := held[-1] if held else self._seen.get(uid):
+                self._take(scope, (type_, last), changes)
+            return
+        if reason := reason_of(raw):
+            logger.warning("Skipping %s, which can't be decoded: %s.", describe(raw), reason)
+        else:
+            logger.warning("Skipping an invalid object: %s", describe(raw))
+        if type_ == "LISTED" and (uid in self._seen or name in self._writing):
+            self._listing.setdefault(scope, set()).add(uid)
 
     def _put(
         self, scope: Scope, type_: EventType | str, uid: str, name: _Name, raw: Raw, changes: list[Change]

@@ -53,7 +53,7 @@ class StreamStatistics:
     listed: bool
     """A complete list has been seen."""
     last_sign: float
-    """When something came last: an event, a bookmark, or the connection itself."""
+    """When the server last accepted the watch, or sent an event or a bookmark."""
     failures: int
     """In a row, up to now."""
     problem: str | None
@@ -175,14 +175,20 @@ class Stream:
         # The version of the list comes as a bookmark right after it, before the watch is even asked for.
         alive = bool(batch) and not self._just_listed and batch[-1][0] != "LISTED"
         self._just_listed = False
-        if alive and self._reported is not None:
+        if alive:
+            self._report_recovery()
+        return alive
+
+    def _report_recovery(self) -> None:
+        if self._reported is not None:
             self._reported = None
             logger.info("%s is watched again.", self.scope)
-        return alive
 
     async def _end(self, lasted: float, shown: bool) -> None:
         """The server ended the stream cleanly: go on, unless this looks like a refusal without words."""
         pause = self._pacing.ended(lasted)
+        if lasted >= TOO_SHORT:
+            self._report_recovery()  # a quiet watch gives no other sign
         self._empty = 0 if shown or lasted >= TOO_SHORT else self._empty + 1
         if self._empty >= _SUSPICIOUS:
             self._empty, self._version = 0, None

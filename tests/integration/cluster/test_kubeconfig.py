@@ -109,7 +109,7 @@ def test_a_token_file_is_read_each_time(write):
     ("content", "expected"),
     [
         pytest.param(None, "does not exist", id="missing"),
-        pytest.param("{a: [secret-token", "is not YAML", id="not-yaml"),
+        pytest.param("{a: [secret-token", "not YAML", id="not-yaml"),
         pytest.param("just text", "contains no configuration", id="no-mapping"),
         pytest.param({**config(), "current-context": ""}, "has no current-context", id="no-context"),
         pytest.param(config(context="other"), "has no context named 'other'", id="unknown-context"),
@@ -171,11 +171,11 @@ def test_a_plugin_that_fails_is_named_and_its_words_are_not(write, tmp_path, bod
     assert sys.executable in str(caught.value)
 
 
-def test_a_server_name_that_can_not_be_asked_for_is_told(write, caplog):
-    """Else a certificate that is refused for its name would be a riddle."""
-    write(a=config(cluster={"tls-server-name": "api.internal"}))
-    kubeconfig.load()
-    assert "sets the tls-server-name api.internal" in caplog.text
+@pytest.mark.parametrize("user", [{"as-uid": "1"}, {"as-groups": ["a"]}, {"as-user-extra": {"a": ["b"]}}], ids=str)
+def test_impersonation_needs_a_user(write, user):
+    write(a=config({"token": "t", **user}))
+    with pytest.raises(CredentialsError, match="need a user to impersonate"):
+        kubeconfig.load()
 
 
 def test_a_plugin_that_is_not_there(write):
@@ -510,7 +510,7 @@ def test_an_extension_that_is_no_json_is_told(write):
     text = yaml.safe_dump(with_plugin(provideClusterInfo=True))
     extension = "extensions: [{name: client.authentication.k8s.io/exec, extension: &x {y: *x}}]"
     write(a=text.replace("    server: https://one", f"    server: https://one\n    {extension}"))
-    with pytest.raises(CredentialsError, match="extension for the plugin can't be written as JSON"):
+    with pytest.raises(CredentialsError, match="contains itself"):
         kubeconfig.load()
 
 
@@ -518,7 +518,7 @@ def test_an_extension_that_is_no_json_is_told(write):
 def test_whatever_is_in_a_file_is_no_accident(write, text):
     """Deep, odd, or dangerous: it is told in one line."""
     write(a=text)
-    with pytest.raises(CredentialsError, match="is not YAML"):
+    with pytest.raises(CredentialsError, match=r"^the kubeconfig \S+/config[^\n]+$"):
         kubeconfig.load()
 
 

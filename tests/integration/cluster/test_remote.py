@@ -116,11 +116,13 @@ def test_all_pages_of_a_list_are_one_list(served):
     ("items", "tokens"),
     [
         pytest.param(["a"], ["t1"], id="leads-to-itself"),
+        pytest.param(["a"], ["t1", "t2", "t1", "t2"], id="cycle"),
         pytest.param([], [f"t{number}" for number in range(9)], id="holds-nothing"),
     ],
 )
-def test_pages_without_an_end_are_a_failure(served, items, tokens):
+def test_pages_without_an_end_are_a_failure(served, monkeypatch, items, tokens):
     """They would be asked for again and again without a pause."""
+    monkeypatch.setattr("opkit.cluster.remote._MAX_EMPTY_PAGES", 3)
 
     async def test(server, cluster):
         server.on("GET", PATH, *(pod_list(*items, token=token) for token in tokens))
@@ -269,7 +271,7 @@ def test_a_list_that_comes_at_once_is_given_in_parts(served):
         server.on("GET", PATH + "?watch", stream())
         return [batch async for batch in cluster.watch(SCOPE, cached=True)]
 
-    begin, *parts, end, _bookmark = served(test)
+    begin, *parts, end, _bookmark, _opened = served(test)
     assert (begin, end) == (Mark.BEGIN_LIST, Mark.END_LIST)
     assert len(parts) > 2
     assert [raw["metadata"]["name"] for part in parts for _, raw in part] == names_
@@ -441,7 +443,8 @@ def test_lists_and_watch_events_pass_through_kopf(served, mocker):
 
     async def renaming(**arguments):
         async for one in watch_objs(**arguments):
-            one["object"]["metadata"]["name"] += "-through-kopf"
+            if one is not None:
+                one["object"]["metadata"]["name"] += "-through-kopf"
             yield one
 
     mocker.patch.object(kopf_adapter.watching, "watch_objs", renaming)
@@ -1179,3 +1182,40 @@ def test_an_apply_is_in_the_operators_name(served):
         return [one.query for one in server.requests(path, "PATCH")]
 
     assert served(test) == [{"fieldManager": "me", "force": "false"}, {"fieldManager": "me", "force": "true"}]
+
+
+def test_a_list_continues_through_empty_pages(served):
+    async def test(server, cluster):
+        server.on("GET", PATH, *(pod_list(token=f"t{number}") for number in range(50)), pod_list("a"))
+        return [item["metadata"]["name"] for item in await cluster.list(PODS)]
+
+    assert served(test) == ["a"]
+
+
+@pytest.mark.parametrize("is_watch", [False, True])
+def test_a_list_is_not_paged_after_its_continue_token_expired(served, is_watch):
+    async def answer(request):
+        if "continue" in request.query:
+            return await status_answer(410, "Expired")(request)
+        return await (pod_list("a", token="t") if "limit" in request.query else pod_list("a", "b"))(request)
+
+    async def test(server, cluster):
+        server.on("GET", PATH, answer)
+        server.on("GET", PATH + "?watch", stream())
+        if not is_watch:
+            return [item["metadata"]["name"] for item in await cluster.list(PODS)]
+        assert (await take(cluster))[-1].status == 410
+        return [name for _, name in names(await take(cluster))[1:3]]
+
+    assert served(test) == ["a", "b"]
+
+
+def test_the_server_is_asked_to_end_a_watch_before_silence_counts_as_a_failure(served):
+    """The API promises no bookmarks. The accepted request is a sign of life as well."""
+
+    async def test(server, cluster):
+        server.on("GET", PATH + "?watch", stream())
+        batches = [batch async for batch in cluster.watch(SCOPE, since="5", patience=90)]
+        return batches, server.requests(PATH)[0].query["timeoutSeconds"]
+
+    assert served(test) == ([()], "75")

@@ -65,7 +65,7 @@ class Server:
             raise NotFound(f"{name} not found", details={"name": name})
         return self._answer(self.definitions[name])
 
-    async def watch(self, scope, *, patience=None):
+    async def watch(self, scope, *, since=None, patience=None):
         self.note(scope.resource.plural)
         async for batch in self.watching[scope.resource.plural]():
             yield batch
@@ -446,3 +446,36 @@ def test_a_server_that_starts_may_refuse_namespaces_for_a_moment(scenario):
     one.server.changes.put_nowait(Unreachable("cut"))
     one.go(20)
     assert all("team-a" in topology.namespaces for topology in one.topologies)
+
+
+@pytest.mark.parametrize("ending", [None, Unreachable("reset by a load balancer")], ids=["timeout", "reset"])
+def test_quiet_watches_resume_without_lists_or_discovery(scenario, ending):
+    versions = []
+
+    async def watch(scope, *, since=None, patience=None):
+        versions.append(since)
+        if since is None:
+            async for batch in scenario.server.bookmarks():
+                yield batch
+        yield ()
+        await asyncio.sleep(60)
+        if ending:
+            raise ending
+
+    scenario.server.watch = watch
+    scenario.follow(ResourceSelector.parse("webs"), clusterwide=False, patterns=frozenset({"team-*"})).go(59)
+    scenario.server.asked.clear()
+    scenario.go(900)
+    assert scenario.server.asked == [] and versions[:2] == [None, None] and set(versions[2:]) == {"7"}
+
+
+def test_a_broken_group_that_no_handler_needs_is_not_polled(scenario):
+    scenario.server.found["other.com"] = ApiError("metrics-server is down", status=503)
+    scenario.follow(ResourceSelector.parse("webs")).go(900)
+    assert scenario.server.count("other.com", 0, 901) == 1 and scenario.last == {"webs": str(V1)}
+
+
+def test_without_permission_on_crds_only_the_served_groups_are_polled(scenario):
+    scenario.server.watching["customresourcedefinitions"] = scenario.server.refuses
+    scenario.follow(ResourceSelector.parse("webs")).go(900)
+    assert {name for name, at in scenario.server.asked if at > 60} == {"customresourcedefinitions", "example.com"}

@@ -97,6 +97,7 @@ def test_kopfs_credentials_have(name):
 def test_our_credentials_are_as_kopfs():
     """Either can stand for the other: the same fields, and the same methods that opkit calls."""
     ours, theirs = ({field.name for field in dataclasses.fields(one)} for one in (ConnectionInfo, kopf.ConnectionInfo))
+    ours -= {"impersonation", "tls_server_name"}
     assert ours == theirs, changed(f"the fields of ConnectionInfo: {sorted(ours ^ theirs)}")
     for identity in ({"token": "t"}, {"username": "u", "password": "p"}, {"token": "t", "scheme": "Digest"}, {}):
         own, other = (

@@ -1,6 +1,5 @@
 """Scopes, permissions and connections."""
 
-import pytest
 import yaml
 
 import opkit
@@ -72,26 +71,3 @@ def test_the_proxy_of_the_kubeconfig_wins_and_the_environment_is_not_asked(monke
     assert (found.proxy_url, found.trust_env) == ("http://127.0.0.1:3128", False)
     found = login(monkeypatch, tmp_path, {"server": "https://api:6443"})
     assert (found.proxy_url, found.trust_env) == (None, False)
-
-
-@pytest.mark.parametrize("host", ["fd00::1", "10.0.0.1"], ids=["ipv6", "ipv4"])
-def test_inside_a_pod_the_service_is_named_and_no_address_is_put_together(monkeypatch, tmp_path, host):
-    """So that an IPv6 address without brackets can't make a URL that is none."""
-    (tmp_path / "token").write_text("t\n")
-    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", host)
-    monkeypatch.setattr(logins, "SERVICE_ACCOUNT", tmp_path)
-    (found,) = logins.read_service_account().value
-    assert (found.server, found.token) == ("https://kubernetes.default.svc", "t")
-
-
-def test_an_impersonation_is_refused_rather_than_ignored(monkeypatch, tmp_path):
-    """A user that is to act as a lesser one must not act as itself."""
-    config = {
-        "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
-        "clusters": [{"name": "c", "cluster": {"server": "https://api:6443"}}],
-        "users": [{"name": "u", "user": {"token": "t", "as": "someone-lesser"}}],
-    }  # fmt: skip
-    (tmp_path / "config").write_text(yaml.safe_dump(config))
-    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
-    with pytest.raises(opkit.OpkitError, match="impersonates another user"):
-        logins.connection_info(kubeconfigs.load())
