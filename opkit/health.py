@@ -1,16 +1,18 @@
 """
-Health: whether a running operator does its work, for probes.
+Report liveness at /healthz and readiness at /readyz.
 
-Takes an operator; gives the outcome of each check as a value, and the face that shows them over HTTP.
-An operator is healthy while its event loop is quick, no stream has been silent for longer than it may be, and no
-loop of the runtime has died. That objects fail is not its illness: it is shown, and does not count.
-It is ready once everything is listed, also on standby: a replica that is ready takes over at once.
+Liveness fails only for what a restart can cure: a blocked event loop, or a task of the runtime that has died. An
+unreachable API server or queue and failing objects are shown, but don't count. Readiness requires synced caches, also
+on a standby, so that a ready replica can take over at once.
 """
 
 from __future__ import annotations
 
 import dataclasses
+import datetime
 import enum
+import json
+from collections.abc import Mapping, Set
 from typing import TYPE_CHECKING, Any
 
 from opkit.choices import LeaderElectionMode, Role
@@ -23,9 +25,6 @@ if TYPE_CHECKING:
     import aiohttp.web
 
     from opkit.operator import Operator
-
-# Seconds that a stream may be without a sign of life, beyond the limit after which it is connected anew.
-_PATIENCE = 30.0
 
 # Seconds by which the loop may be late. More means that something blocks it: a sync call in an async handler.
 _MOST_LAG = 5.0
@@ -46,10 +45,11 @@ class Check:
 def check(operator: Operator, clock: Clock, lag: float) -> list[Check]:
     """All checks of a running operator; `lag` is by how many seconds its loop is late."""
     checks = [Check("loop", lag < _MOST_LAG, f"late by {lag:.3f} s")]
-    limit = operator.settings.watch.inactivity_timeout + _PATIENCE
     for stream in operator.streams():
-        silent = clock.now() - stream.last_sign
-        checks.append(Check(f"stream of {stream.scope}", silent <= limit, f"last sign of life {silent:.0f} s ago"))
+        # A watch retries forever, and a new process would do no better.
+        failing = f"; failed attempts: {stream.failures}" if stream.problem is not None else ""
+        detail = f"last response {clock.now() - stream.last_sign:.0f} s ago{failing}"
+        checks.append(Check(f"stream of {stream.scope}", True, detail))
     checks += [Check(name, False, "has died") for name in operator.dead()]
     if (leadership := operator.leadership()).mode is not LeaderElectionMode.NONE:
         left = f", for another {leadership.valid_for:.1f} s at least" if leadership.valid_for is not None else ""
@@ -69,7 +69,7 @@ class Phase(enum.StrEnum):
     """What there is to serve is not completely known yet."""
     READY = "ready"
     CUT_OFF = "cut off"
-    """The shared queue can't be reached. What changes is kept in memory until it can."""
+    """The shared queue or the Leases can't be used. Changes are kept in memory until they can."""
     STANDBY = "standby"
     """Everything is known, and another replica leads."""
     STOPPING = "stopping"
@@ -100,14 +100,39 @@ def readiness(operator: Operator) -> Readiness:
         return Readiness(Phase.LISTING, f"not listed yet: {', '.join(missing[:_NAMED])}{more}")
     if (exchange := operator.exchange) is not None and exchange.error:
         return Readiness(Phase.CUT_OFF, f"the shared queue can't be used: {exchange.error}")
+    leadership = operator.leadership()
+    if leadership.problem is not None:
+        return Readiness(Phase.CUT_OFF, f"leader election is blocked: {leadership.problem}")
     if operator.leads:
         does = "it takes from the shared queue" if operator.settings.queue.role is Role.WORK else "everything is listed"
         return Readiness(Phase.READY, does)
-    leadership = operator.leadership()
     if leadership.state is State.SUSPECT:
         return Readiness(Phase.STANDBY, "everything is listed, and nothing runs, since the Lease can't be renewed")
-    holder = f" ({leadership.holder})" if leadership.holder else ""
-    return Readiness(Phase.STANDBY, f"everything is listed, and another replica leads{holder}")
+    if leadership.holder:
+        return Readiness(Phase.STANDBY, f"everything is listed, and another replica leads ({leadership.holder})")
+    return Readiness(Phase.STANDBY, "everything is listed, and this replica is waiting to become the leader")
+
+
+def _as_json(value: Any) -> Any:
+    """Return a probe's result as JSON data, or a description of why it is none."""
+    try:
+        return json.loads(json.dumps(value, default=_default), parse_constant=str)
+    except Exception as error:  # `default` runs the user's code
+        return f"the result can't be converted to JSON: {type(error).__name__}: {error}"
+
+
+def _default(value: Any) -> Any:
+    if isinstance(value, datetime.date | datetime.time):
+        return value.isoformat()
+    if isinstance(value, enum.Enum):
+        return value.value
+    if hasattr(value, "model_dump"):
+        return value.model_dump(mode="json")
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return dataclasses.asdict(value)
+    if isinstance(value, Mapping):
+        return dict(value)
+    return list(value) if isinstance(value, Set) else str(value)
 
 
 def face(operator: Operator, path: str = "/healthz") -> Face:
@@ -122,7 +147,7 @@ def face(operator: Operator, path: str = "/healthz") -> Face:
             "checks": {one.name: {"ok": one.ok, "detail": one.detail} for one in checks},
             "failing": len(operator.statistics().failing),
             "polls": operator.settings.page.shown_polls(operator.polls()),
-            "probes": await operator.probe(),
+            "probes": {name: _as_json(value) for name, value in (await operator.probe()).items()},
         }
         return aiohttp.web.json_response(body, status=200 if ok else 503)
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import aiohttp
 import aiohttp.web
 
+from opkit.choices import Role
 from opkit.clock import LoopClock
 from opkit.cluster.resource import ResourceSelector
 from opkit.doors.face import Face
@@ -77,6 +78,8 @@ async def trigger(operator: Operator, resource: str, namespace: str | None, name
     """Ask one operator for a run. To be called in its loop."""
     if not operator.is_ready:
         return BUSY
+    if operator.settings.queue.role is Role.WORK:
+        return Verdict(404, "this process has the role `work` and no cache; send triggers to a process that watches")
     try:
         ResourceSelector.parse(resource)
     except TypeError as error:

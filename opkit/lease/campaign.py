@@ -27,7 +27,7 @@ logger = logging.getLogger("opkit.lease")
 
 LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")
 
-# Servers send a bookmark once a minute: a watch that is silent for longer is dead.
+# The server is asked to end each watch sooner, so a watch that is silent for this long is dead.
 _PATIENCE = 90.0
 
 # Seconds before the end of the Lease by which nothing may run any more that another holder might begin: fewer, if a
@@ -39,6 +39,9 @@ _LOOK = 1.0
 
 # Seconds after which a watch that was forbidden is tried again.
 _REVIEW = 300.0
+
+# An invalid name, a missing permission, a quota, or a terminating namespace.
+_REJECTED = (400, 403, 422)
 
 Announce = Callable[[Standing], None]
 """Told of each change of the standing, in the campaign's loop: it must neither wait nor raise."""
@@ -108,6 +111,8 @@ class Campaign:
         self._is_reached = self._may_watch = True
         self._sending: set[asyncio.Task[None]] = set()
         self._trouble: str | None = None
+        self._rejections: dict[str, tuple[str, float]] = {}
+        """By Lease name: why the server rejected the last write, and until when that is reported."""
 
     def act(self, action: Callable[[Elector, float], None]) -> None:
         """Let the operator tell the elector something, with the time. To be called in the campaign's loop."""
@@ -138,7 +143,12 @@ class Campaign:
                 self._sending.add(task)
                 task.add_done_callback(self._sending.discard)
         standing = self.elector.standing(now)
+        if self._rejections:
+            self._rejections = {name: one for name, one in self._rejections.items() if now < one[1]}
+            for problem, _ in self._rejections.values():
+                standing = dataclasses.replace(standing, problem=problem)
         if standing != self._announced:
+            self._report_problem(standing.problem)
             self._set_end(standing, now)
             self._announced = standing
             self._announce(standing)
@@ -146,6 +156,13 @@ class Campaign:
             self._ends_at = math.inf
             self._last_call()
         return standing
+
+    def _report_problem(self, problem: str | None) -> None:
+        before = self._announced.problem if self._announced is not None else None
+        if problem is not None and problem != before:
+            logger.error("Leader election is blocked: %s.", problem)
+        elif problem is None and before is not None:
+            logger.info("Leader election is unblocked.")
 
     def _set_end(self, standing: Standing, now: float) -> None:
         """Find out by when everything has to be at rest."""
@@ -163,7 +180,7 @@ class Campaign:
         if not self._is_alive():
             due = max(due, now + _LOOK)
         # These two moments wait for nobody.
-        due = min(due, self._ends_at)
+        due = min(due, self._ends_at, *(until for _, until in self._rejections.values()))
         if self._announced.state is State.LEADING:
             due = min(due, self._announced.valid_until)
         delay = due - now
@@ -192,8 +209,9 @@ class Campaign:
         except ApiError as error:
             answer = error
         self._count(request, self._clock.now() - sent)
-        # Refusals that the elector expects are no trouble.
-        self._note(answer if isinstance(answer, ApiError) and answer.status not in (404, 409) else None)
+        # The elector expects 404 and 409, and a rejection has its own log line.
+        expected = (404, 409, *_REJECTED) if self._note_rejection(request, answer) else (404, 409)
+        self._note(answer if isinstance(answer, ApiError) and answer.status not in expected else None)
         self.elector.answered(request, answer, self._clock.now())
         if isinstance(answer, ApiError) and _is_ill(answer):
             self._lose_sight()
@@ -201,6 +219,24 @@ class Campaign:
             self._is_reached = True
             self._answered.set()
         self._wake.set()
+
+    def _note_rejection(self, request: Request, answer: Raw | ApiError) -> bool:
+        """Record whether the server rejected a write for a reason that a retry does not fix."""
+        if request.verb not in ("create", "update"):
+            return False
+        if not isinstance(answer, ApiError):
+            self._rejections.pop(request.name, None)
+            return False
+        namespace = self._office.namespace
+        if answer.status == 404 and request.verb == "create":
+            problem = f"the namespace {namespace} of the Lease does not exist; create it, or set --lease-namespace"
+        elif answer.status in _REJECTED:
+            problem = f"the API server rejects writes of the Lease {namespace}/{request.name}: {answer}"
+        else:
+            return False
+        # A replica that sees another one take the Lease stops writing, so the rejection has to expire.
+        self._rejections[request.name] = problem, self._clock.now() + 2 * self._times.duration
+        return True
 
     def _lose_sight(self) -> None:
         """

@@ -77,6 +77,8 @@ class Standing:
     """The version of the map that these shares follow from, to be named in `Elector.gave_up`."""
     ring: Map | None = None
     """That map: who has what."""
+    problem: str | None = None
+    """Why this process can't take part until a person acts, with the fix."""
 
     @property
     def awaited(self) -> frozenset[int]:

@@ -274,4 +274,13 @@ class Ring:
             shares=self._held,
             map=self._version if is_usable else None,
             ring=self._roster.map if is_usable else None,
+            problem=self._problem(),
         )  # fmt: skip
+
+    def _problem(self) -> str | None:
+        if self._roster.unknown_format is None or not self._roster.is_for_others():
+            return None
+        return (
+            f"the shard map in the Lease {self.name} can't be read: {self._roster.unknown_format}; upgrade this "
+            "replica, or stop the replicas of the other version"
+        )

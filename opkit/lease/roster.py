@@ -33,6 +33,8 @@ class Roster:
         """The version of the Lease with the map. Two maps that say the same are two all the same."""
         self.is_usable = False
         """Whether the map is what that Lease says now."""
+        self.unknown_format: str | None = None
+        """The reason why the map can't be read, if another version of opkit wrote it."""
         self._layout = layout
         self._times = times
         self._random = random
@@ -74,13 +76,14 @@ class Roster:
         version = metadata(body or {}).get("resourceVersion")
         if version == self.version:
             return
-        self.version, self.is_usable = version, False
+        self.version, self.is_usable, self.unknown_format = version, False, None
         text = note_of(body, MAP)
         if text is None:
             return
         try:
             self.map = read(text)
-        except UnusableMap:
+        except UnusableMap as error:
+            self.unknown_format = str(error) if isinstance(error, UnknownFormat) else None
             return  # the next one is made from what was known before
         self.is_usable = True
         for name in sorted(self.map.members.keys() - self.members.keys()):

@@ -20,7 +20,7 @@ Silent = Mapping[int, str]
 """Why a process gives no answer, in words that follow its name."""
 
 # The first of these that is true of one process is true of all.
-_PHASES = (Phase.STARTING, Phase.LISTING, Phase.STOPPING, Phase.STANDBY, Phase.READY)
+_PHASES = (Phase.STARTING, Phase.LISTING, Phase.STOPPING, Phase.CUT_OFF, Phase.STANDBY, Phase.READY)
 
 
 def health(found: Answers, silent: Silent, ill: Iterable[int]) -> dict[str, Any]:

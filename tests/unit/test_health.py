@@ -5,12 +5,16 @@ import datetime
 import json
 import random
 
+import pydantic
 import pytest
 from aiohttp.test_utils import make_mocked_request
 
 import opkit
 from opkit import health
 from opkit.health import Phase, readiness
+from opkit.lease import notes
+from opkit.lease.record import MAP
+from opkit.processes import merging
 from opkit.simulation.cluster import SimulatedCluster
 from opkit.simulation.store import Store
 from opkit.testing import FakeEventInjector
@@ -113,3 +117,110 @@ def test_messages_of_polls_are_shown_as_everywhere(registry, messages, told):
         (answer_health, _) = (route.handler for route in health.face(op._process.operator).routes)
         answer = op._loop.run_until_complete(answer_health(make_mocked_request("GET", "/healthz")))
     assert json.loads(answer.text)["polls"] == {"bills": told}
+
+
+def healthz(op):
+    (answer_health, _) = (route.handler for route in health.face(op._process.operator).routes)
+    request = op._loop.create_task(answer_health(make_mocked_request("GET", "/healthz")))
+    op.advance(3)
+    answer = request.result()
+    return answer.status, json.loads(answer.text, parse_constant=pytest.fail)
+
+
+def test_an_api_server_outage_does_not_fail_liveness(registry):
+    """A restart would not cure it, and would lose the cache."""
+    with FakeEventInjector(registry) as op:
+        op.drain()
+        for verb in ("list", "watch"):
+            op.fail(verb, "configmaps").times(1000, status=503)
+        op.watch("configmaps").disconnect()
+        op.advance(600)
+        status, body = healthz(op)
+    assert status == 200 and "failed attempts" in body["checks"]["stream of configmaps.v1"]["detail"]
+
+
+class Limits(pydantic.BaseModel):
+    until: datetime.date
+
+
+CYCLE = []
+CYCLE.append(CYCLE)
+
+
+@pytest.mark.parametrize(
+    ("result", "shown"),
+    [
+        ({"at": datetime.datetime(2030, 1, 2, tzinfo=datetime.UTC)}, {"at": "2030-01-02T00:00:00+00:00"}),
+        (datetime.timedelta(seconds=5), "0:00:05"),
+        (Limits(until=datetime.date(2030, 1, 2)), {"until": "2030-01-02"}),
+        ({"a"}, ["a"]),
+        (float("nan"), "NaN"),
+        (CYCLE, "the result can't be converted to JSON: ValueError: Circular reference detected"),
+    ],
+)
+def test_any_result_of_a_probe_is_shown(registry, result, shown):
+    @opkit.probe(registry=registry)
+    async def value():
+        return result
+
+    with FakeEventInjector(registry) as op:
+        op.drain()
+        status, body = healthz(op)
+    assert (status, body["probes"]) == (200, {"value": shown})
+
+
+def test_a_slow_probe_neither_delays_liveness_nor_piles_up(registry):
+    calls = []
+
+    @opkit.probe(registry=registry)
+    async def database():
+        calls.append(None)
+        await asyncio.sleep(60)
+        return "connected"
+
+    with FakeEventInjector(registry) as op:
+        op.drain()
+        assert [healthz(op)[1]["probes"]["database"] for _ in range(3)] == ["no result within 2 s"] * 3
+        op.advance(60)
+        assert (healthz(op)[1]["probes"], len(calls)) == ({"database": "connected"}, 1)
+
+
+def elected(mode, namespace="default"):
+    settings = opkit.Settings()
+    election = settings.leader_election
+    election.mode, election.lease_name, election.lease_namespace = mode, "op", namespace
+    return settings
+
+
+@pytest.mark.parametrize("mode", ["single", "scoped"])
+def test_a_missing_lease_namespace_fails_readiness_until_it_is_created(registry, replicas, caplog, mode):
+    group = replicas(registry, n=1, settings=elected(mode, "not-created"))
+    for _ in range(20):
+        group.advance(20)
+        now = readiness(group[0].operator)
+        assert not now.is_ready and "the namespace not-created of the Lease does not exist" in now.reason
+    assert caplog.text.count("not-created") == 1
+    group.add("namespaces", "not-created")
+    group.advance(30)
+    assert readiness(group[0].operator).phase is Phase.READY
+
+
+def test_a_shard_map_in_a_newer_format_fails_readiness_while_its_writers_run(registry, replicas, caplog):
+    group = replicas(registry, n=0, settings=elected("scoped"))
+    labels, newer = notes.labels("op"), {"holderIdentity": "newer", "leaseDurationSeconds": 3600}
+    group.add("leases", "op", labels=labels, annotations={MAP: '{"format": 2}'})
+    group.add("leases", "op-newer", labels=labels, spec=newer)
+    replica = group.join()
+    group.advance(60)
+    now = readiness(replica.operator)
+    assert not now.is_ready and "it has the format 2" in now.reason
+    assert caplog.text.count("it has the format 2") == 1
+    group.modify(("leases", "op-newer"), {"spec": {"holderIdentity": ""}})
+    group.advance(60)
+    assert readiness(replica.operator).phase is Phase.READY
+
+
+@pytest.mark.parametrize("phase", Phase)
+def test_each_phase_of_one_process_is_the_phase_of_all(phase):
+    found = {1: {"ready": True, "phase": "ready", "reason": "a"}, 2: {"ready": False, "phase": phase, "reason": "b"}}
+    assert merging.readiness(found, {})["phase"] == phase

@@ -7,6 +7,7 @@ temporarily are called again, as in kopf; any other failure is the caller's to t
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -21,6 +22,9 @@ from opkit.results import seconds
 logger = logging.getLogger("opkit.activities")
 
 _PAUSE = 1.0
+
+# Below the timeout of the generated liveness probe: a restart does not cure a probe whose dependency hangs.
+_PROBE_TIMEOUT = 2.0
 
 
 async def start_up(handlers: Iterable[Handler], arguments: Mapping[str, Any], invoker: Invoker, stop: Stop) -> None:
@@ -49,14 +53,37 @@ async def shut_down(handlers: Iterable[Handler], arguments: Mapping[str, Any], i
             logger.error("The shutdown handler %s failed: %s", handler.name, describe(error), exc_info=error)
 
 
-async def call_probes(
-    probes: Iterable[tuple[str, Handler]], arguments: Mapping[str, Any], invoker: Invoker
-) -> dict[str, Any]:
-    """What the probes give, by their names. What one raises stands there as text."""
-    values: dict[str, Any] = {}
-    for name, handler in probes:
+class Probes:
+    """Call the user's probes concurrently, with at most one call of each in progress."""
+
+    def __init__(self, probes: Iterable[tuple[str, Handler]], arguments: Mapping[str, Any], invoker: Invoker) -> None:
+        self._probes = dict(probes)
+        self._arguments = arguments
+        self._invoker = invoker
+        self._calls: dict[str, asyncio.Task[Any]] = {}
+        """The calls whose results have not been returned yet."""
+
+    async def results(self) -> dict[str, Any]:
+        """Return the results by name, with a message for each probe that raised an exception or is still running."""
+        for name, handler in self._probes.items():
+            if name not in self._calls:
+                self._calls[name] = asyncio.create_task(self._call(name, handler), name=f"probe {name}")
+        calls = {name: self._calls[name] for name in self._probes}
+        if calls:
+            await asyncio.wait(calls.values(), timeout=_PROBE_TIMEOUT)
+        self._calls = {name: call for name, call in self._calls.items() if not call.done()}
+        return {
+            name: call.result() if call.done() and not call.cancelled() else f"no result within {_PROBE_TIMEOUT:g} s"
+            for name, call in calls.items()
+        }
+
+    async def _call(self, name: str, handler: Handler) -> Any:
         try:
-            values[name] = await invoker.call(handler, Source(f"probe {name}", **arguments))
+            return await self._invoker.call(handler, Source(f"probe {name}", **self._arguments))
         except Exception as error:
-            values[name] = describe(error)
-    return values
+            return describe(error)
+
+    def cancel(self) -> None:
+        """Cancel the calls in progress."""
+        for call in self._calls.values():
+            call.cancel()

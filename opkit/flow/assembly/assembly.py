@@ -25,7 +25,7 @@ from opkit.clock import Clock
 from opkit.cluster.kopf_settings import ignored_settings
 from opkit.cluster.protocol import Cluster
 from opkit.errors import RegistrationError, StartupError
-from opkit.flow.assembly.activities import call_probes, shut_down, start_up
+from opkit.flow.assembly.activities import Probes, shut_down, start_up
 from opkit.flow.assembly.leading import GiveUp, Leading
 from opkit.flow.assembly.stopping import Stop, Stopped
 from opkit.flow.assembly.watches import Watches
@@ -116,6 +116,7 @@ class Assembly:
         """The exchange with a shared queue."""
         self._pool = Pool(lambda: settings.parallel.threads or settings.parallel.limit)
         self._invoker = make_invoker(self._pool, clients)
+        self._probes = Probes(plan.probes, self._arguments, self._invoker)
         self.watches: Watches | None = None
         self.runtime: Runtime | None = None
 
@@ -131,6 +132,7 @@ class Assembly:
         except Stopped:
             pass  # told where it was cut off
         finally:
+            self._probes.cancel()
             self._pool.close()
 
     async def _run(self) -> None:
@@ -213,7 +215,7 @@ class Assembly:
 
     async def probe(self) -> dict[str, Any]:
         """Call the probes; what they give, by their names."""
-        return await call_probes(self.plan.probes, self._arguments, self._invoker)
+        return await self._probes.results()
 
     async def _serve(self, cluster: Cluster) -> None:
         async with self._rooms(cluster) as watches:

@@ -42,6 +42,8 @@ class Leadership:
     """How many parts of the objects this replica has."""
     taking: int | None = None
     """How many more it will have, as soon as nothing runs in them elsewhere."""
+    problem: str | None = None
+    """Why this replica can't take part in the election, such as a missing Lease namespace."""
 
     @classmethod
     def of(cls, mode: LeaderElectionMode, standing: Standing | None, now: float, since: float) -> Leadership:
@@ -59,6 +61,7 @@ class Leadership:
             term=standing.term if state in (State.LEADING, State.SUSPECT) else None,
             valid_for=left if state is State.LEADING and left < math.inf else None,
             since=now - since,
+            problem=standing.problem,
             **_ring(standing),
         )
 

@@ -728,4 +728,4 @@ def test_rights_that_are_taken_away_stop_the_work(led, caplog):
     assert until(town, lambda: not leader.leads) < DEADLINE + 0.1
     assert until(town, lambda: leader.leads) < 5
     assert leader.operator.leadership().term == term
-    assert caplog.text.count("can't be reached") == 1
+    assert caplog.text.count("rejects writes of the Lease default/op: 403") == 1
