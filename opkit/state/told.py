@@ -91,7 +91,16 @@ class _Story:
 def _telling(decisions: Iterable[Decision]) -> Iterator[Decision]:
     """Those that say something, with the deletion as the reason for what a delete handler does: no trigger is."""
     deleted: dict[str, float] = {}
+    requests: list[Decision] = []
     for one in decisions:
+        if "source" in one:
+            requests.append(one)
+        elif one["what"] == "run" and "SECONDARY" in one["trigger"]:
+            # A request that arrived during this run belongs to the next one.
+            began = one["at"] - one["duration"] + _ROUNDING
+            causes = [other for other in requests if other["controller"] == one["controller"] and other["at"] <= began]
+            requests = [other for other in requests if other not in causes]
+            one = {**one, "sources": tuple(dict.fromkeys(other["source"] for other in causes))}
         if one["what"] == "request" and one["added"] in _AS_ASKED and not one["due_in"]:
             continue  # the run itself is the next that is told
         if one["what"] == "event":
@@ -106,7 +115,7 @@ def _telling(decisions: Iterable[Decision]) -> Iterator[Decision]:
 def _sameness(one: Decision) -> Hashable:
     """What a decision has in common with those that say the same."""
     names = ("what", "controller", "type", "outcome", "message", "verb", "resource", "subresource", "sent", "why")
-    return tuple(one.get(name) for name in names)
+    return tuple(one.get(name) for name in (*names, "sources"))
 
 
 def _names(decisions: Iterable[Decision]) -> dict[str, str]:
@@ -151,7 +160,7 @@ def _event(one: Decision, who: str) -> str:
 
 
 def _request(one: Decision, who: str) -> str:
-    why = because(one["trigger"])
+    why = because(one["trigger"], [one["source"]] if "source" in one else ())
     match one["added"]:
         case "refused":
             text = f"a run of {who} was refused ({why}): the operator stops, or another replica leads"
@@ -165,17 +174,17 @@ def _request(one: Decision, who: str) -> str:
 
 
 def _run(one: Decision, who: str) -> str:
-    failed = one["outcome"] == "failure"
+    failed, why = one["outcome"] == "failure", because(one["trigger"], one.get("sources", ()))
     how = f"failed: {one_line(one['message'])}" if failed else one["outcome"]
     if (repeats := one.get("repeats")) is None:
         attempt = f" (attempt {one['attempt']})" if one["attempt"] > 1 else ""
-        ran = f"{who} ran for {duration(one['duration'])}{attempt} because {because(one['trigger'])}"
+        ran = f"{who} ran for {duration(one['duration'])}{attempt} because {why}"
         return f"{ran}, and {how}" if failed else f"{ran}: {how}"
     if failed:
         attempts = "1 more attempt" if repeats == 1 else f"{repeats} more attempts"
         return f"{attempts} of {who} failed in the same way, the last one was attempt {one['attempt']}"
     runs = "once more" if repeats == 1 else f"{repeats} more times, the last time"
-    return f"{who} ran {runs} because {because(one['trigger'])}: {how}"
+    return f"{who} ran {runs} because {why}: {how}"
 
 
 def _write(one: Decision, who: str) -> str:

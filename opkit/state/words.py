@@ -25,10 +25,15 @@ _REASONS = {
     "RESYNC": "every object is checked regularly (resync)",
 }
 
+# The number of secondary objects that are named as the cause of one run.
+_SOURCES = 3
 
-def because(triggers: Collection[str]) -> str:
-    """Why a run happens."""
-    known = [reason for trigger, reason in _REASONS.items() if trigger in triggers]
+
+def because(triggers: Collection[str], sources: Sequence[str] = ()) -> str:
+    """Return why a run happens. `sources` are the secondary objects that triggered it, if known."""
+    named = [*sources[:_SOURCES], f"{len(sources) - _SOURCES} more"] if len(sources) > _SOURCES else sources
+    reasons = {**_REASONS, "SECONDARY": f"{one_line(listed(named))} changed"} if sources else _REASONS
+    known = [reason for trigger, reason in reasons.items() if trigger in triggers]
     others = sorted(trigger for trigger in triggers if trigger not in _REASONS)
     return " and ".join([*known, *others][:2]) or "it was due"
 

@@ -415,10 +415,18 @@ class Controller:
         request.listed = trigger is Trigger.ADDED  # all that is known, or was taken over
         return self.add(request, now)
 
+    def schedule_for_secondary(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
+        """Queue a run because a secondary object changed, and record that object for `explain`."""
+        if self.schedule(uid, 0.0, Trigger.SECONDARY):
+            self._shared.kind.journal.note_source(uid, resource, namespace, name)
+
     def schedule_named(self, name: str, namespace: str | None, after: float, trigger: Trigger) -> bool:
         """Ask for a run of the object that has this name now."""
-        raw = self.store.find(name, namespace if self._shared.resource.now.namespaced else None)
-        return raw is not None and self.schedule(identity(raw), after, trigger)
+        return (uid := self.uid_of(name, namespace)) is not None and self.schedule(uid, after, trigger)
+
+    def uid_of(self, name: str, namespace: str | None) -> str | None:
+        """Return the UID of the cached object with this name."""
+        return self.store.names().get((namespace if self._shared.resource.now.namespaced else None, name))
 
 
 def _reason_of(request: Request) -> str:

@@ -73,6 +73,11 @@ class Journal(Observer):
             if len(decisions) > _FULL:
                 _cut(decisions)
 
+    def note_source(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
+        """Add the secondary object that caused it to the request that has just been recorded."""
+        if (decisions := self._decisions.get(uid)) and decisions[-1][1] == "request":
+            decisions[-1] = (*decisions[-1][:7], resource, namespace, name)
+
     def on_run(self, uid: str, controller: str, attempt: int, triggers: frozenset[Trigger], report: Report) -> None:
         if report.outcome is Outcome.SKIPPED:
             self._note(uid, "dropped", controller, report.why)
@@ -160,6 +165,9 @@ def _is_change(decision: Decision) -> bool:
 def _render(decision: Decision) -> dict[str, Any]:
     at, kind, *details = decision
     record: dict[str, Any] = {"at": at, "what": kind}
+    if kind == "request" and len(details) > len(_FIELDS[kind]):
+        *details, resource, namespace, source = details
+        record["source"] = f"{resource} {namespace}/{source}" if namespace else f"{resource} {source}"
     for name, value in zip(_FIELDS[kind], details, strict=True):
         record[name] = sorted(str(item) for item in value) if isinstance(value, frozenset) else _plain(value)
     if kind == "run":

@@ -19,7 +19,6 @@ from opkit.flow.informer.sieve import Sieve
 from opkit.flow.informer.store import Change, ChangeType, Origin, Store
 from opkit.flow.observe.observer import Refusal
 from opkit.safe_text import safe_repr
-from opkit.triggers import Trigger
 
 logger = logging.getLogger("opkit.secondary")
 
@@ -133,15 +132,12 @@ class Dependents:
                 _WIRE[change.type], by, self._controller.name, self.resource, change.uid, change.body
             ))  # fmt: skip
             return
-        self._ask_for(others)
+        self._ask_for(others, name)
 
-    def _ask_for(self, primaries: Iterable[Key]) -> None:
+    def _ask_for(self, primaries: Iterable[Key], source: Name) -> None:
         for key in primaries:
-            if isinstance(key, str):
-                self._controller.schedule(key, 0.0, Trigger.SECONDARY)
-            else:
-                namespace, name = key
-                self._controller.schedule_named(name, namespace, 0.0, Trigger.SECONDARY)
+            if uid := key if isinstance(key, str) else self._controller.uid_of(key[1], key[0]):
+                self._controller.schedule_for_secondary(uid, self.resource.kind, *source)
 
     def meet(self, raw: Raw, is_late: bool) -> None:
         """
@@ -155,7 +151,7 @@ class Dependents:
         indexed = self._keys.get(self._store.names().get((namespace, name), ""), ())
         keys = tuple(key for key in self.related(raw) if key not in indexed)
         if is_late:
-            self._ask_for(keys)
+            self._ask_for(keys, (namespace, name))
         elif keys:
             self._met[namespace, name] = keys
             if len(self._met) > _MOST_MET:
@@ -168,7 +164,7 @@ class Dependents:
         A list that is older than the object does not show it either. That costs a spare run.
         """
         for name in [name for name in self._met if namespace in (None, name[0])]:
-            self._ask_for(self._met.pop(name))
+            self._ask_for(self._met.pop(name), name)
 
     def forget(self, uid: str) -> None:
         """A secondary object is not kept any more, and lives on: that concerns nobody here."""

@@ -1,6 +1,9 @@
 """What is told of an object, after real situations in virtual time."""
 
+import asyncio
+
 import opkit
+from opkit.state.told import told as lines_of
 from tests.unit.state.conftest import WIDGETS
 
 WIDGET = ("widgets", "a")
@@ -70,4 +73,30 @@ def test_the_delete_handler_runs_because_of_the_deletion(seen, registry):
     assert told(look)[-2:] == [
         "It was deleted, as the handler has seen",
         "The handler ran because it was deleted: success",
+    ]
+
+
+def test_a_run_names_the_secondary_objects_that_triggered_it(event_injector):
+    registry = opkit.Registry()
+
+    @opkit.reconcile("v1", "configmaps", registry=registry)
+    async def reconcile():
+        await asyncio.sleep(10)
+
+    @opkit.secondary("v1", "secrets", of=("v1", "configmaps"), registry=registry)
+    def mapper():
+        return "main"
+
+    op = event_injector(registry)
+    main = op.add("configmaps", "main")
+    op.settle()
+    for name in ("certificate", "password", "token"):
+        op.add("secrets", name)
+        op.advance(1)
+    op.settle()
+    decisions = op.explain(main)
+    assert next(one["source"] for one in decisions if "source" in one) == "Secret default/certificate"
+    assert [line.text.partition(" because ")[2] for line in lines_of(decisions) if line.tone == "success"][1:] == [
+        "Secret default/certificate changed: success",
+        "Secret default/password and Secret default/token changed: success",
     ]

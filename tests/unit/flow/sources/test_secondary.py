@@ -396,9 +396,8 @@ def test_a_child_that_one_controller_writes_is_news_to_the_other(event_injector,
 
 def widgets(store, asked):
     """The dependents of a controller that writes down what it is asked for."""
-    controller = types.SimpleNamespace(
-        full_name="c", name="c", refuse=asked.append, schedule=lambda *args: asked.append(args), store=Store()
-    )
+    controller = types.SimpleNamespace(full_name="c", name="c", refuse=asked.append, store=Store())
+    controller.schedule_for_secondary = lambda uid, *source: asked.append((uid, 0.0, "SECONDARY"))
     return Dependents(
         resource=ServedAs(Resource("example.com", "v1", "widgets", kind="Widget")), store=store, controller=controller,
         relate=lambda raw: [raw["owner"]] if raw["owner"] else [],
