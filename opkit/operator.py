@@ -32,6 +32,7 @@ from opkit.flow.observe.observer import Guarded, Observer, Observers
 from opkit.flow.workqueue.requests import Request
 from opkit.plan.plan import Plan
 from opkit.results import seconds
+from opkit.schema.objects import words_of
 from opkit.settings import Settings
 from opkit.slotted import slotted
 from opkit.triggers import Trigger
@@ -43,6 +44,9 @@ if TYPE_CHECKING:
     from opkit.lease.whereabouts import Whereabouts
 
 T = TypeVar("T")
+
+ResourceName = str | Collection[str] | type
+"""A resource as decorators name it: a string, a tuple such as `("apps", "v1", "deployments")`, or a typed class."""
 
 
 @slotted(frozen=True)
@@ -192,7 +196,7 @@ class Operator:
 
     def trigger(
         self,
-        resource: str | Collection[str],
+        resource: ResourceName,
         name: str,
         namespace: str | None = None,
         after: float = 0,
@@ -204,8 +208,7 @@ class Operator:
         `after` is in seconds. Returns `False` if the object is unknown or the operator accepts no requests.
         """
         wait = seconds(after, "trigger(after=...)") or 0.0
-        words = (resource,) if isinstance(resource, str) else tuple(resource)
-        selector = ResourceSelector.parse(*words)
+        selector = _selector(resource)
         if self._loop is None or (runtime := self._runtime) is None:
             return False
 
@@ -235,7 +238,7 @@ class Operator:
         """Whether requests are accepted: everything is listed, and the operator is not stopping."""
         return not self._stop_called and self._watches is not None and self._watches.listed
 
-    def knows(self, resource: str | Collection[str], name: str, namespace: str | None = None) -> bool:
+    def knows(self, resource: ResourceName, name: str, namespace: str | None = None) -> bool:
         """Whether an object of this name is known, or may be another replica's. To be called in the loop's thread."""
         served = self.room_of(resource)
         if served is None or not served.controllers:
@@ -243,7 +246,7 @@ class Operator:
         is_kept = served.find(name, namespace if served.resource.namespaced else None) is not None
         return is_kept or not self.settings.leader_election.warm
 
-    def explain(self, resource: str | Collection[str], name: str, namespace: str | None = None) -> list[dict[str, Any]]:
+    def explain(self, resource: ResourceName, name: str, namespace: str | None = None) -> list[dict[str, Any]]:
         """
         The last 50 decisions about an object, oldest first: events and the filters that accepted or refused them, runs,
         writes, and what is due next. `at` is in seconds of the operator's monotonic clock, `at_wall` the time of day.
@@ -298,10 +301,9 @@ class Operator:
         """The rooms of what is served at this moment, for those who show them. Nothing in them is to be changed."""
         return list(self._watches or ())
 
-    def room_of(self, resource: str | Collection[str]) -> ServedResource | None:
+    def room_of(self, resource: ResourceName) -> ServedResource | None:
         """The rooms of the resource that is named, as in decorators. Raises `TypeError` for what can't be a name."""
-        words = (resource,) if isinstance(resource, str) else tuple(resource)
-        selector = ResourceSelector.parse(*words)
+        selector = _selector(resource)
         return self._watches.find(selector) if self._watches is not None else None
 
     def leadership(self) -> Leadership:
@@ -309,19 +311,19 @@ class Operator:
         mode = self.settings.leader_election.mode
         return Leadership(mode) if self._assembly is None else self._assembly.leading.leadership(mode)
 
-    def owner(self, resource: str | Collection[str], name: str, namespace: str | None = None) -> str | None:
+    def owner(self, resource: ResourceName, name: str, namespace: str | None = None) -> str | None:
         """The name of the replica that works on an object; `None` if nobody does, or the object is not known."""
         found = self._member(resource, name, namespace)
         return found.process if found is not None else None
 
-    async def address(self, resource: str | Collection[str], name: str, namespace: str | None = None) -> str | None:
+    async def address(self, resource: ResourceName, name: str, namespace: str | None = None) -> str | None:
         """Where the replica that works on an object takes triggers over HTTP, if it is another. Raises `ApiError`."""
         if self._assembly is None or (served := self.room_of(resource)) is None:
             return None
         found = await self._assembly.leading.seek(served, name, namespace if served.resource.namespaced else None)
         return found.address if found is not None and found.process != self.leadership().identity else None
 
-    def _member(self, resource: str | Collection[str], name: str, namespace: str | None) -> Member | None:
+    def _member(self, resource: ResourceName, name: str, namespace: str | None) -> Member | None:
         served = self.room_of(resource)
         raw = served.find(name, namespace if served.resource.namespaced else None) if served is not None else None
         if served is None or raw is None or self._assembly is None:
@@ -403,3 +405,9 @@ class Operator:
     def served(self) -> list[Resource]:
         """The resources that are served at this moment."""
         return [served.resource for served in self._watches] if self._watches is not None else []
+
+
+def _selector(resource: ResourceName) -> ResourceSelector:
+    if isinstance(resource, type):
+        return ResourceSelector.parse(*words_of(resource))
+    return ResourceSelector.parse(*((resource,) if isinstance(resource, str) else resource))

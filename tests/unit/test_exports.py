@@ -34,3 +34,38 @@ def test_importing_is_light(module):
     script = f"import sys, {module}; print(*sorted(set({heavy!r}) & set(sys.modules)))"
     result = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True)
     assert result.stdout.strip() == ""
+
+
+def test_the_package_and_the_injector_need_no_unix_only_names(tmp_path):
+    code = """
+import os, signal, socket, sys, time
+import asyncio, concurrent.futures.thread, logging, random, ssl, subprocess, uuid  # these are built for this platform
+for module, names in {
+    os: "fork register_at_fork getuid geteuid getgid killpg setsid getpgid uname fchmod chown sched_getaffinity",
+    signal: "SIGKILL SIGHUP SIGALRM SIGUSR1 SIGQUIT SIGCHLD SIGPIPE pthread_sigmask setitimer alarm",
+    socket: "AF_UNIX SO_REUSEPORT SO_PEERCRED TCP_USER_TIMEOUT",
+    time: "clock_gettime CLOCK_MONOTONIC CLOCK_BOOTTIME tzset",
+}.items():
+    for name in names.split():
+        vars(module).pop(name, None)
+socket.socketpair = lambda pair=socket.socketpair: pair(1)
+sys.modules.update(dict.fromkeys(["fcntl", "resource", "pwd", "grp", "termios"]))
+
+import opkit
+import opkit.testing.plugin
+from opkit.testing import FakeEventInjector
+
+registry = opkit.Registry()
+
+@opkit.reconcile("example.com", "v1", "widgets", registry=registry)
+def reconcile(patch):
+    patch.status["seen"] = True
+
+with FakeEventInjector(registry) as op:
+    widget = op.add("widgets", "one")
+    op.restart()
+    op.settle()
+    print(op.get(widget).status)
+"""
+    done = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True, timeout=120)
+    assert done.stdout == "{'seen': True}\n", done.stderr

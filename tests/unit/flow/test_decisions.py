@@ -208,3 +208,21 @@ def test_what_waits_to_be_said_is_not_said_without_the_lead(webapps):
     op.gain_leadership()
     op.settle()
     assert op.calls("gone") == []
+
+
+def test_the_operator_accepts_a_typed_resource_wherever_one_is_named(event_injector):
+    registry = opkit.Registry()
+
+    @opkit.resource("example.com", "v1", "widgets", registry=registry)
+    class Widget(opkit.Object):
+        spec: dict[str, str]
+
+    @opkit.reconcile(Widget, registry=registry)
+    async def reconcile(): ...
+
+    op = event_injector(registry)
+    op.add("widgets", "one", spec={})
+    op.settle()
+    operator = op._process.operator
+    assert operator.knows(Widget, "one", "default") and operator.explain(Widget, "one", "default")
+    assert not opkit.Operator(registry=registry).trigger(Widget, "one", "default")
