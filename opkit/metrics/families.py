@@ -135,7 +135,7 @@ ALL = (
     Family("opkit_oldest_terminating_seconds", "gauge", "Time since the deletion of the oldest of them was requested.",
            ("resource",)),
     Family("opkit_stream_silence_seconds", "gauge",
-           "Time since the quietest watch was last accepted or received data. At most 75 s by default, unless it fails.", ("resource",)),
+           "Time since the quietest watch last had a response: at most 75 s by default.", ("resource",)),
     Family("opkit_streams_failing", "gauge", "Watches that are down.", ("resource",)),
     Family("opkit_stream_lists_total", "counter", "How often all objects were listed.", ("resource",)),
     Family("opkit_stream_failures_total", "counter", "Failures of watches by reason.", ("resource", "reason")),
