@@ -47,9 +47,10 @@ class Retry:
 
         `spread`, between 0 and 1, picks the point within the jitter; one half is the middle.
         """
-        # The exponent is bounded before the power is taken: a float overflows at about 1024 doublings.
-        exponent = min(max(failures, 1) - 1, 64)
-        delay = min(self.initial * self.factor**exponent, self.maximum)
+        try:
+            delay = min(self.initial * math.pow(self.factor, max(failures, 1) - 1), self.maximum)
+        except OverflowError:
+            delay = self.maximum if self.initial else 0.0
         return delay * (1 + self.jitter * (2 * spread - 1))
 
     def exhausted(self, failures: int) -> bool:
