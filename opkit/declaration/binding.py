@@ -69,6 +69,7 @@ def bound_names(function: Any) -> frozenset[str]:
 
 def protect_bound(function: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap a function that kopf calls, so that kopf's arguments do not replace the bound ones."""
+    function = _with_call_method(function)
     bound = bound_names(function)
     if not bound:
         return function
@@ -79,6 +80,15 @@ def protect_bound(function: Callable[..., Any]) -> Callable[..., Any]:
         return function(**{name: value for name, value in given.items() if name not in bound})
 
     return call
+
+
+def _with_call_method(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Replace an object that has an async `__call__` with that method, because kopf awaits only functions."""
+    if isinstance(function, functools.partial):
+        inner = _with_call_method(function.func)
+        return function if inner is function.func else functools.partial(inner, *function.args, **function.keywords)
+    method = function.__call__  # type: ignore[operator]
+    return method if inspect.iscoroutinefunction(method) else function
 
 
 def parameters_of(function: Callable[..., Any]) -> list[inspect.Parameter] | None:

@@ -13,7 +13,7 @@ import functools
 import inspect
 import logging
 import types
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from opkit.declaration.annotations import client_library, evaluated
@@ -57,6 +57,9 @@ _KNOWN_ELSEWHERE = {
 
 # How alike a name must be to a known one to be taken for a slip.
 _ALIKE = 0.7
+
+# Ends a chain of `__wrapped__` that leads back to itself.
+_MAX_LAYERS = 100
 
 
 @slotted(frozen=True)
@@ -197,6 +200,23 @@ def is_async(function: Any) -> bool:
     return inspect.iscoroutinefunction(plain) or inspect.iscoroutinefunction(type(plain).__call__)
 
 
+def wraps_async(function: Any) -> bool:
+    """Return whether a function is async, or is a decorator's wrapper around an async function."""
+    return any(map(is_async, _layers(function)))
+
+
+def _layers(function: Any) -> Iterator[Any]:
+    """Yield a function and those inside it, through decorators, partials and callable objects."""
+    for _ in range(_MAX_LAYERS):
+        yield (function := _plain(function))
+        if hasattr(function, "__wrapped__"):
+            function = function.__wrapped__
+        elif inspect.isfunction(call := type(function).__call__):
+            function = call
+        else:
+            return
+
+
 def _plain(function: Any) -> Any:
     """The function inside partials, static methods and bound methods."""
     while True:
@@ -259,7 +279,7 @@ class _Reading:
         """Take a parameter by its annotation; whether that says what it wants."""
         if parameter.annotation is parameter.empty:
             return False
-        annotation = evaluated(parameter.annotation, _plain(self.function), self.local)
+        annotation = evaluated(parameter.annotation, [*_layers(self.function)][-1], self.local)
         return self._take_client(parameter, annotation) or self._take_typed(parameter, annotation)
 
     def _take_typed(self, parameter: inspect.Parameter, annotation: Any) -> bool:

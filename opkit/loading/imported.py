@@ -10,6 +10,7 @@ from __future__ import annotations
 import ast
 import contextlib
 import importlib.util
+import inspect
 import sys
 from collections.abc import Collection, Iterable, Iterator
 from types import ModuleType
@@ -68,7 +69,7 @@ def declared_by(modules: Collection[ModuleType]) -> Registry:
 
 
 def _is_of(declaration: Declaration, modules: Collection[ModuleType], files: Collection[str | None]) -> bool:
-    scope = getattr(declaration.function, "__globals__", {})
+    scope = getattr(inspect.unwrap(declaration.function), "__globals__", {})
     if scope.get("__file__") in files:  # not if a module of this file is meant that is gone, or has another name
         return any(scope is vars(module) for module in modules)
     name = getattr(declaration.function, "__module__", None)
@@ -82,4 +83,4 @@ def _statement(declaration: Declaration) -> object:
 
 def _code(declaration: Declaration) -> object:
     function = declaration.function
-    return function if isinstance(function, type) else getattr(function, "__code__", None)
+    return function if isinstance(function, type) else getattr(inspect.unwrap(function), "__code__", None)

@@ -18,7 +18,7 @@ from opkit.declaration.signature import ObjectWords, Role, Signature, filter_pro
 from opkit.filters.expressions import Filter, FilterKind, function_name
 from opkit.plan import options, resources
 from opkit.plan.definitions import MODELS_MISSING, has_models
-from opkit.plan.parts import Filters, Handler
+from opkit.plan.parts import Filters, Handler, globals_of
 from opkit.plan.problems import Problems
 from opkit.plan.resource_names import natural, words_for
 
@@ -131,5 +131,4 @@ def declared_filter(declaration: FilterDeclaration, problems: Problems) -> Filte
 
 def _is_global(function: Any) -> bool:
     """Whether a module's global of the function's name is this very function."""
-    namespace = getattr(function, "__globals__", {})
-    return namespace.get(getattr(function, "__name__", None)) is function
+    return globals_of(function).get(getattr(function, "__name__", "")) is function

@@ -4,6 +4,7 @@ The parts of a plan, as values: handlers, controllers, finalizers, the resources
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -56,9 +57,14 @@ class Handler:
         """
         if self.is_global:
             # A name that is gone from its module (`del`) still means the function that was declared.
-            found: Callable[..., Any] = self.function.__globals__.get(self.function.__name__, self.function)
+            found: Callable[..., Any] = globals_of(self.function).get(self.function.__name__, self.function)
             return found
         return self.function
+
+
+def globals_of(function: Any) -> dict[str, Any]:
+    """Return the globals of the module that defines a function, and not those of its decorator."""
+    return getattr(inspect.unwrap(function) if hasattr(function, "__wrapped__") else function, "__globals__", {})
 
 
 @slotted(frozen=True, eq=False)

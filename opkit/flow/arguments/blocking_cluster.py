@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import builtins
 from collections.abc import Coroutine, Mapping
-from typing import Any, TypeVar, overload
+from typing import Any, TypeVar, cast, overload
 
 from opkit.cluster.body import Body
 from opkit.cluster.protocol import PatchType, Propagation
@@ -21,7 +21,8 @@ class BlockingCluster:
     """
     The API, for handlers in threads: the methods of `Cluster`, which wait for the answer.
 
-    Calling it in the loop's own thread would wait for itself for ever, so that is refused.
+    Waiting in the event loop's own thread would deadlock. There, the methods return coroutines if the handler has
+    returned one, as a decorated async function does, and raise `RuntimeError` otherwise.
     """
 
     def __init__(self, access: Cluster, loop: asyncio.AbstractEventLoop) -> None:
@@ -30,6 +31,8 @@ class BlockingCluster:
 
     def _wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
         if in_loop_thread(self._loop):
+            if self._access._calls.may_await:
+                return cast(T, coroutine)
             # Else Python would complain that it was never awaited, which is true and beside the point.
             coroutine.close()
             raise RuntimeError("this cluster object belongs to a handler in a thread; it can't be used in the loop")
@@ -99,10 +102,10 @@ class BlockingCluster:
         uid: str | None = None,
         propagation: Propagation = "background",
     ) -> None:
-        self._wait(self._access.delete(resource, name, namespace, uid, propagation))
+        return self._wait(self._access.delete(resource, name, namespace, uid, propagation))
 
     def attach_finalizer(self, name: str) -> None:
-        self._wait(self._access.attach_finalizer(name))
+        return self._wait(self._access.attach_finalizer(name))
 
     def detach_finalizer(self, name: str) -> None:
-        self._wait(self._access.detach_finalizer(name))
+        return self._wait(self._access.detach_finalizer(name))

@@ -25,6 +25,8 @@ class Calls:
     def __init__(self) -> None:
         self._made: list[tuple[str, Coroutine[Any, Any, Any]]] = []
         self._many = _MANY
+        self.may_await = False
+        """Whether a plain function has returned an awaitable, which goes on in the event loop."""
 
     def __bool__(self) -> bool:
         """Whether there are any that have not begun."""

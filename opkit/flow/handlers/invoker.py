@@ -4,23 +4,33 @@ The invoker: how a function of the author is called, whatever it is for.
 Takes a handler of the plan and the source of its arguments; gives what the function returned, or raises what it raised.
 Builds only the arguments that the signature asks for. Async functions run in the loop, plain ones in the pool. Never
 decides what a result means.
+
+A plain wrapper around an async function also runs in the pool, because it may block or call `asyncio.run`. If it
+returns the coroutine, that runs in the loop like any async handler.
 """
 
 from __future__ import annotations
 
 import asyncio
 import inspect
+import itertools
 import os
+import re
+import traceback
 import types
 from collections.abc import Callable
 from typing import Any, cast
 
 from opkit.declaration.binding import Kept, kept_arguments
+from opkit.declaration.signature import wraps_async
 from opkit.flow.handlers.forks import end_child_of
 from opkit.flow.handlers.run import Run, current_run
 from opkit.flow.handlers.source import ObjectSource, Source, typed_values
 from opkit.flow.handlers.threads import Pool, call_in_thread
 from opkit.plan.parts import Handler
+
+# asyncio has no exception class for this.
+_NO_LOOP = re.compile(r"no (running|current) event loop")
 
 
 class Invoker:
@@ -32,6 +42,8 @@ class Invoker:
         self._clients = clients
         self._runs: set[Run] = set()
         self._kept: dict[Handler, Kept] = {}
+        self._needs_loop: set[Handler] = set()
+        """The plain wrappers that have asked for the running loop, for example to create a task."""
 
     async def call(self, handler: Handler, source: Source, timeout: float | None = None) -> Any:
         """
@@ -50,7 +62,7 @@ class Invoker:
         try:
             arguments = self._bind(handler, function, source)
             if not handler.is_async:
-                result = await self._in_thread(function, arguments, handler, source, timeout)
+                result = await self._call_plain(function, arguments, handler, source, timeout)
             elif timeout is None:
                 result = function(**arguments)
                 # A mock in its place may return anything.
@@ -73,7 +85,11 @@ class Invoker:
         function = handler.resolve()
         process = os.getpid()
         try:
-            return function(**self._bind(handler, function, source))
+            result = function(**self._bind(handler, function, source))
+            if inspect.iscoroutine(result):
+                result.close()
+                raise TypeError(f"{handler.name}() is async; a mapper is called for each event and must be synchronous")
+            return result
         finally:
             if os.getpid() != process:
                 end_child_of(process)
@@ -113,6 +129,23 @@ class Invoker:
             raise TypeError(f"a {library} client is only available with a real server")
         return self._clients(library)
 
+    async def _call_plain(
+        self, function: Callable[..., Any], arguments: dict[str, Any], handler: Handler, source: Source,
+        timeout: float | None,
+    ) -> Any:  # fmt: skip
+        """Call a plain function, and await what it returns if that is awaitable."""
+        deadline = None if timeout is None else asyncio.get_running_loop().time() + timeout
+        if handler not in self._needs_loop:
+            try:
+                result = await self._in_thread(function, arguments, handler, source, timeout)
+            except RuntimeError as error:
+                if not (_NO_LOOP.search(str(error)) and wraps_async(function) and _is_outside_coroutines(error)):
+                    raise
+                self._needs_loop.add(handler)
+            else:
+                return await _await_rest(result, source, deadline) if inspect.isawaitable(result) else result
+        return await _await_rest(function(**arguments), source, deadline)
+
     async def _in_thread(
         self, function: Callable[..., Any], arguments: dict[str, Any], handler: Handler, source: Source,
         timeout: float | None,
@@ -120,13 +153,38 @@ class Invoker:
         def call() -> Any:
             return call_in_thread(function, arguments)
 
-        if not isinstance(source, Run):
+        if isinstance(source, Run):
+            where = f"{source.namespace}/{source.name}" if source.namespace else source.name
+            future = self.pool.handlers.start(call, f"{handler.name} on {where}")
+        else:
             # A cancellation lets go of the thread, which works on: it is named as long as it does.
-            working = self.pool.activities.start(call, source.what or handler.name)
-            return await _settle(await asyncio.shield(working))
-        where = f"{source.namespace}/{source.name}" if source.namespace else source.name
-        future = self.pool.handlers.start(call, f"{handler.name} on {where}")
-        return await _settle(await _in_time(future, source, timeout))
+            future = self.pool.activities.start(call, source.what or handler.name)
+        try:
+            return await (_in_time(future, source, timeout) if isinstance(source, Run) else asyncio.shield(future))
+        except BaseException:
+            future.add_done_callback(_close_coroutine)
+            raise
+
+
+def _is_outside_coroutines(error: BaseException) -> bool:
+    """Return whether an error was raised before the wrapped function began, so that it can be called again."""
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    in_thread = itertools.dropwhile(lambda frame: frame.f_code is not call_in_thread.__code__, frames)
+    return not any(frame.f_code.co_flags & inspect.CO_COROUTINE for frame in in_thread)
+
+
+async def _await_rest(result: Any, source: Source, deadline: float | None) -> Any:
+    """Await the result of a plain function, within the rest of its timeout."""
+    if (calls := source.__dict__.get("calls")) is not None:
+        calls.may_await = True
+    async with asyncio.timeout_at(deadline):
+        return await _settle(result)
+
+
+def _close_coroutine(future: asyncio.Future[Any]) -> None:
+    """Close a coroutine that a thread returned too late, so that Python does not warn about it."""
+    if not future.cancelled() and future.exception() is None and inspect.iscoroutine(future.result()):
+        future.result().close()
 
 
 async def _in_time(future: asyncio.Future[Any], run: Run, timeout: float | None) -> Any:
