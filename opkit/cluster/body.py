@@ -7,6 +7,8 @@ copy of their own with kopf's shortcuts on it (`Body`): they may change it, and 
 
 from __future__ import annotations
 
+import json
+import re
 from typing import Any
 
 from opkit.cluster.placeholder import Placeholder
@@ -30,6 +32,19 @@ def clone(value: Any) -> Any:
 
 # Nearly all that a body holds. To ask for these is cheaper than to ask whether something is a map or a list.
 _LEAVES = frozenset({str, int, float, bool, type(None)})
+
+
+_to_ascii = json.JSONEncoder(separators=(",", ":")).encode
+_to_unicode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
+
+
+def serialize(payload: Any) -> bytes:
+    """Return the body of a request. Raises `TypeError` for a value that is not JSON, and `ValueError` for a cycle."""
+    text = _to_ascii(payload)
+    # The server reads an apply as YAML, which rejects the surrogate pairs that JSON uses to escape emoji.
+    if "\\ud" in text:
+        text = re.sub("[\x7f-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", _to_unicode(payload))
+    return text.encode()
 
 
 def without_nulls(value: Any) -> Any:
@@ -73,7 +88,7 @@ def is_deleting(raw: Raw) -> bool:
     return bool((raw.get("metadata") or {}).get("deletionTimestamp"))
 
 
-def _map_at(parent: Raw, key: str) -> Raw:
+def map_at(parent: Raw, key: str) -> Raw:
     """Return the map in a field, or a placeholder if the field is absent or null."""
     found = parent.get(key)
     if found is None:
@@ -98,11 +113,11 @@ class Meta(dict[str, Any]):
 
     @property
     def labels(self) -> dict[str, str]:
-        return _map_at(self, "labels")
+        return map_at(self, "labels")
 
     @property
     def annotations(self) -> dict[str, str]:
-        return _map_at(self, "annotations")
+        return map_at(self, "annotations")
 
     @property
     def creation_timestamp(self) -> str | None:
@@ -151,11 +166,11 @@ class Body(dict[str, Any]):
 
     @property
     def spec(self) -> dict[str, Any]:
-        return _map_at(self, "spec")
+        return map_at(self, "spec")
 
     @property
     def status(self) -> dict[str, Any]:
-        return _map_at(self, "status")
+        return map_at(self, "status")
 
     @property
     def name(self) -> str | None:
@@ -171,8 +186,8 @@ class Body(dict[str, Any]):
 
     @property
     def labels(self) -> dict[str, str]:
-        return _map_at(self.get("metadata") or self.metadata, "labels")
+        return map_at(self.get("metadata") or self.metadata, "labels")
 
     @property
     def annotations(self) -> dict[str, str]:
-        return _map_at(self.get("metadata") or self.metadata, "annotations")
+        return map_at(self.get("metadata") or self.metadata, "annotations")

@@ -11,7 +11,7 @@ import types
 from collections.abc import Mapping
 from typing import Any, Protocol
 
-from opkit.cluster.body import clone
+from opkit.cluster.body import clone, map_at
 from opkit.schema.objects import Object, is_model
 
 
@@ -34,12 +34,25 @@ class Memo(dict[str, Any]):
             raise AttributeError(name) from error
 
 
+class PatchMeta(dict[str, Any]):
+    """Hold the metadata of a patch: a plain dict with kopf's shortcuts, which add nothing until they are written to."""
+
+    @property
+    def labels(self) -> dict[str, str | None]:
+        return map_at(self, "labels")
+
+    @property
+    def annotations(self) -> dict[str, str | None]:
+        return map_at(self, "annotations")
+
+
 class Patch(dict[str, Any]):
     """
     The changes that a handler wants to its object, sent after the run: a merge patch that grows by use.
 
     `patch.spec`, `patch.status`, `patch.metadata` (also `patch.meta`) are made when they are first touched. A model can
     be assigned to the first two: what differs from the object is written, and fields that it does not know stay.
+    `patch.metadata.labels` and `patch.metadata.annotations` work as in kopf; the value `None` removes a key.
     """
 
     def __init__(self, *args: Any, stored: Mapping[str, Any] = types.MappingProxyType({}), **kwargs: Any) -> None:
@@ -68,6 +81,11 @@ class Patch(dict[str, Any]):
     def clear(self) -> None:
         super().clear()
         self._models.clear()
+
+    def setdefault(self, key: str, default: Any = None) -> Any:
+        found = super().setdefault(key, default)
+        # Converting it later would detach the dict that the caller holds.
+        return self.metadata if key == "metadata" and isinstance(found, dict) else found
 
     def _branch(self, part: str) -> dict[str, Any]:
         if part not in self:
@@ -108,8 +126,10 @@ class Patch(dict[str, Any]):
                     self[part] = branch
 
     @property
-    def metadata(self) -> dict[str, Any]:
-        branch: dict[str, Any] = self.setdefault("metadata", {})
+    def metadata(self) -> PatchMeta:
+        branch = self.get("metadata")
+        if not isinstance(branch, PatchMeta):
+            branch = self["metadata"] = PatchMeta(branch or {})
         return branch
 
     meta = metadata
