@@ -104,7 +104,7 @@ def _can_validate(parameter: str, typed_dict: type) -> bool:
 
         adapter(typed_dict)
     except (ImportError, TypeError) as error:
-        why = "install opkit-k8s[models] to validate it" if isinstance(error, ImportError) else error
+        why = "install pydantic to validate it" if isinstance(error, ImportError) else error
         logger.warning("`%s: %s` receives the plain dict, without validation: %s", parameter, typed_dict.__name__, why)
         return False
     return True

@@ -19,7 +19,7 @@ from opkit.plan.problems import Problems
 from opkit.schema.objects import Object
 from opkit.slotted import slotted
 
-MODELS_MISSING = "typed resources need pydantic: pip install 'opkit-k8s[models]'"
+MODELS_MISSING = "typed resources need pydantic: run `pip install pydantic`, or install opkit with the extra `models`"
 
 
 @slotted(frozen=True)

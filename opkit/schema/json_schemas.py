@@ -7,15 +7,17 @@ Takes types; gives schemas for `structural` to make definitions of. Imported wit
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterable
+import json
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import re2
 from pydantic.json_schema import GenerateJsonSchema
-from pydantic_core import PydanticOmit
+from pydantic_core import PydanticOmit, SchemaValidator, core_schema
 
+from opkit.schema.factories import constant_result
 from opkit.schema.markers import RULES, JsonSchema, rules_of
-from opkit.schema.models import adapter
+from opkit.schema.models import adapter, has_secret
 from opkit.schema.texts import written_span
 
 NOTE = "x-opkit-note"
@@ -33,8 +35,10 @@ _BOUND_NAMES = frozenset({"gt", "ge", "lt", "le", "multiple_of"})
 class _Generator(GenerateJsonSchema):
     """Notes in the schema what a JSON schema can't say, for the definition that is made of it."""
 
-    # A default that is no JSON is left out, as the default of a factory is.
+    # A default that is not JSON is left out.
     ignored_warning_kinds = {"skipped-choice", "non-serializable-default"}
+
+    _core_definitions: Sequence[Any] = ()
 
     def model_schema(self, schema: Any) -> JsonSchema:
         return _with_rules(super().model_schema(schema), schema["cls"])
@@ -83,10 +87,30 @@ class _Generator(GenerateJsonSchema):
         return {**super().timedelta_schema(schema), NOTE: _SPAN}
 
     def default_schema(self, schema: Any) -> JsonSchema:
+        if "default_factory" in schema:
+            schema = self._with_factory_result(schema)
+        if has_secret(schema.get("default")):
+            # Every user of a cluster can read a CRD's defaults. pydantic fills this one in when an object is read.
+            return self.generate_inner(schema["schema"])
         found = super().default_schema(schema)
         if isinstance(default := schema.get("default"), datetime.timedelta) and NOTE not in found:
             found["default"] = written_span(default)  # people will read it in their objects
         return found
+
+    def definitions_schema(self, schema: Any) -> JsonSchema:
+        self._core_definitions = [*self._core_definitions, *schema["definitions"]]
+        return super().definitions_schema(schema)
+
+    def _with_factory_result(self, schema: Any) -> Any:
+        """Replace a default factory with its result, if that is constant and valid."""
+        try:
+            default = constant_result(schema["default_factory"])
+            # pydantic does not validate defaults, but the API server rejects a CRD with an invalid one.
+            validator = SchemaValidator(core_schema.definitions_schema(schema["schema"], list(self._core_definitions)))
+            validator.validate_json(json.dumps(self.encode_default(default)))
+        except Exception:  # factories and validators are the user's code
+            return schema
+        return {**{key: value for key, value in schema.items() if key != "default_factory"}, "default": default}
 
     def handle_invalid_for_json_schema(self, schema: Any, error_info: str) -> JsonSchema:
         return {PROBLEM: _NO_JSON}

@@ -7,10 +7,13 @@ the first typed class or annotation is met, and never before.
 
 from __future__ import annotations
 
+import collections
+import contextlib
+import dataclasses
 import datetime
 import functools
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import pydantic
@@ -18,6 +21,8 @@ from pydantic_core import SchemaError
 
 from opkit.cluster.body import clone
 from opkit.errors import describe
+
+SECRETS = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)
 
 
 @functools.cache
@@ -58,13 +63,26 @@ def may_share(type_: Any) -> bool:
     return not all(map(_is_made, _schemas(adapter(type_).core_schema)))
 
 
+@functools.cache
+def _is_strict(type_: Any) -> bool:
+    """Return whether any part of a type is validated in pydantic's strict mode."""
+    schemas = _schemas(adapter(type_).core_schema)
+    return any(one.get("strict") or (one.get("config") or {}).get("strict") for one in schemas)
+
+
+def default_factories(type_: Any) -> list[Callable[..., Any]]:
+    """Return the default factories of all fields of a type, at any depth."""
+    return [one["default_factory"] for one in _schemas(adapter(type_).core_schema) if "default_factory" in one]
+
+
 def _schemas(schema: Any) -> Iterator[dict[str, Any]]:
     """A schema of pydantic's own, and all that lie in it."""
     if isinstance(schema, dict):
-        if isinstance(schema.get("type"), str):
+        # The other dicts map names of fields to schemas, and a field may have any name.
+        if is_schema := isinstance(schema.get("type"), str):
             yield schema
         for key, value in schema.items():
-            if key not in ("metadata", "serialization", "default", "cls", "config"):
+            if not is_schema or key not in ("metadata", "serialization", "default", "cls", "config", "strict_schema"):
                 yield from _schemas(value)
     elif isinstance(schema, (list, tuple)):
         for one in schema:
@@ -92,6 +110,9 @@ def read(type_: Any, value: Any, path: str) -> Any:
     Raises `Mismatch` with paths that begin with `path`.
     """
     try:
+        if _is_strict(type_):
+            # From Python objects, strict mode would accept only instances for enums, times, tuples and the like.
+            return adapter(type_).validate_json(json.dumps(value))
         return adapter(type_).validate_python(clone(value) if may_share(type_) else value)
     except pydantic.ValidationError as error:
         # Without what was given: it may be a secret, and the message is shown to many.
@@ -127,21 +148,45 @@ def given(type_: Any, value: Any) -> dict[str, Any]:
     return found
 
 
+def revealed(secret: Any) -> Any:
+    """Return the value of a secret as decoded JSON. Raises `ValueError` for bytes that are not UTF-8."""
+    value = secret.get_secret_value()
+    if not isinstance(value, bytes):
+        return value if isinstance(value, str) else written(Any, value)
+    with contextlib.suppress(UnicodeDecodeError):  # which contains the value
+        return value.decode()
+    raise ValueError("a SecretBytes value is not UTF-8, so JSON cannot hold it; encode it with base64 first")
+
+
+def has_secret(value: Any) -> bool:
+    """Return whether a value is a secret, or contains one at any depth."""
+    if isinstance(value, pydantic.BaseModel):
+        value = dict(value)
+    elif dataclasses.is_dataclass(type(value)):
+        value = [getattr(value, field.name, None) for field in dataclasses.fields(value)]
+    if isinstance(value, dict):
+        return any(map(has_secret, value.values()))
+    if isinstance(value, (list, tuple, set, frozenset, collections.deque)):
+        return any(map(has_secret, value))
+    return isinstance(value, SECRETS)
+
+
 def _settled(found: Any, plain: Any) -> Any:
     """
     What pydantic writes as JSON, with the help of the same thing in Python's own types.
 
     Sets come in another order in each process, and secrets as stars: written like that, each run would be a change.
     """
-    if isinstance(plain, (pydantic.SecretStr, pydantic.SecretBytes)):
-        secret = plain.get_secret_value()
-        return secret.decode() if isinstance(secret, bytes) else secret
+    if isinstance(plain, SECRETS):
+        return revealed(plain)
     if isinstance(plain, datetime.datetime) and plain.tzinfo is None:
         raise ValueError(f"{plain} has no time zone: use the handler's `now`, or give it one")
     if isinstance(plain, (set, frozenset)):
+        if any(isinstance(one, SECRETS) for one in plain):
+            found = [revealed(one) if isinstance(one, SECRETS) else written(Any, one) for one in plain]
         return sorted(found, key=lambda one: json.dumps(one, sort_keys=True))
     if isinstance(plain, dict) and isinstance(found, dict) and len(plain) == len(found):
         return {key: _settled(one, other) for (key, one), other in zip(found.items(), plain.values(), strict=True)}
-    if isinstance(plain, (list, tuple)) and isinstance(found, list):
+    if isinstance(plain, (list, tuple, collections.deque)) and isinstance(found, list):
         return [_settled(one, other) for one, other in zip(found, plain, strict=True)]
     return found

@@ -10,6 +10,7 @@ from __future__ import annotations
 import copy
 import functools
 import inspect
+import json
 import sys
 import typing
 from collections.abc import Mapping
@@ -113,23 +114,31 @@ def body_of(value: Mapping[str, Any] | Object) -> Mapping[str, Any]:
 
 def as_json(value: Any, *, nulls: bool = False) -> Any:
     """
-    A copy of what an author wants to send, with JSON in the place of models.
+    A copy of what an author wants to send, with JSON in the place of models and secrets.
 
     `nulls` keeps fields that are `None`: in a merge patch they remove what is there, and elsewhere they say nothing.
     """
     if value is None or isinstance(value, (str, int, float)):  # most of all that is sent
         return value
     if isinstance(value, (dict, Mapping)):  # which nearly all are dicts, and seen as such at once
-        return {key: as_json(one, nulls=nulls) for key, one in value.items()}
+        return {key if type(key) is str else _key(key): as_json(one, nulls=nulls) for key, one in value.items()}
     if isinstance(value, (list, tuple)):
         return [as_json(one, nulls=nulls) for one in value]
-    if not is_model(type(value)):
+    is_secret = "pydantic" in sys.modules and hasattr(type(value), "get_secret_value")
+    if not is_secret and not is_model(type(value)):
         return value
     # Not before there is a model: it brings pydantic.
     from opkit.schema import models
 
+    if is_secret:
+        return models.revealed(value)
     found = models.written(type(value), value)
     return found if nulls else without_nulls(found)
+
+
+def _key(key: Any) -> Any:
+    """Return a key as JSON writes it, so that a write can be compared with the stored object."""
+    return json.dumps(key) if key is None or isinstance(key, (int, float)) else key
 
 
 class Part:

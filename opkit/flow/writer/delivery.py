@@ -24,6 +24,7 @@ from opkit.conditions import Conditions, applied, stored
 from opkit.errors import ApiError, Conflict, NotFound
 from opkit.flow.informer.store import Origin
 from opkit.flow.writer.writer import Gone, Writer
+from opkit.schema.objects import as_json
 
 logger = logging.getLogger("opkit.objects")
 
@@ -67,7 +68,7 @@ class Delivery:
         kept: the definition of the kind lacks them.
         """
         # An empty map is what a mere look at `patch.status` leaves; None, which removes it, is sent like any value.
-        rest = {key: value for key, value in patch.items() if value != {}}
+        rest = {key: value for key, value in as_json(patch, nulls=True).items() if value != {}}
         status: Raw = {}
         if "status" in rest and (conditions is not None or "status" in self._resource.subresources):
             status = {"status": rest.pop("status")}

@@ -43,4 +43,4 @@ def test_a_typed_dict_is_validated_only_with_pydantic(monkeypatch, caplog):
     assert read_signature(handler, Role.RECONCILE).typed[0].type is Spec
     monkeypatch.setitem(sys.modules, "opkit.schema.models", None)
     assert read_signature(handler, Role.RECONCILE).arguments == {"spec"}
-    assert "install opkit-k8s[models]" in caplog.text
+    assert "install pydantic" in caplog.text

@@ -295,7 +295,9 @@ def test_without_pydantic(registry, monkeypatch):
     """One line says what to install."""
     declared()
     monkeypatch.setattr(definitions, "has_models", lambda: False)
-    assert problems(registry) == ["typed resources need pydantic: pip install 'opkit-k8s[models]'"]
+    assert problems(registry) == [
+        "typed resources need pydantic: run `pip install pydantic`, or install opkit with the extra `models`"
+    ]
 
 
 def handler(annotation, name="spec", **others):
