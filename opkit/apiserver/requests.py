@@ -24,6 +24,7 @@ from opkit.simulation.kinds.builtin_kinds import RETURNED_WHEN_DELETED
 from opkit.simulation.storage.records import Record
 from opkit.simulation.store import Store
 from opkit.simulation.writes.delete import Deleted
+from opkit.simulation.writes.evict import EVICTION
 from opkit.simulation.writes.options import DeleteOptions, Options, bad_options, check_propagation
 
 _WATCH_SECONDS = (1800, 3600)
@@ -66,6 +67,10 @@ class Requests:
 
     def _verb(self, request: web.BaseRequest, route: Route) -> tuple[str, Handler]:
         is_collection = route.name is None
+        if route.subresource == "eviction":
+            if request.method != "POST":
+                raise errors.method_not_allowed(request.method)
+            return "create", self._evict
         if request.method in ("GET", "HEAD"):
             if not is_collection:
                 return "get", self._get
@@ -127,6 +132,12 @@ class Requests:
         options = dataclasses.replace(options, doubts=doubts)
         record = self._store.create(route.endpoint, body, route.namespace, options)
         return _answer(view.one(record), 201)
+
+    async def _evict(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        options = queries.parse_write(request, route.subresource)
+        body, _ = await bodies.read_object(request, EVICTION)
+        status = self._store.create_subresource(route.endpoint, route.name or "", route.namespace, body, options)
+        return views.document(status, 201)
 
     async def _replace(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = queries.parse_write(request, route.subresource)

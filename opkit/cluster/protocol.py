@@ -132,11 +132,14 @@ class Cluster(Protocol):
         *,
         manager: str | None = None,
         dry_run: bool = False,
+        name: str | None = None,
+        subresource: str | None = None,
     ) -> Raw:
         """
         Create it. Writes carry the name of their `manager`, which the server keeps with the fields (all writes).
 
-        A `dry_run` is checked and answered like any other, and changes nothing.
+        A `dry_run` is checked and answered like any other, and changes nothing. With `subresource`, the body is posted
+        to that subresource of the object `name`, as an Eviction is.
         """
 
     async def apply(

@@ -1,8 +1,8 @@
 """
-`opkit.cluster.protocol.Cluster` right over the store: no sockets, no text, no time of its own.
+`opkit.cluster.protocol.Cluster` right over the store: no sockets, no time of its own.
 
 Works on any event loop; all that it asks of one are futures and timers, so a loop with virtual time makes it
-deterministic. Requests are answered at once unless a fault delays them. Bodies are copied when they are sent.
+deterministic. Requests are answered at once unless a fault delays them. Bodies are serialized as by the HTTP client.
 """
 
 from __future__ import annotations
@@ -11,10 +11,10 @@ import asyncio
 import builtins
 import contextlib
 import dataclasses
-from collections.abc import AsyncGenerator, Callable, Sequence
-from typing import TypeVar
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from typing import Any, TypeVar
 
-from opkit.cluster.body import Raw, clone
+from opkit.cluster.body import Raw, serialize
 from opkit.cluster.protocol import Batch, EventType, Mark, PatchType, Propagation, Topology, WatchEvent, WatchScope
 from opkit.cluster.resolution import resolution_error
 from opkit.cluster.resource import Resource, ResourceSelector
@@ -24,9 +24,11 @@ from opkit.errors import ApiError
 from opkit.simulation import errors, topology
 from opkit.simulation.faults import Fault, FaultPlan, Stream
 from opkit.simulation.kinds.kind import Endpoint
+from opkit.simulation.storage.records import Record
 from opkit.simulation.storage.watchers import Selection, Watcher
 from opkit.simulation.store import Store
 from opkit.simulation.wakeup import Wakeup
+from opkit.simulation.writes import payloads
 from opkit.simulation.writes.options import DeleteOptions, Options
 
 _T = TypeVar("_T")
@@ -91,14 +93,16 @@ class SimulatedCluster:
         *,
         manager: str | None = None,
         dry_run: bool = False,
+        name: str | None = None,
+        subresource: str | None = None,
     ) -> Raw:
-        sent = clone(body)
-
-        def request(endpoint: Endpoint) -> Raw:
-            options = dataclasses.replace(_options(manager), dry_run=dry_run)
+        def request(endpoint: Endpoint, sent: Raw) -> Raw:
+            options = dataclasses.replace(_options(manager, subresource), dry_run=dry_run)
+            if subresource:
+                return self.store.create_subresource(endpoint, name or "", namespace, sent, options)
             return endpoint.decode(self.store.create(endpoint, _typed(endpoint, sent), namespace, options))
 
-        return await self._write("create", resource, None, request, sent)
+        return await self._write("create", resource, subresource, request, body)
 
     async def apply(
         self,
@@ -110,14 +114,12 @@ class SimulatedCluster:
         manager: str,
         force: bool = False,
     ) -> Raw:
-        sent = clone(body)
-
-        def request(endpoint: Endpoint) -> Raw:
+        def request(endpoint: Endpoint, sent: Raw) -> Raw:
             options = Options(manager=manager, force=force)
             record, _ = self.store.apply(endpoint, name, namespace, _typed(endpoint, sent), options)
             return endpoint.decode(record)
 
-        return await self._write("apply", resource, None, request, sent)
+        return await self._write("apply", resource, None, request, body)
 
     async def patch(
         self,
@@ -130,14 +132,12 @@ class SimulatedCluster:
         subresource: str | None = None,
         manager: str | None = None,
     ) -> Raw:
-        sent = clone(patch if isinstance(patch, dict) else [*patch])
-
-        def request(endpoint: Endpoint) -> Raw:
+        def request(endpoint: Endpoint, sent: Any) -> Raw:
             options = _options(manager, subresource)
             place = namespace if resource.namespaced else None  # as in a path
             return endpoint.decode(self.store.patch(endpoint, name, place, sent, type, options))
 
-        return await self._write("patch", resource, subresource, request, sent)
+        return await self._write("patch", resource, subresource, request, patch)
 
     async def replace(
         self,
@@ -148,13 +148,11 @@ class SimulatedCluster:
         *,
         manager: str | None = None,
     ) -> Raw:
-        sent = clone(body)
-
-        def request(endpoint: Endpoint) -> Raw:
+        def request(endpoint: Endpoint, sent: Raw) -> Raw:
             given = _typed(endpoint, sent)
             return endpoint.decode(self.store.replace(endpoint, name, namespace, given, _options(manager)))
 
-        return await self._write("update", resource, None, request, sent)
+        return await self._write("update", resource, None, request, body)
 
     async def delete(
         self,
@@ -225,7 +223,7 @@ class SimulatedCluster:
                 if stream.is_silent:
                     continue
                 if seen := watcher.drain():
-                    yield [(type, endpoint.decode(record)) for type, record in seen]
+                    yield self._events(endpoint, seen)
                 elif not is_woken:
                     yield [bookmark(endpoint, self.store.version)]
                 if watcher.is_closed:
@@ -233,6 +231,11 @@ class SimulatedCluster:
         finally:
             self.faults.closed(stream)
             watcher.close()
+
+    def _events(self, endpoint: Endpoint, changes: Iterable[tuple[str, Record]]) -> Batch:
+        """Decode the changes of a watch, with the current name of a kind that was renamed since it began."""
+        current = self.store.kind_at((endpoint.kind.group, endpoint.kind.plural)) or endpoint.kind
+        return [(type, {**endpoint.decode(record), "kind": current.kind}) for type, record in changes]
 
     async def topology(
         self, selectors: frozenset[ResourceSelector], namespaces: frozenset[str], clusterwide: bool
@@ -258,11 +261,21 @@ class SimulatedCluster:
                 watcher.close()
 
     async def _write(
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], _T], payload: object
+        self,
+        verb: str,
+        resource: Resource,
+        subresource: str | None,
+        request: Callable[[Endpoint, Any], _T],
+        payload: object,
     ) -> _T:
-        """Send a request with a body, and redact its error as the HTTP client does."""
+        """Send a request with a body, serializing the body and redacting the error as the HTTP client does."""
+        data = serialize(payload)
+
+        def receive(endpoint: Endpoint) -> _T:
+            return request(endpoint, payloads.decode(data, is_apply=verb == "apply"))
+
         try:
-            return await self._request(verb, resource, subresource, request)
+            return await self._request(verb, resource, subresource, receive)
         except ApiError as error:
             if (resource.group, resource.plural) == ("", "secrets"):
                 redact_error(error, payload)

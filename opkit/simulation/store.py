@@ -35,6 +35,7 @@ from opkit.simulation.writes.apply import apply
 from opkit.simulation.writes.backend import NAMESPACES, Backend
 from opkit.simulation.writes.create import create
 from opkit.simulation.writes.delete import Deleted, delete
+from opkit.simulation.writes.evict import evict
 from opkit.simulation.writes.options import DeleteOptions, Options
 from opkit.simulation.writes.stamps import Stamps
 from opkit.simulation.writes.update import patch, replace
@@ -104,6 +105,12 @@ class Store:
         """The endpoint for what a body says that it is. Raises 404."""
         return self._catalog.endpoint_of(body)
 
+    def respell(self, key: Key, name: str, *, rename: bool) -> None:
+        """Accept another name for a kind whose CRD was guessed. With `rename`, objects show that name."""
+        kind = self._catalog[key]
+        aliases = kind.aliases | {kind.kind, name}
+        self._catalog.install(dataclasses.replace(kind, kind=name if rename else kind.kind, aliases=aliases))
+
     # Reading
 
     def find(self, endpoint: Endpoint, name: str, namespace: str | None = None) -> Record | None:
@@ -162,6 +169,15 @@ class Store:
         self, endpoint: Endpoint, body: Raw, namespace: str | None = None, options: Options | None = None
     ) -> Record:
         return create(self._backend, endpoint, body, namespace, options or Options())
+
+    def create_subresource(
+        self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
+    ) -> Raw:
+        """Post a body to `options.subresource` of an object, and return the response. Raises 404 or 405."""
+        endpoint.require_subresource(options.subresource, name)
+        if options.subresource != "eviction":
+            raise errors.method_not_allowed("create")
+        return evict(self._backend, endpoint, name, namespace, body, options)
 
     def replace(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options | None = None

@@ -21,7 +21,9 @@ and what the injector and the town are made of:
     recorder       what was seen
     failures       what went wrong unnoticed
     references     how tests name objects
-    definitions    the CRDs that handlers need
+    definitions    the CRDs of typed classes and files
+    guesses        permissive CRDs for all other resources
+    collectors     Prometheus metrics of handlers that are loaded again
     sources        where handlers come from
     rerun          their modules, run again for a restart
     usage          what it asks of the API server

@@ -10,17 +10,20 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 
-from opkit.cluster.body import Body, clone, metadata
+from opkit.cluster.body import Body, clone, metadata, serialize
+from opkit.cluster.protocol import Propagation
 from opkit.cluster.resource import Resource
 from opkit.plan.plan import Plan
 from opkit.schema.objects import as_json
 from opkit.simulation.faults import Failure, FaultPlan
 from opkit.simulation.storage.watchers import Selection
 from opkit.simulation.store import Store
+from opkit.simulation.writes import payloads
 from opkit.simulation.writes.options import DeleteOptions, Options
 from opkit.testing.convergence import remembered
+from opkit.testing.guesses import Guesses
 from opkit.testing.recorder import Recorder
 from opkit.testing.references import Handle, Names, Reference, ResourceName, Target, endpoint_of
 
@@ -35,7 +38,8 @@ class ClusterEdits:
         self.store = store
         self._faults = FaultPlan()
         self._recorder = recorder
-        self._names = Names(store, plan)
+        self._guesses = Guesses(store, plan)
+        self._names = Names(store, plan, self._guesses)
 
     # Writes by somebody else.
 
@@ -60,10 +64,10 @@ class ClusterEdits:
         place = namespace if found.namespaced else None
         if place is not None:
             self._ensure_namespace(place)
-        meta = {**body.pop("metadata", {}), "name": name}
+        meta = {**(body.pop("metadata", None) or {}), "name": name}
         given = {"labels": labels, "annotations": annotations, "finalizers": finalizers}
-        meta.update({key: clone(value) for key, value in given.items() if value is not None})
-        raw = {"apiVersion": found.api_version, "kind": found.kind, "metadata": meta, **as_json(body)}
+        meta.update({key: value for key, value in given.items() if value is not None})
+        raw = as_received({"apiVersion": found.api_version, "kind": found.kind, "metadata": meta, **body})
         endpoint = endpoint_of(self.store, found)
         record = self.store.create(endpoint, raw, place, _SOMEBODY)
         handle = Handle(found, name, place, record.uid)
@@ -79,7 +83,7 @@ class ClusterEdits:
         from opkit.apiserver.manifests import load
 
         for raw in load(paths):
-            endpoint = self.store.endpoint_of(raw)
+            endpoint = self._names.endpoint_for(raw)
             namespace = (metadata(raw).get("namespace") or "default") if endpoint.kind.namespaced else None
             if namespace is not None:
                 self._ensure_namespace(namespace)
@@ -96,16 +100,16 @@ class ClusterEdits:
         """Somebody patches an object with a JSON merge patch."""
         target = self._target(ref)
         self._recorder.note("modified", f"{describe(target)} {dict(merge_patch)}")
+        patch = as_received(merge_patch, nulls=True)
         self.store.patch(
-            endpoint_of(self.store, target.resource), target.name, target.namespace, as_json(merge_patch, nulls=True),
-            "merge", _SOMEBODY,
-        )  # fmt: skip
+            endpoint_of(self.store, target.resource), target.name, target.namespace, patch, "merge", _SOMEBODY
+        )
 
     @remembered
     def modify_status(self, ref: Reference, patch: Mapping[str, Any]) -> None:
         """Somebody patches an object's status: `patch` is what stands under `status`."""
         target = self._target(ref)
-        patch = as_json(patch, nulls=True)
+        patch = as_received(patch, nulls=True)
         body = patch if "status" in patch and len(patch) == 1 else {"status": patch}
         options = _SOMEBODY
         if "status" in target.resource.subresources:
@@ -116,12 +120,19 @@ class ClusterEdits:
         )
 
     @remembered
-    def delete(self, ref: Reference) -> None:
-        """Somebody deletes an object; with finalizers it is only marked."""
+    def delete(self, ref: Reference, propagation: Propagation = "background") -> None:
+        """
+        Delete an object as `kubectl delete` does; with finalizers it is only marked.
+
+        Its children are deleted after it (`"background"`), before it (`"foreground"`), or kept (`"orphan"`).
+        """
+        if propagation not in get_args(Propagation):
+            raise ValueError(f"propagation must be one of {', '.join(get_args(Propagation))}, not {propagation!r}")
         target = self._target(ref)
         self._recorder.note("deleted", describe(target))
         endpoint = endpoint_of(self.store, target.resource)
-        self.store.delete(endpoint, target.name, target.namespace, DeleteOptions(uid=target.uid))
+        options = DeleteOptions(uid=target.uid, propagation=propagation.capitalize())
+        self.store.delete(endpoint, target.name, target.namespace, options)
 
     # What goes wrong.
 
@@ -179,6 +190,11 @@ class ClusterEdits:
             return str(record.uid)
         named = [c.uid for c in self._recorder.calls if (c.name, c.namespace) == (target.name, target.namespace)]
         return named[-1] if named else ""
+
+
+def as_received(value: Any, *, nulls: bool = False) -> Any:
+    """Return a body as a server receives it from opkit's client. Raises `TypeError` or 400 if it is not JSON."""
+    return payloads.decode(serialize(as_json(value, nulls=nulls)))
 
 
 def describe(target: Target) -> str:

@@ -7,6 +7,7 @@ steps, and compares what the stores hold in the end (`check`). Faults are not pl
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import dataclasses
 import functools
@@ -66,11 +67,20 @@ class Step:
     method: str
     args: tuple[Any, ...]
     options: Mapping[str, Any]
+    owners: Mapping[str, Handle] = dataclasses.field(default_factory=dict)
+    """The existing objects whose UIDs are in the arguments."""
 
     def play(self, injector: Replayable) -> None:
         """Do the same there. Somebody who wants to change what is not there (any more) gets nothing done."""
+        args, options = copy.deepcopy((self.args, dict(self.options)))
+        # An owner may have another UID in a replay. With the old one, its child would be garbage-collected.
+        for reference in _references((args, options)):
+            if (owner := self.owners.get(reference["uid"])) is not None:
+                with contextlib.suppress(NotFound):
+                    endpoint = endpoint_of(injector.store, owner.resource)
+                    reference["uid"] = injector.store.get(endpoint, owner.name, owner.namespace).uid
         try:
-            getattr(injector, self.method)(*copy.deepcopy(self.args), **copy.deepcopy(dict(self.options)))
+            getattr(injector, self.method)(*args, **options)
         except NotFound:
             pass  # the comparison in the end tells whether that matters
 
@@ -86,9 +96,14 @@ class History:
         self.steps: list[Step] = []
         self._depth = 0
 
-    def call(self, method: str, function: Callable[..., R], args: tuple[Any, ...], options: Mapping[str, Any]) -> R:
+    def call(
+        self, method: str, function: Callable[..., R], args: tuple[Any, ...], options: Mapping[str, Any], store: Store
+    ) -> R:
         """Call the function, and remember it as a step if it did not fail and was not called by another one."""
-        step = None if self._depth else Step(method, _copied(tuple(map(_by_name, args))), _copied(dict(options)))
+        step = None
+        if not self._depth:
+            owners = _owners(store, {one["uid"] for one in _references((args, options))})
+            step = Step(method, _copied(tuple(map(_by_name, args))), _copied(dict(options)), owners)
         self._depth += 1
         try:
             result = function()
@@ -104,9 +119,27 @@ def remembered(method: M) -> M:
 
     @functools.wraps(method)
     def call(self: Replayable, *args: Any, **options: Any) -> Any:
-        return self.history.call(method.__name__, lambda: method(self, *args, **options), args, options)
+        return self.history.call(method.__name__, lambda: method(self, *args, **options), args, options, self.store)
 
     return cast(M, call)
+
+
+def _references(value: Any) -> Iterator[Raw]:
+    """Yield the owner references in the arguments of a step."""
+    if isinstance(value, dict) and isinstance(value.get("uid"), str) and "kind" in value:
+        yield value
+    elif isinstance(value, (dict, list, tuple)):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _references(item)
+
+
+def _owners(store: Store, uids: Collection[str]) -> dict[str, Handle]:
+    """Return the objects that have these UIDs."""
+    return {
+        record.uid: Handle(kind.preferred.resource(), record.name, record.namespace or None, record.uid)
+        for kind, record in (store.all_records() if uids else ())
+        if record.uid in uids
+    }
 
 
 def _copied(value: Any) -> Any:

@@ -21,11 +21,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Literal
 
-from opkit.cluster.body import Raw, clone, metadata
+from opkit.cluster.body import Raw, metadata
 from opkit.settings import Settings
 from opkit.simulation.faults import StreamFailure
 from opkit.simulation.store import Store
-from opkit.testing.cluster_edits import describe
+from opkit.testing.cluster_edits import as_received, describe
 from opkit.testing.convergence import History, check, remembered
 from opkit.testing.definitions import define
 from opkit.testing.failures import NotSettled, verify
@@ -54,6 +54,8 @@ class FakeEventInjector(Observations):
     `namespaces` are those that it serves (default: all). `clients` stand in for those of other libraries that handlers
     ask for by annotation: `{"kubernetes": mock}`.
 
+    Objects are deleted with their owners and namespaces, as in a cluster, unless `collect_garbage` is false.
+
     A context manager: at its end the operator is stopped, and whatever went wrong unnoticed is raised.
     """
 
@@ -66,6 +68,7 @@ class FakeEventInjector(Observations):
         *,
         namespaces: Sequence[str] = (),
         clients: Mapping[str, Any] | None = None,
+        collect_garbage: bool = True,
     ) -> None:
         self.seed = seed
         self._code = handlers if isinstance(handlers, Code) else Code.of(handlers)
@@ -74,13 +77,16 @@ class FakeEventInjector(Observations):
         self._start = start or START
         self._namespaces = tuple(namespaces)
         self._clients = clients
+        self._collect_garbage = collect_garbage
         self._gates = Gates()
         self._loop = VirtualLoop(seed)
         self._loop.set_exception_handler(self._on_loop_error)
         try:
-            store, plan = Store(self._wall, random.Random(seed)), self._code.registry.compile(self._settings)
+            store = Store(self._wall, random.Random(seed), collect_garbage=collect_garbage)
+            plan = self._code.registry.compile(self._settings)
             super().__init__(store, plan, Recorder(self._loop.time))
             define(store, plan, self._code.folders)
+            self._guesses.define_missing()
         except BaseException:
             self._loop.close()
             self._code.close()
@@ -144,8 +150,9 @@ class FakeEventInjector(Observations):
         self._raise_errors()
 
     def _new_process(self) -> Process:
+        cluster = Connection(self.store, self._guesses, faults=self._faults, bookmark_interval=None)
         return Process(
-            loop=self._loop, cluster=Connection(self.store, faults=self._faults, bookmark_interval=None),
+            loop=self._loop, cluster=cluster,
             registry=self._code.registry, settings=self._settings, observers=[self._recorder], gates=self._gates,
             seed=self.seed, start=self._start, namespaces=self._namespaces, clients=self._clients,
         )  # fmt: skip
@@ -273,8 +280,8 @@ class FakeEventInjector(Observations):
         # This also starts the operator, without which there is no stream to inject into.
         self.drain()
         self._recorder.note("injected", f"{type} {metadata(body).get('name') or body.get('message') or ''}")
-        plural = "*" if type == "ERROR" else self.store.endpoint_of(body).kind.plural
-        if not self._faults.watch(plural).send(type, clone(body)):
+        plural = "*" if type == "ERROR" else self._names.endpoint_for(body).kind.plural
+        if not self._faults.watch(plural).send(type, as_received(body)):
             raise UnknownResource(f"the operator does not watch {plural}")
         self.drain()
 
@@ -355,7 +362,7 @@ class FakeEventInjector(Observations):
             self._code.restart()
             injector = FakeEventInjector(
                 self._code, copy.deepcopy(self._settings), self.seed, self._start, namespaces=self._namespaces,
-                clients=self._clients,
+                clients=self._clients, collect_garbage=self._collect_garbage,
             )  # fmt: skip
             injector._owns_code = False
             return injector

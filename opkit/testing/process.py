@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from opkit.clock import LoopClock
-from opkit.cluster.resource import Resource
+from opkit.cluster.resource import Resource, ResourceSelector
 from opkit.decorators.registry import Registry
 from opkit.errors import ApiError
 from opkit.flow.assembly.leading import GiveUp
@@ -25,7 +25,10 @@ from opkit.lease.whereabouts import Whereabouts
 from opkit.operator import Operator
 from opkit.settings import Settings
 from opkit.simulation.cluster import SimulatedCluster
+from opkit.simulation.store import Store
+from opkit.testing.collectors import process_context
 from opkit.testing.gates import Gates
+from opkit.testing.guesses import Guesses
 from opkit.testing.usage import REQUESTS
 from opkit.testing.virtual import VirtualLoop
 
@@ -53,6 +56,15 @@ class Connection(SimulatedCluster):
 
     beginning = 0
     """Watches that the server has not answered yet: what changes meanwhile is not heard of."""
+
+    def __init__(self, store: Store, guesses: Guesses | None = None, **options: Any) -> None:
+        super().__init__(store, **options)
+        self._guesses = guesses
+
+    async def resolve(self, selector: ResourceSelector) -> Resource:
+        if self._guesses is not None:
+            self._guesses.learn(selector)
+        return await super().resolve(selector)
 
     def cut(self) -> None:
         """The process is dead: nothing of it comes to the cluster any more."""
@@ -115,7 +127,7 @@ class Process:
             give_up=give_up,
         )
         self._before = asyncio.all_tasks(loop)
-        self._task = loop.create_task(self.operator.run(), name="operator")
+        self._task = loop.create_task(self.operator.run(), name="operator", context=process_context())
 
     @property
     def has_ended(self) -> bool:

@@ -5,13 +5,15 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
+from opkit.cluster.body import Raw
 from opkit.cluster.resource import Resource, ResourceSelector
-from opkit.errors import OpkitError
+from opkit.errors import NotFound, OpkitError
 from opkit.plan.plan import Plan
 from opkit.schema.objects import Object, words_of
 from opkit.simulation import topology
 from opkit.simulation.kinds.kind import Endpoint
 from opkit.simulation.store import Store
+from opkit.testing.guesses import Guesses
 
 
 class UnknownResource(OpkitError):
@@ -55,7 +57,8 @@ class Target:
 class Names:
     """What the words of a test mean. Where one could mean several resources, those of the plan are meant."""
 
-    def __init__(self, store: Store, plan: Plan) -> None:
+    def __init__(self, store: Store, plan: Plan, guesses: Guesses) -> None:
+        self._guesses = guesses
         self._store = store
         self._planned = tuple(plan.named_resources())
         self._served: list[Resource] = []
@@ -79,7 +82,8 @@ class Names:
 
     def _find(self, name: str | tuple[str, ...]) -> Resource:
         selector = ResourceSelector.parse(*((name,) if isinstance(name, str) else name))
-        found = selector.select(self._served)
+        self._guesses.learn(selector)
+        found = selector.select(topology.resources(self._store))
         if len(found) > 1:
             found = [one for one in found if any(plan.select([one]) for plan in self._planned)] or found
         if len(found) == 1:
@@ -91,6 +95,18 @@ class Names:
             f"the simulated cluster does not serve {selector}: the handlers don't mention it, and it is not built in; "
             "give its CustomResourceDefinition by `apply(...)`"
         )
+
+    def endpoint_for(self, body: Raw) -> Endpoint:
+        """Return the endpoint for the kind of a body. Raises `ValueError` if it has none, and `NotFound`."""
+        if missing := [key for key in ("apiVersion", "kind") if not body.get(key)]:
+            raise ValueError(f"the body has no {' or '.join(missing)}, which every object needs")
+        group, _, version = str(body["apiVersion"]).rpartition("/")
+        selector = ResourceSelector(str(body["kind"]), group, version)
+        self._guesses.learn(selector)
+        try:
+            return self._store.endpoint_of(body)
+        except NotFound:
+            raise NotFound(f"the simulated cluster does not serve {selector}; add its CRD with `apply(...)`") from None
 
     def target(self, reference: Reference | type[Object]) -> Target:
         """What a reference means. Raises `UnknownResource`, and `TypeError` for what is no reference."""

@@ -22,6 +22,7 @@ from opkit.loading.errors import OURS, nothing_in
 from opkit.loading.imported import declared_by, reached
 from opkit.loading.isolation import Load
 from opkit.loading.source_files import file_of, files_of
+from opkit.testing.collectors import Collectors
 from opkit.testing.patches import hold, patches_of, watch, without_patches
 from opkit.testing.rerun import run_again
 
@@ -32,7 +33,14 @@ Handlers = Source | Registry | Sequence[Source]
 class Code:
     """The handlers of a test: what they declare, and the modules that they stand in."""
 
-    def __init__(self, registry: Registry, roots: Sequence[str] = (), load: Load | None = None) -> None:
+    def __init__(
+        self,
+        registry: Registry,
+        roots: Sequence[str] = (),
+        load: Load | None = None,
+        collectors: Collectors | None = None,
+    ) -> None:
+        self._collectors = collectors or Collectors()
         self.registry = registry
         self._roots = roots
         self._load = load
@@ -51,16 +59,17 @@ class Code:
         if isinstance(handlers, Registry):
             return cls(handlers)
         sources = [handlers] if isinstance(handlers, (str, os.PathLike, ModuleType)) else list(handlers)
-        folders, load = [*beside, *_folder_of_caller()], Load()
+        folders, collectors, load = [*beside, *_folder_of_caller()], Collectors(), Load()
         try:
-            with load.alone():
-                return cls._found([one for source in sources for one in _looked_up(source, folders)], load)
+            with load.alone(), collectors.tracking():
+                return cls._found([one for source in sources for one in _looked_up(source, folders)], load, collectors)
         except BaseException:
             load.drop()
+            collectors.undo()
             raise
 
     @classmethod
-    def _found(cls, wanted: Sequence[Path | str | ModuleType], load: Load) -> Code:
+    def _found(cls, wanted: Sequence[Path | str | ModuleType], load: Load, collectors: Collectors) -> Code:
         known = [_imported(one) for one in wanted]
         missing = [one for one, name in zip(wanted, known, strict=True) if name is None]
         fresh, names = run([one for one in missing if not isinstance(one, ModuleType)], load)
@@ -73,7 +82,7 @@ class Code:
             registry.add_mistake(mistake)
         if not registry.declarations and not registry.mistakes:
             raise nothing_in(missing)
-        return cls(registry, roots, load)
+        return cls(registry, roots, load, collectors)
 
     @property
     def folders(self) -> list[Path]:
@@ -83,6 +92,7 @@ class Code:
 
     def restart(self) -> None:
         """Run the modules again: all that was in them is gone, but for the patches of the test."""
+        self._collectors.restart()
         with self.in_place():
             modules = self._modules()
             watch(modules.values())
@@ -96,7 +106,8 @@ class Code:
         """A block that may run the modules again; after it they are what they were."""
         registry, before = self.registry, [(module, dict(vars(module))) for module in self._modules().values()]
         try:
-            yield
+            with self._collectors.temporary():
+                yield
         finally:
             self.registry = registry
             for module, values in before:
@@ -105,7 +116,7 @@ class Code:
     @contextlib.contextmanager
     def in_place(self) -> Iterator[None]:
         """For a block, the names of the modules mean these."""
-        with self._load.alone() if self._load is not None else contextlib.nullcontext():
+        with self._load.alone() if self._load is not None else contextlib.nullcontext(), self._collectors.tracking():
             yield
 
     def close(self) -> None:
@@ -115,6 +126,7 @@ class Code:
         self._before.clear()
         if self._load is not None:
             self._load.drop()
+        self._collectors.undo()
 
     def _modules(self) -> dict[str, ModuleType]:
         """The modules that were given, and what they have imported by now, inside of functions as well."""

@@ -19,11 +19,15 @@ from __future__ import annotations
 import collections
 import contextlib
 import datetime
+import functools
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import TracebackType
 from typing import Any
 
+from opkit.choices import LeaderElectionMode
+from opkit.decorators.decorators import startup
+from opkit.decorators.registry import Registry
 from opkit.flow.leadership.shares import Shards
 from opkit.lease.whereabouts import Whereabouts
 from opkit.settings import Settings
@@ -56,6 +60,25 @@ _LONGEST_DRAIN = 600.0
 # Moments of the timeline that are shown with an overlap.
 _LAST = 60
 
+_NO_ELECTION = "; leader election is off, so set settings.leader_election.mode, or pass no settings"
+
+
+def _with_election(registry: Registry) -> Registry:
+    """Return a copy of a registry with a last startup handler, which turns leader election on if no other has."""
+
+    async def elect_a_leader(settings: Settings) -> None:
+        election = settings.leader_election
+        if election.mode is LeaderElectionMode.NONE:
+            election.mode = LeaderElectionMode.SINGLE
+            if election.lease_name is None and settings.name == Settings.name:
+                election.lease_name = settings.name
+
+    copied = Registry()
+    for declaration in registry.declarations:
+        copied.add(declaration)
+    startup(registry=copied)(elect_a_leader)
+    return copied
+
 
 class Town(Records):
     """
@@ -63,10 +86,13 @@ class Town(Records):
 
     `handlers` are a path, a module or a registry, and all replicas run the same: what handlers keep in their modules
     is shared here, and would not be in a cluster. `settings` are as in production, and each replica has a copy.
+    Without them, several replicas elect a leader, as with `--leader-election single`.
     `seed` draws how long messages take, and the order of what is due at the same moment; 0 is the natural order, in
     which all messages take 10 ms. `start` is the time of day.
 
     `namespaces` are those that the operator serves (default: all). `clients` stand in for those of other libraries.
+
+    Objects are deleted with their owners and namespaces, as in a cluster, unless `collect_garbage` is false.
 
     A context manager: at its end all replicas are stopped, and whatever went wrong unnoticed is raised.
     """
@@ -81,11 +107,13 @@ class Town(Records):
         *,
         namespaces: Sequence[str] = (),
         clients: Mapping[str, Any] | None = None,
+        collect_garbage: bool = True,
     ) -> None:
         self.seed = seed
         self.history = History()
         self._code = handlers if isinstance(handlers, Code) else Code.of(handlers)
         self._settings = settings or Settings()
+        self._elects = settings is None and n > 1
         self._start = start or START
         self._namespaces = tuple(namespaces)
         self._clients = clients
@@ -97,10 +125,12 @@ class Town(Records):
         self._closed = False
         chance = random.Random(seed) if seed else None
         try:
-            store, plan = Store(self._wall, random.Random(seed)), self._code.registry.compile(self._settings)
+            store = Store(self._wall, random.Random(seed), collect_garbage=collect_garbage)
+            plan = self._code.registry.compile(self._settings)
             super().__init__(store, plan, Recorder(lambda: timeline.now))
             self._plan = plan
             define(store, plan, self._code.folders)
+            self._guesses.define_missing()
             self._network = Network(timeline, chance)
             self.api = ApiServer(timeline, self._faults, chance)
             for _ in range(n):
@@ -131,13 +161,27 @@ class Town(Records):
 
     def _new_process(self, replica: Replica) -> Process:
         witness = self._judge.of(replica)
-        return Process(
-            loop=replica.loop, cluster=Wire(self.store, self.api, replica, witness.see_write),
-            registry=self._code.registry, settings=self._settings, observers=[self._recorder, self._served, witness],
+        registry = _with_election(self._code.registry) if self._elects else self._code.registry
+        process = Process(
+            loop=replica.loop, cluster=Wire(self.store, self._guesses, self.api, replica, witness.see_write),
+            registry=registry, settings=self._settings, observers=[self._recorder, self._served, witness],
             gates=Gates(), seed=self._seed_of(f"{replica.name} {self.now}"), start=self._start,
             namespaces=self._namespaces, clients=self._clients,
             whereabouts=Whereabouts(replica.name, place=f"{replica.name}/main"), give_up=replica.give_up,
         )  # fmt: skip
+        for method in ("gain_lead", "lose_lead") if self._elects else ():
+            setattr(process.operator, method, functools.partial(self._lead_by_hand, replica, method))
+        return process
+
+    def _lead_by_hand(self, replica: Replica, method: str) -> None:
+        """Restart the replicas without the default election, for a test that chooses the leader itself."""
+        if self._elects:
+            self._elects = False
+            for one in self._replicas:
+                if one.is_running:
+                    one.restart()
+            self.advance(0)
+        getattr(replica.operator, method)()
 
     def _on_loop_error(self, _loop: object, context: dict[str, Any]) -> None:
         self._errors.append(context.get("exception") or RuntimeError(str(context.get("message"))))
@@ -184,6 +228,7 @@ class Town(Records):
         with self._running():
             self._run_until(deadline, lambda: not self._unrest())
             if unrest := self._unrest():
+                verify(self._unnoticed(), ())  # such as a failed startup, which is the better explanation
                 raise NotSettled(f"not settled within {within:g} s of virtual time: {unrest}")
             for replica in self._replicas:
                 if replica.is_running and not replica.is_paused:
@@ -240,7 +285,8 @@ class Town(Records):
         apart_from_running_loop(run)
         overlap, self._judge.overlap = self._judge.overlap, None
         if overlap is not None:
-            raise Overlap(f"{overlap}\n{self.timeline(_LAST)}")
+            is_off = self[0].operator.settings.leader_election.mode is LeaderElectionMode.NONE
+            raise Overlap(f"{overlap}{_NO_ELECTION if is_off else ''}\n{self.timeline(_LAST)}")
 
     def check_served(self) -> None:
         """

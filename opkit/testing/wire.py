@@ -26,8 +26,10 @@ from opkit.simulation.storage.watchers import Selection, Watcher
 from opkit.simulation.store import Store
 from opkit.simulation.wakeup import Wakeup
 from opkit.testing.api_server import ApiServer, Feed, Request
+from opkit.testing.guesses import Guesses
 from opkit.testing.network import Way
 from opkit.testing.process import Connection
+from opkit.testing.usage import REQUESTS
 
 _T = TypeVar("_T")
 
@@ -54,9 +56,9 @@ class Pod(Protocol):
 class Wire(Connection):
     """The connection. A request that is cancelled is taken back, if it is not there yet."""
 
-    def __init__(self, store: Store, server: ApiServer, pod: Pod, on_write: OnWrite) -> None:
+    def __init__(self, store: Store, guesses: Guesses, server: ApiServer, pod: Pod, on_write: OnWrite) -> None:
         """`on_write` is told of each write when the server has carried it out."""
-        super().__init__(store)
+        super().__init__(store, guesses)
         self._server = server
         self._pod = pod
         self._on_write = on_write
@@ -76,6 +78,8 @@ class Wire(Connection):
         within: float = _PATIENCE,
     ) -> _T:  # fmt: skip
         self.check()
+        if verb != "discover":  # which needs no RBAC permission
+            REQUESTS.note(verb, resource, subresource)
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[_T] = loop.create_future()
         if verb not in _READS:
@@ -135,7 +139,7 @@ class Wire(Connection):
                 if isinstance(told, int):
                     yield [bookmark(endpoint, told)]
                 else:
-                    yield [(type, endpoint.decode(record)) for type, record in told]
+                    yield self._events(endpoint, told)
 
     async def topology(
         self, selectors: frozenset[ResourceSelector], namespaces: frozenset[str], clusterwide: bool

@@ -11,6 +11,13 @@ _SUBRESOURCE_VERBS = {
     "status": ["get", "patch", "update"],
     "scale": ["get", "patch", "update"],
     "finalize": ["update"],
+    "eviction": ["create"],
+}
+
+# These bodies belong to another group than the resource under which they are served.
+_SUBRESOURCE_KINDS = {
+    "scale": {"group": "autoscaling", "version": "v1", "kind": "Scale"},
+    "eviction": {"group": "policy", "version": "v1", "kind": "Eviction"},
 }
 
 
@@ -83,5 +90,4 @@ def _subresource(kind: Kind, name: str) -> Raw:
         "kind": kind.kind,
         "verbs": _SUBRESOURCE_VERBS[name],
     }
-    # A Scale belongs to the autoscaling group, whatever resource it is served under.
-    return entry | {"group": "autoscaling", "version": "v1", "kind": "Scale"} if name == "scale" else entry
+    return entry | _SUBRESOURCE_KINDS.get(name, {})

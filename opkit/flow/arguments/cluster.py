@@ -19,7 +19,7 @@ from opkit.cluster.protocol import PatchType, Propagation
 from opkit.cluster.resource import Resource, ResourceSelector, path_segment
 from opkit.cluster.retries import own_conflict
 from opkit.errors import ApiError, NotFound
-from opkit.flow.arguments.manifests import add_owner, encode_string_data
+from opkit.flow.arguments.manifests import add_owner, encode_string_data, is_eviction, manifest_of
 from opkit.flow.handlers.calls import Calls
 from opkit.flow.informer.progress import version_number
 from opkit.flow.informer.store import Origin
@@ -158,16 +158,38 @@ class Cluster:
 
         `owner` becomes its controller, so it is deleted with the owner. If the existing object has another controller,
         the error is also an `AlreadyOwned`.
+
+        An Eviction evicts the Pod of its name and returns a Status. It raises `NotFound` if there is no such Pod, and
+        an `ApiError` with status 429 if a PodDisruptionBudget forbids it.
         """
         return self._calls.note("create", self._create(body, owner))
 
     async def _create(self, body: Mapping[str, Any], owner: AnyBody | None) -> Body:
-        target, prepared = await self._prepare(body, owner)
+        prepared = manifest_of(body, "create")
+        if is_eviction(prepared):
+            if owner is not None:
+                raise ValueError("an Eviction is not stored, so it can't have an owner; remove owner=")
+            return await self._evict(prepared)
+        target = await self._complete(prepared, owner)
         namespace = metadata(prepared).get("namespace")
         with _known_path():
             return Body.of(await self._writer.create(
                 target, prepared, namespace, origin=self._origin, manager=self._manager, has_owner=owner is not None
             ))  # fmt: skip
+
+    async def _evict(self, eviction: Raw) -> Body:
+        meta = eviction["metadata"]
+
+        def send(pods: Resource) -> Awaitable[Raw]:
+            namespace = meta["namespace"] = self._within(pods, meta.get("namespace"))
+            # As in `delete`, the name of the handled Pod does not mean a recreated one.
+            if (handled := self._meant(pods, meta["name"], namespace)) is not None:
+                options = eviction.get("deleteOptions") or {}
+                preconditions = {"uid": identity(handled), **(options.get("preconditions") or {})}
+                eviction["deleteOptions"] = {**options, "preconditions": preconditions}
+            return self._writer.evict(pods, meta["name"], namespace, eviction)
+
+        return Body.of(await self._ask(("v1", "pods"), send))
 
     def apply(
         self,
@@ -187,7 +209,8 @@ class Cluster:
         return self._calls.note("apply", self._apply(body, owner, force, manager))
 
     async def _apply(self, body: Mapping[str, Any], owner: AnyBody | None, force: bool, manager: str | None) -> Body:
-        target, prepared = await self._prepare(body, owner)
+        prepared = manifest_of(body, "apply")
+        target = await self._complete(prepared, owner)
         meta = metadata(prepared)
         if (handled := self._meant(target, meta["name"], meta.get("namespace"))) is not None:
             # With a UID in it, the server refuses the apply where a namesake has taken the name.
@@ -250,7 +273,8 @@ class Cluster:
         return self._calls.note("replace", self._replace(body))
 
     async def _replace(self, body: Mapping[str, Any]) -> Body:
-        target, prepared = await self._prepare(body, None)
+        prepared = manifest_of(body, "replace")
+        target = await self._complete(prepared, None)
         meta = metadata(prepared)
         with _known_path(), _no_own_conflict(prepared):
             answer = await self._writer.replace(
@@ -382,26 +406,18 @@ class Cluster:
             raise ApiError(message, status=400, reason="BadRequest")
         return self._namespace
 
-    async def _prepare(self, body: Mapping[str, Any], owner: AnyBody | None) -> tuple[Resource, Raw]:
-        """A copy of the body, complete: with its namespace and its owner."""
-        if isinstance(body, Object):
-            raise TypeError(
-                f"a {type(body).__name__} can't be sent as a whole: use the handler's patch, or send a dict"
-            )
-        prepared: Raw = as_json(body)
-        api_version, kind = prepared.get("apiVersion"), prepared.get("kind")
-        if not api_version or not kind:
-            raise TypeError("the body of an object needs apiVersion and kind")
-        group, _, version = api_version.rpartition("/")
+    async def _complete(self, prepared: Raw, owner: AnyBody | None) -> Resource:
+        """Add the namespace and the owner to a manifest, and return its resource."""
+        group, _, version = prepared["apiVersion"].rpartition("/")
         # By its kind, as in a manifest: a body does not name its plural.
-        target = await self._server.resolve(ResourceSelector(name=kind, group=group, version=version))
-        meta = prepared["metadata"] = dict(prepared.get("metadata") or {})
+        target = await self._server.resolve(ResourceSelector(name=prepared["kind"], group=group, version=version))
+        meta = prepared["metadata"]
         namespace = self._within(target, meta.get("namespace"))
         if namespace is not None:
             meta["namespace"] = namespace
         if owner is not None:
             add_owner(prepared, body_of(owner))
-        return target, prepared
+        return target
 
 
 def _given(resource: AnyResource, raw: Raw) -> Any:

@@ -1,4 +1,4 @@
-"""Complete the manifests that handlers send."""
+"""Check and complete the manifests that handlers send."""
 
 from __future__ import annotations
 
@@ -8,7 +8,38 @@ from collections.abc import Mapping
 from typing import Any
 
 from opkit.cluster.body import Raw, metadata
+from opkit.cluster.resource import path_segment
 from opkit.flow.writer.ownership import already_owned, controller_of, is_namesake
+from opkit.schema.objects import Object, as_json
+
+
+def manifest_of(body: Any, verb: str) -> Raw:
+    """Return a copy of a body for `cluster.<verb>`. Raises `TypeError` or `ValueError` if it identifies no object."""
+    if isinstance(body, Object):
+        raise TypeError(f"a {type(body).__name__} can't be sent as a whole: use the handler's patch, or send a dict")
+    manifest = as_json(body)
+    if not isinstance(manifest, dict):
+        raise TypeError(f"cluster.{verb}() takes one manifest as a dict, not a {type(body).__name__}")
+    if missing := [key for key in ("apiVersion", "kind") if not (isinstance(manifest.get(key), str) and manifest[key])]:
+        raise TypeError(
+            f"cluster.{verb}(): the body needs apiVersion and kind; set {' and '.join(missing)} to a string"
+        )
+    meta = manifest["metadata"] = manifest.get("metadata") or {}
+    if not isinstance(meta, dict):
+        raise TypeError(f"cluster.{verb}(): metadata must be a dict, not a {type(meta).__name__}")
+    if is_eviction(manifest) and verb != "create":
+        raise ValueError(f"cluster.{verb}(): an Eviction can only be created; use cluster.create()")
+    if verb != "create" or is_eviction(manifest):
+        if not meta.get("name"):
+            hint = ", or use cluster.create() for generateName" if verb != "create" and "generateName" in meta else ""
+            raise ValueError(f"cluster.{verb}(): the {manifest['kind']} has no name; set metadata.name{hint}")
+        path_segment(meta["name"], "name")
+    return manifest
+
+
+def is_eviction(manifest: Raw) -> bool:
+    """Return whether a manifest is an Eviction, which is posted to a subresource of its Pod."""
+    return manifest["kind"] == "Eviction" and manifest["apiVersion"] in ("policy/v1", "policy/v1beta1")
 
 
 def encode_string_data(secret: Raw) -> None:
@@ -28,6 +59,10 @@ def encode_string_data(secret: Raw) -> None:
 def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
     """Name the owner as the controller whose deletion takes this object along."""
     meta, owning = child["metadata"], metadata(dict(owner))
+    needed = {key: owner.get(key) for key in ("apiVersion", "kind")}
+    needed |= {f"metadata.{key}": owning.get(key) for key in ("name", "uid")}
+    if missing := [key for key, value in needed.items() if not value]:
+        raise ValueError(f"the owner has no {', '.join(missing)}; pass the handler's body, or a result of `cluster`")
     if owning.get("namespace") is not None and owning["namespace"] != meta.get("namespace"):
         what = f"an object in {meta['namespace']!r}" if meta.get("namespace") else "a cluster-scoped object"
         raise ValueError(

@@ -318,6 +318,26 @@ class Writer:
         self._settled(self._watched(resource), write, answer)
         return answer
 
+    async def evict(self, pods: Resource, name: str, namespace: str | None, body: Raw) -> Raw:
+        """Post an Eviction and return the Status. As for a deletion, no echo is expected."""
+        self._lead.check(self._turn)
+        write = Write("create", pods, name, namespace, "eviction", body)
+        if self._tells_writes:
+            self._observer.on_write(write)
+        send = functools.partial(self._cluster.create, pods, namespace=namespace, name=name, subresource="eviction")
+
+        async def request() -> Raw:
+            try:
+                return await send(body)
+            except ApiError as error:
+                # Kubernetes 1.21 and older know only the beta version.
+                if error.status != 400 or 'no kind "Eviction" is registered' not in error.message:
+                    raise
+            self._lead.check(self._turn)
+            return await send({**body, "apiVersion": "policy/v1beta1"})
+
+        return await self._ask(write, request, None)
+
     async def _send(
         self,
         write: Write,
@@ -392,7 +412,8 @@ class Writer:
         finally:
             self._counts[write.resource.kind_name, write.verb, result] += 1
             for listener in () if is_rejected else self.listeners:
-                listener(write, answer, origin)
+                # The response to an eviction does not say whether the Pod is gone or terminating.
+                listener(write, None if write.subresource == "eviction" else answer, origin)
         return answer
 
     def bounded(self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:

@@ -39,7 +39,7 @@ def check_type(endpoint: Endpoint, body: Any) -> None:
         )
     if name != kind.kind and kind.is_builtin:
         raise errors.bad_request(f'{name} in version "{version}" cannot be handled as a {kind.kind}')
-    if name != kind.kind:
+    if name != kind.kind and name not in kind.aliases:
         meta = body.get("metadata")
         named = str(meta.get("name") or "") if isinstance(meta, dict) else ""
         # A real server names the object as the body does.
@@ -75,6 +75,29 @@ def _complete_custom(schema: Schema, new: Raw, unknown: list[str]) -> Raw:
         if "metadata" in place.value:
             place.value["metadata"] = metadata.clean_embedded(place.value, place.path, unknown)
     return completed
+
+
+def with_applied_nulls(endpoint: Endpoint, merged: Raw, completed: Raw) -> Raw:
+    """
+    Return the body that is validated after an apply.
+
+    Other writes drop the nulls of a custom resource when they decode it. An apply does not, so they fail validation
+    unless the field is nullable or has a default.
+    """
+    if endpoint.version.schema is None:
+        return completed
+    checked: Raw = _with_nulls(merged, completed)
+    return checked
+
+
+def _with_nulls(given: Any, completed: Any) -> Any:
+    if isinstance(given, list) and isinstance(completed, list):
+        return [_with_nulls(*pair) for pair in zip(given, completed, strict=True)]
+    if not (isinstance(given, dict) and isinstance(completed, dict)):
+        return completed
+    nulls = {key: None for key, value in given.items() if value is None and key != "metadata"}
+    below = {key: one if key == "metadata" else _with_nulls(given.get(key), one) for key, one in completed.items()}
+    return {**nulls, **below}
 
 
 def causes(endpoint: Endpoint, new: Raw, old: Raw | None, subresource: str = "") -> list[Cause]:

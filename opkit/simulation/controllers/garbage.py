@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import deque
 
 from opkit.cluster.body import Raw
+from opkit.errors import NotFound
 from opkit.simulation.controllers import namespaces
 from opkit.simulation.controllers.ownership import Ownership, Place
 from opkit.simulation.kinds.kind import Endpoint
@@ -32,6 +33,8 @@ class Garbage:
         # Places are to be judged; a name is that of a namespace from which something has gone.
         self._due: deque[Place | str] = deque()
         self._is_running = False
+        # The UIDs deleted since the last collection. Their CRDs may have gone with them.
+        self._deleted: set[str] = set()
 
     def notice(self, commit: Commit) -> None:
         """Take note of a change, and collect what it makes collectable."""
@@ -43,13 +46,14 @@ class Garbage:
         record = commit.record
         place = (commit.key, record.namespace, record.name)
         if commit.body is None:
+            self._deleted.add(record.uid)
             self._due.extend(self._ownership.drop(place, record.uid))
             # Its namespace may have been waiting for just this object to go.
             self._due.append(record.namespace)
         else:
             owners = commit.body["metadata"].get("ownerReferences") or ()
-            self._ownership.put(place, record.uid, frozenset(str(owner.get("uid")) for owner in owners))
-            self._due.append(place)
+            left = self._ownership.put(place, record.uid, frozenset(str(owner.get("uid")) for owner in owners))
+            self._due.extend([place, *left])
 
     def collect(self) -> None:
         """Delete the objects that the tracked changes have left without an owner or a namespace."""
@@ -65,6 +69,7 @@ class Garbage:
                 else:
                     self._judge(item)
         finally:
+            self._deleted.clear()
             self._is_running = False
 
     def _judge(self, place: Place) -> None:
@@ -88,14 +93,33 @@ class Garbage:
         return (kind.preferred, record) if kind is not None and record is not None else None
 
     def _judge_owners(self, endpoint: Endpoint, record: Record, owners: list[Raw]) -> None:
-        """An object goes when the last of its owners is gone."""
-        left = [owner for owner in owners if self._ownership.is_there(str(owner.get("uid")))]
+        """Delete an object when the last of its owners is gone, or is waiting for it."""
+        if not all(self._can_look_up(endpoint, owner) for owner in owners):
+            return  # the real collector retries such an object forever
+        found = [(owner, meta) for owner in owners if (meta := self._owner(record, owner)) is not None]
+        left = [owner for owner, meta in found if not _is_waiting(meta)]
         if not left:
-            # Without a policy, Jobs and ReplicationControllers would leave their Pods behind.
-            delete(self._backend, endpoint, record, DeleteOptions(uid=record.uid, propagation="Background"))
+            # An owner that waits outlives all that is below it, however deep. Without a policy, Jobs and
+            # ReplicationControllers would leave their Pods behind.
+            policy = "Foreground" if found and self._ownership.dependents(record.uid) else "Background"
+            delete(self._backend, endpoint, record, DeleteOptions(uid=record.uid, propagation=policy))
         elif len(left) < len(owners):
             # As the real collector does. Operators see it as an update of the objects that they own.
             self._patch(endpoint, record, {"ownerReferences": left})
+
+    def _can_look_up(self, dependent: Endpoint, owner: Raw) -> bool:
+        """Return whether a reference names a served kind, and no namespaced owner of a cluster-scoped object."""
+        try:
+            kind = self._backend.catalog.endpoint_of(owner).kind
+        except NotFound:
+            return owner.get("uid") in self._deleted or self._ownership.place_of(str(owner.get("uid"))) is not None
+        return dependent.kind.namespaced or not kind.namespaced
+
+    def _owner(self, dependent: Record, reference: Raw) -> Raw | None:
+        """Return the metadata of an owner. One in another namespace counts as absent."""
+        place = self._ownership.place_of(str(reference.get("uid")))
+        found = self._find(place) if place is not None and place[1] in ("", dependent.namespace) else None
+        return None if found is None else found[1].body()["metadata"]
 
     def _serve_finalizers(self, endpoint: Endpoint, record: Record, meta: Raw) -> None:
         finalizers = meta.get("finalizers") or []
@@ -107,16 +131,11 @@ class Garbage:
             self._patch(endpoint, record, {"finalizers": [name for name in finalizers if name != ORPHAN]})
         elif FOREGROUND in finalizers:
             for below, dependent in dependents:
-                if not dependent.body()["metadata"].get("deletionTimestamp"):
-                    self._delete_too(below, dependent)
+                theirs = dependent.body()["metadata"]
+                if not theirs.get("deletionTimestamp"):
+                    self._judge_owners(below, dependent, theirs["ownerReferences"])
             if not self._is_blocked(record.uid):
                 self._patch(endpoint, record, {"finalizers": [name for name in finalizers if name != FOREGROUND]})
-
-    def _delete_too(self, endpoint: Endpoint, record: Record) -> None:
-        # In the foreground again, so that an owner outlives all that is below it, however deep.
-        options = DeleteOptions(uid=record.uid, propagation="Foreground")
-        current = self._backend.get(endpoint, record.name, record.namespace)
-        delete(self._backend, endpoint, current, options)
 
     def _is_blocked(self, uid: str) -> bool:
         for place in self._ownership.dependents(uid):
@@ -136,3 +155,8 @@ class Garbage:
         # It may have gone with what was done just before.
         if self._backend.find(endpoint, record.name, namespace) is not None:
             patch(self._backend, endpoint, record.name, namespace, {"metadata": meta}, "merge", _OPTIONS)
+
+
+def _is_waiting(meta: Raw) -> bool:
+    """Return whether an object is being deleted in the foreground."""
+    return bool(meta.get("deletionTimestamp")) and FOREGROUND in (meta.get("finalizers") or ())

@@ -20,10 +20,11 @@ class Ownership:
         self._dependents: dict[str, set[Place]] = {}
         self._places: dict[str, Place] = {}
 
-    def put(self, place: Place, uid: str, owners: frozenset[str]) -> None:
-        """An object is stored."""
-        self._link(place, owners)
+    def put(self, place: Place, uid: str, owners: frozenset[str]) -> list[Place]:
+        """Record a stored object. Return the owners that it has left, which may have been waiting for it."""
+        before = self._link(place, owners)
         self._places[uid] = place
+        return [self._places[owner] for owner in sorted(before - owners) if owner in self._places]
 
     def drop(self, place: Place, uid: str) -> list[Place]:
         """An object is gone. Gives those whom that concerns: what it owned, then its own owners."""
@@ -33,8 +34,8 @@ class Ownership:
         dependents = sorted(self._dependents.pop(uid, ()))
         return dependents + [self._places[owner] for owner in sorted(owners) if owner in self._places]
 
-    def is_there(self, uid: str) -> bool:
-        return uid in self._places
+    def place_of(self, uid: str) -> Place | None:
+        return self._places.get(uid)
 
     def dependents(self, uid: str) -> list[Place]:
         """What this object owns, in order."""

@@ -87,6 +87,8 @@ COUNTED_METADATA: Mapping[tuple[str, str], str] = {
 }
 """The field of the metadata that counts for the generation, too."""
 
+_OTHER_SUBRESOURCES = {"namespaces": {"finalize"}, "pods": {"eviction"}}
+
 _VERBS: Mapping[str, tuple[str, ...]] = {
     "selfsubjectaccessreviews": ("create",),
     "namespaces": _NO_COLLECTION,
@@ -159,7 +161,7 @@ def _version(name: str, plural: str, marks: str, is_foreign_event: bool) -> Vers
     names = {subresources[mark] for mark in marks if mark in subresources}
     return Version(
         name,
-        subresources=frozenset(names | {"finalize"} if plural == "namespaces" else names),
+        subresources=frozenset(names | _OTHER_SUBRESOURCES.get(plural, set())),
         scale=_REPLICAS if "r" in marks else None,
         to_storage=to_storage,
         from_storage=from_storage,

@@ -56,7 +56,7 @@ class Catalog:
         """The endpoint for what a body says that it is. Raises 404."""
         group, _, version = str(body.get("apiVersion") or "").rpartition("/")
         for kind in self._kinds.values():
-            if kind.group == group and kind.kind == body.get("kind") and kind.endpoint(version):
+            if kind.group == group and body.get("kind") in (kind.kind, *kind.aliases) and kind.endpoint(version):
                 return self.endpoint(group, version, kind.plural)
         raise errors.no_such_resource()
 

@@ -87,6 +87,8 @@ class Kind:
     fields: frozenset[str] = METADATA_FIELDS
     storage: tuple[str, str] = ("", "")
     revised: int = 0
+    aliases: frozenset[str] = frozenset()
+    """Other spellings of `kind` that requests may use, if its CRD was guessed."""
 
     @property
     def key(self) -> tuple[str, str]:
@@ -211,7 +213,7 @@ class Endpoint:
             plural=kind.plural,
             kind=kind.kind,
             singular=kind.singular or kind.kind.lower(),
-            shortcuts=frozenset(kind.short_names),
+            shortcuts=frozenset(kind.short_names) | kind.aliases,
             categories=frozenset(kind.categories),
             subresources=self.version.subresources,
             namespaced=kind.namespaced,

@@ -49,17 +49,29 @@ def merge(
 
     body: Raw = _merged(clone(live), config, rules)
     # Configured fields that the object lacks count, too: others may have applied them in a form that is not stored.
-    contested = fieldsets.changed(live, body, rules)[0] if others else frozenset()
+    contested = _contested(live, body, rules) if others else frozenset()
     if not force:
         _refuse_conflicts(others, contested)
     others = [dataclasses.replace(entry, fields=entry.fields - contested) for entry in others]
 
     if before is not None:
         _remove(body, before.fields, mine.fields.union(*(entry.fields for entry in others)))
+        for path, value in fieldsets.values(config, rules).items():
+            # Unlike an empty map or a null, an empty list does not keep the field that it has emptied.
+            if value == [] and _at(body, path) is None:
+                _remove_at(body, path)
         # The old time is kept, so that a repeated apply changes nothing and makes no new version.
         if before.fields == mine.fields and before.api_version == mine.api_version:
             mine = dataclasses.replace(mine, time=before.time)
     return Applied(body, managers.in_order([*others, mine]))
+
+
+def _contested(live: Raw, merged: Raw, rules: Rules) -> Fields:
+    """Return the fields that get another value, including scalars and lists that become maps."""
+    changed, gone = fieldsets.changed(live, merged, rules)
+    return changed | {
+        path for path in gone if _at(live, path) not in (None, {}, []) and isinstance(_at(merged, path), dict)
+    }
 
 
 def _refuse_conflicts(others: list[Entry], contested: Fields) -> None:
@@ -88,11 +100,11 @@ def _merged(live: Any, config: Any, rules: Rules) -> Any:
         return live
     if isinstance(live, list) and isinstance(config, list) and (rules.keys or rules.is_set):
         return _merged_items(live, config, rules)
-    # Where values are merged, null counts as an empty one, and removes nothing.
+    # Where values are merged, null removes nothing. It replaces only an empty value.
     is_merged = (
         not rules.is_atomic if isinstance(live, dict) else isinstance(live, list) and (rules.keys or rules.is_set)
     )
-    return live if config is None and is_merged else config
+    return live if config is None and is_merged and live else config
 
 
 def _merged_items(live: list[Any], config: list[Any], rules: Rules) -> list[Any]:
@@ -156,6 +168,13 @@ def _remove_at(node: Any, path: Path) -> None:
     _remove_at(node[place], path[1:])
     if len(path) == 2 and not node[place] and path[0] != _METADATA[0]:
         node[place] = None
+
+
+def _at(node: Any, path: Path) -> Any:
+    """Return the value at a path, or `None`."""
+    for step in path:
+        node = None if (place := _place(node, step)) is None else node[place]
+    return node
 
 
 def _place(node: Any, step: str) -> Any:

@@ -16,13 +16,20 @@ from opkit.simulation.merging import fieldsets
 from opkit.simulation.merging.field_rules import Rules, rules_of
 from opkit.simulation.merging.fieldsets import Path
 
+_NULL_IN_MAP = "with keys may not have a null element"
+_NULL_IN_SET = "without keys has an element that's an explicit null"
+
 
 def check(endpoint: Endpoint, config: Raw, name: str) -> None:
     """Raises 500, with which a real server answers this mistake of a client."""
     rules = rules_of(endpoint)
     for key, value in config.items():
-        # Metadata has been read already.
-        if key not in ("apiVersion", "kind", "metadata") and (problem := _field_problem(key, value, rules, ())):
+        if key == "metadata":  # whose types were checked when it was read
+            lists = {field: items for field, items in value.items() if isinstance(items, list) and None in items}
+            problem = _problem(lists, rules.field(key), ("f:metadata",))
+        else:
+            problem = "" if key in ("apiVersion", "kind") else _field_problem(key, value, rules, ())
+        if problem:
             target = f"/{name}; {endpoint.kind.group}/{endpoint.version.name}, Kind={endpoint.kind.kind}"
             raise ApiError.of(500, "", f"failed to create typed patch object ({target}): {problem}")
 
@@ -54,9 +61,12 @@ def _items_problem(items: list[Any], rules: Rules, path: Path) -> str:
     below = rules.item()
     for index, item in enumerate(items):
         step = f"i:{index}"
+        if item is None and (rules.keys or rules.is_set):
+            what = _NULL_IN_MAP if rules.keys else _NULL_IN_SET
+            return f"{fieldsets.show(path)}: element {index}: associative list {what}"
         if rules.keys and isinstance(item, dict):
             step = fieldsets.item_step(item, rules.keys)
-            if step == "k:{}":
+            if step == "k:{}" and item.keys().isdisjoint(rules.keys):
                 message = f"associative list with keys has an element that omits all key fields {list(rules.keys)}"
                 return f"{fieldsets.show(path)}: element {index}: {message}"
         elif rules.is_set:

@@ -1,7 +1,7 @@
 """
 Validation rules of a schema (`x-kubernetes-validations`), which are written in CEL.
 
-Takes the values that have rules; gives the causes of those that are broken. Needs the extra `opkit-k8s[cel]`: without
+Takes the values that have rules; gives the causes of those that are broken. Needs opkit's extra `cel`: without
 it, or where that library lacks a function, a rule is not checked, and the log says so once. What a rule costs is not
 judged.
 """
@@ -202,7 +202,7 @@ def _library() -> Any:
     try:
         import cel
     except ImportError:
-        logger.warning("Validation rules (%s) are not checked: pip install 'opkit-k8s[cel]' to check them.", WORD)
+        logger.warning("Validation rules (%s) are not checked: install opkit with the extra `cel` to check them.", WORD)
         return None
     return cel
 

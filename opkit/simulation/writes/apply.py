@@ -17,7 +17,7 @@ from opkit.simulation.storage.records import Record
 from opkit.simulation.writes.backend import Backend
 from opkit.simulation.writes.create import create
 from opkit.simulation.writes.options import Options
-from opkit.simulation.writes.update import check_subresource, update
+from opkit.simulation.writes.update import check_subresource, require_version, update
 
 
 def apply(
@@ -44,6 +44,8 @@ def apply(
     # A version locks only if the client gave one; that of the object came along with the merge.
     if record is None or "resourceVersion" not in meta:
         applied["metadata"].pop("resourceVersion", None)
+    if record is not None and (body.get("metadata") or {}).get("resourceVersion", "") is None:
+        require_version(endpoint, name)  # the null replaces the version of the object
     if record is None:
         return create(backend, endpoint, applied, namespace, options, result.entries), True
     # Like a patch it says only what is wanted: it may leave out the name and the version.
@@ -76,4 +78,6 @@ def _config(endpoint: Endpoint, body: Raw, meta: Raw, options: Options) -> Raw:
     if options.subresource:
         return {"metadata": {}, **{key: value for key, value in body.items() if key == options.subresource}}
     dropped = ("metadata", "status") if endpoint.version.has_status else ("metadata",)
-    return {"metadata": meta, **{key: value for key, value in body.items() if key not in dropped}}
+    # Reading the metadata has turned null items into empty ones, but the merge rejects them.
+    nulls = {key: one for key, one in (body.get("metadata") or {}).items() if isinstance(one, list) and None in one}
+    return {"metadata": {**meta, **nulls}, **{key: value for key, value in body.items() if key not in dropped}}

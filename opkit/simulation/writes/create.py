@@ -45,7 +45,7 @@ def create(
     namespace = _namespace_of(endpoint, meta, namespace)
     if kind.namespaced:
         _require_namespace(backend, kind, namespace or "", meta.get("name") or "")
-    new = _new_state(backend, endpoint, meta, body, namespace, options, unknown)
+    new = _new_state(backend, endpoint, meta, body, namespace, options, unknown, is_apply=entries is not None)
     # Checked last, as on a real server, which notices when it stores: an invalid body is reported first.
     if backend.find(endpoint, meta["name"], namespace) is not None:
         raise errors.already_exists(kind, meta["name"])
@@ -92,6 +92,7 @@ def _new_state(
     namespace: str | None,
     options: Options,
     unknown: list[str],
+    is_apply: bool,
 ) -> Raw:
     """The whole object, completed and without fault. `meta` becomes its metadata."""
     _complete_metadata(backend, endpoint, meta, namespace)
@@ -99,11 +100,13 @@ def _new_state(
     if endpoint.version.has_status:
         # It is written through its subresource only.
         new.pop("status", None)
+    given = new
     with errors.reading(endpoint):
         new = bodies.complete(endpoint, new, None, unknown)
     options.heed(endpoint, unknown)
     options.heed_finalizers(endpoint, meta)
-    bodies.refuse(endpoint, meta, bodies.causes(endpoint, new, None))
+    checked = bodies.with_applied_nulls(endpoint, given, new) if is_apply else new
+    bodies.refuse(endpoint, meta, bodies.causes(endpoint, checked, None))
     return new
 
 

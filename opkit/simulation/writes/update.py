@@ -94,7 +94,7 @@ def update(
         meta = metadata.clean(body, unknown)
     _check_identity(endpoint, record, meta, is_patch)
     _check_version(endpoint, record, meta, is_patch)
-    new = _next_state(endpoint, old, meta, body, options, unknown, patched)
+    new = _next_state(endpoint, old, meta, body, options, unknown, patched, is_apply=entries is not None)
     # 1.0 counts as a change of 1, though 1 is what is kept: who writes it again raises the generation again.
     if endpoint.kind.has_generation and not same(_counted(endpoint, old), _counted(endpoint, new)):
         new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
@@ -125,15 +125,20 @@ def _check_identity(endpoint: Endpoint, record: Record, meta: Raw, is_patch: boo
         )
 
 
+def require_version(endpoint: Endpoint, name: str) -> None:
+    """Raise 422 for an update without a resource version, which only some built-in kinds allow."""
+    if not endpoint.kind.is_builtin or endpoint.kind.plural in LOCKED:
+        cause = bad_value("metadata.resourceVersion", 0, "must be specified for an update")
+        # Here a real server names the resource, and not the kind.
+        called = dataclasses.replace(endpoint.kind, kind=endpoint.kind.plural)
+        raise errors.invalid(called, name, [cause])
+
+
 def _check_version(endpoint: Endpoint, record: Record, meta: Raw, is_patch: bool) -> None:
     version = meta.get("resourceVersion")
     if version is None:
-        # Real servers allow unconditional updates for built-in kinds only, and not for all of them.
-        if not is_patch and (not endpoint.kind.is_builtin or endpoint.kind.plural in LOCKED):
-            cause = bad_value("metadata.resourceVersion", 0, "must be specified for an update")
-            # Here a real server names the resource, and not the kind.
-            called = dataclasses.replace(endpoint.kind, kind=endpoint.kind.plural)
-            raise errors.invalid(called, record.name, [cause])
+        if not is_patch:
+            require_version(endpoint, record.name)
         return
     if not (version.isascii() and version.isdigit()):
         raise errors.bad_request(f"metadata.resourceVersion: Invalid value: {errors.show(version)}")
@@ -143,7 +148,14 @@ def _check_version(endpoint: Endpoint, record: Record, meta: Raw, is_patch: bool
 
 
 def _next_state(
-    endpoint: Endpoint, old: Raw, meta: Raw, body: Raw, options: Options, unknown: list[str], patched: Raw | None
+    endpoint: Endpoint,
+    old: Raw,
+    meta: Raw,
+    body: Raw,
+    options: Options,
+    unknown: list[str],
+    patched: Raw | None,
+    is_apply: bool,
 ) -> Raw:
     """The whole object after the write, completed and without fault."""
     given = endpoint.to_storage(body)
@@ -157,13 +169,15 @@ def _next_state(
     # A client may replace the field managers, but not through a subresource, and not with invalid entries.
     if not managers.are_valid(new["metadata"].get("managedFields")) and "managedFields" in old["metadata"]:
         new["metadata"]["managedFields"] = old["metadata"]["managedFields"]
+    merged = new
     # The rules of a Namespace put its finalizers back; this is the one request that may change them.
     if options.subresource != "finalize":
         with errors.reading(endpoint, patched):
             new = bodies.complete(endpoint, new, old, unknown)
         options.heed(endpoint, unknown, patched)
         options.heed_finalizers(endpoint, new["metadata"], old["metadata"])
-    bodies.refuse(endpoint, meta, [*found, *bodies.causes(endpoint, new, old, options.subresource)])
+    checked = bodies.with_applied_nulls(endpoint, merged, new) if is_apply else new
+    bodies.refuse(endpoint, meta, [*found, *bodies.causes(endpoint, checked, old, options.subresource)])
     return new
 
 

@@ -47,7 +47,7 @@ def delete(resource, namespace="default"):
     (delete("widgets", None), None, opkit.ApiError, "no default namespace"),
     (delete("widgets"), None, opkit.ApiError, "does not serve the path"),
     (create("a.io/v1", "Widget"), None, opkit.ApiError, "does not serve the path"),
-    (create("policy/v1", "Eviction"), None, opkit.ApiError, "pods/eviction"),
+    (create("autoscaling/v1", "Scale"), None, opkit.ApiError, "subresource scale"),
 ])  # fmt: skip
 def test_only_a_missing_crd_counts_as_a_missing_object(call, broken, cls, message):
     async def main():

@@ -52,6 +52,16 @@ def workloads(cluster):
     assert cluster.all("Pod") == cluster.all("ReplicaSet", "apps/v1") == []
 
 
+def budgets(cluster):
+    """
+    PodDisruptionBudgets block evictions of `Running` Pods until you set their `status.observedGeneration` and
+    `disruptionsAllowed`.
+    """
+    cluster.create("PodDisruptionBudget", "a", "policy/v1", spec={"maxUnavailable": 1, "selector": SELECTOR})
+    (budget,) = cluster.all("PodDisruptionBudget", "policy/v1")
+    assert "observedGeneration" not in budget["status"] and budget["status"]["disruptionsAllowed"] == 0
+
+
 def services(cluster):
     """Services have no endpoints, and load balancers no address."""
     service = cluster.create("Service", "a", spec={"type": "LoadBalancer", "ports": [{"port": 80}]})
@@ -135,7 +145,7 @@ def kinds(cluster):
             cluster.create(kind, "a", version)
 
 
-ABSENT = [pods, workloads, services, volumes, accounts, permissions, quotas, webhooks, events, rules, kinds]
+ABSENT = [pods, workloads, budgets, services, volumes, accounts, permissions, quotas, webhooks, events, rules, kinds]
 
 
 @pytest.mark.parametrize("check", ABSENT, ids=lambda check: check.__name__)

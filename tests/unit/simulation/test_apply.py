@@ -112,7 +112,12 @@ def test_equal_values_are_shared(apply):
     apply("one", {"open": {"a": "1", "b": "2"}})
     apply("two", {"open": {"a": "1"}})
     assert apply("one", {})["open"] == {"a": "1"}
-    assert "open" not in (apply("two", {}) or {})
+    assert "open" not in apply("two", {"plain": ["a"]})
+
+
+def test_an_empty_list_removes_the_items_and_the_field(apply):
+    apply("one", {"tags": ["a"], "plain": ["a"]})
+    assert apply("one", {"tags": [], "plain": []}) == {"plain": []}
 
 
 def test_forced_fields_change_hands(apply):

@@ -137,6 +137,21 @@ def test_unreadable_definition_is_told_to_the_log(injector, caplog):
     assert "crd.yaml:" in record.getMessage()
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-8-sig", "latin-1"])
+def test_a_crd_is_read_in_the_encodings_that_kubectl_reads(injector, encoding):
+    assert size(injector({"crd.yaml": f"# café\n{DEFINITION}".replace("\n", "\r\n").encode(encoding)})) == 3
+
+
+@pytest.mark.parametrize(
+    "content",
+    [DEFINITION.encode("utf-16-le"), DEFINITION.replace("k8s.io/v1", "k8s.io/v1beta1")],
+    ids=["no-bom", "beta"],
+)
+def test_an_unusable_crd_is_not_skipped_silently(injector, caplog, content):
+    assert size(injector({"crd.yaml": content})) is None
+    assert "crd.yaml" in caplog.text
+
+
 def test_refused_definition_is_named_with_its_file(injector):
     """A definition that a server would refuse is a mistake that the author wants to know."""
     with pytest.raises(ManifestError, match=r"crds/web\.yaml: the definition webs\.x\.io is refused: "):

@@ -539,7 +539,7 @@ def test_a_deletion_says_what_becomes_of_what_is_owned(event_injector, registry,
     async def reconcile(cluster):
         await cluster.delete("configmaps", "a", **options)
 
-    op = event_injector(registry)
+    op = event_injector(registry, collect_garbage=False)
     # Something else keeps it, so that what the deletion has left on it can be seen.
     op.add("configmaps", "a", finalizers=["example.com/kept"])
     op.add("webapps", "shop")

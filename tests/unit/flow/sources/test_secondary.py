@@ -643,7 +643,7 @@ def test_a_child_that_changes_owner_and_is_deleted_while_its_watch_lags_is_recre
     event_injector, registry, owning, is_replaced
 ):
     """The cache has the child's name, but relates it to a previous owner."""
-    op = event_injector(registry)
+    op = event_injector(registry, collect_garbage=False)
     op.add("webs", "a", spec={})
     op.settle()
     op.watch("deployments").hold()
