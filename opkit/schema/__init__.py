@@ -10,9 +10,10 @@ Typed resources: what `@opkit.resource` classes are made of, and the definitions
     unions       one schema for a value that may be of several types
     changes      the merge patch from a stored object to a model
     json_schemas what pydantic says of types, and what a JSON schema can't say
+    factories    which default factories are constant
     models       values of types, read and written
 
-Authors import the markers and types from here. pydantic comes with the extra `opkit[models]`, and is imported when the
+Authors import the markers and types from here. pydantic comes with the extra `models`, and is imported when the
 first typed class is compiled.
 """
 

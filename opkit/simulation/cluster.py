@@ -42,7 +42,8 @@ class SimulatedCluster:
     The store as a cluster.
 
     `faults` is asked before each request; `chunk_size` is the number of objects in a batch of a list; a bookmark comes
-    every `bookmark_interval` seconds (`None`: never).
+    every `bookmark_interval` seconds (`None`: never). With `drops_nulls`, an apply accepts the empty keys of a manifest
+    file, as `kubectl apply` does.
     """
 
     def __init__(
@@ -52,11 +53,13 @@ class SimulatedCluster:
         faults: FaultPlan | None = None,
         chunk_size: int = 500,
         bookmark_interval: float | None = 60.0,
+        drops_nulls: bool = False,
     ) -> None:
         self.store = store
         self.faults = faults or FaultPlan()
         self.faults.expire = store.compact
         self._chunk_size = chunk_size
+        self._drops_nulls = drops_nulls
         self._bookmark_interval = bookmark_interval
 
     async def resolve(self, selector: ResourceSelector) -> Resource:
@@ -115,7 +118,7 @@ class SimulatedCluster:
         force: bool = False,
     ) -> Raw:
         def request(endpoint: Endpoint, sent: Raw) -> Raw:
-            options = Options(manager=manager, force=force)
+            options = Options(manager=manager, force=force, drops_nulls=self._drops_nulls)
             record, _ = self.store.apply(endpoint, name, namespace, _typed(endpoint, sent), options)
             return endpoint.decode(record)
 

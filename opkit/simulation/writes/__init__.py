@@ -8,6 +8,8 @@ The requests that change something. Each is one step: it is refused and changes 
     create    create an object
     apply     server-side apply, which is one of these two
     delete    delete an object, or mark it for deletion
+    evict     evict a Pod
+    payloads  decode a body that comes without HTTP
 """
 
 from opkit.simulation.writes.options import DeleteOptions, Options

@@ -105,7 +105,7 @@ def _new_state(
         new = bodies.complete(endpoint, new, None, unknown)
     options.heed(endpoint, unknown)
     options.heed_finalizers(endpoint, meta)
-    checked = bodies.with_applied_nulls(endpoint, given, new) if is_apply else new
+    checked = bodies.with_applied_nulls(endpoint, given, new) if is_apply and not options.drops_nulls else new
     bodies.refuse(endpoint, meta, bodies.causes(endpoint, checked, None))
     return new
 

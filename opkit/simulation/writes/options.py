@@ -34,6 +34,8 @@ class Options:
     dry_run: bool = False
     force: bool = False
     """Apply only: take fields from other managers."""
+    drops_nulls: bool = False
+    """Apply only: drop the nulls that a schema does not allow, as a client-side `kubectl apply` does."""
     field_validation: str = "Warn"
     """What becomes of fields that are unknown or given twice: `Ignore`, `Warn` or `Strict`, which refuses them."""
     doubts: tuple[str, ...] = ()

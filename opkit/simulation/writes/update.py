@@ -176,7 +176,7 @@ def _next_state(
             new = bodies.complete(endpoint, new, old, unknown)
         options.heed(endpoint, unknown, patched)
         options.heed_finalizers(endpoint, new["metadata"], old["metadata"])
-    checked = bodies.with_applied_nulls(endpoint, merged, new) if is_apply else new
+    checked = bodies.with_applied_nulls(endpoint, merged, new) if is_apply and not options.drops_nulls else new
     bodies.refuse(endpoint, meta, [*found, *bodies.causes(endpoint, checked, old, options.subresource)])
     return new
 

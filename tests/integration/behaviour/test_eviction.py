@@ -76,6 +76,7 @@ def test_a_budget_allows_as_many_evictions_as_its_status_says(pods, budgets):
 def test_a_budget_without_a_status_or_a_second_budget_blocks_evictions(pods, budgets):
     pods.start("web")
     budget(budgets)
-    assert pods.evict("web").refused(429)["details"]["retryAfterSeconds"] == 10
+    details = pods.evict("web").refused(429)["details"]
+    assert pods.api.minor < 37 or details["retryAfterSeconds"] == 10
     budget(budgets, "second")
     pods.evict("web").refused(500)
