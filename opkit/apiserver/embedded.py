@@ -56,6 +56,7 @@ def reserve() -> Iterator[Reservation]:
 async def embedded_server(
     manifests: Sequence[str | Path] = (),
     *,
+    objects: Sequence[Raw] = (),
     definitions: Sequence[Raw] = (),
     data: str | Path | None = None,
     port: int = 0,
@@ -67,12 +68,13 @@ async def embedded_server(
     """
     A server with these manifests applied, after the definitions of typed classes.
 
+    `objects` are manifests that the caller has already loaded.
     `data` is a file that keeps the state between runs; `port` 0 takes a free one; without `kubeconfig` it is a
     temporary file that goes with the server. Raises `ManifestError` and `ApiError` for what can't be applied,
     `StateError` for the file, `OSError` if the port is taken. A `reservation` replaces `port` and `kubeconfig`.
     """
     # Read before anything is started or kept: a mistake in a file must leave nothing behind.
-    bodies = load(manifests)
+    bodies = [*load(manifests), *objects]
     file = Path(data) if data is not None else None
     async with contextlib.AsyncExitStack() as stack:
         if file is not None:

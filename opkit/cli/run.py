@@ -153,6 +153,7 @@ def run(
     member, version = this_one(), this_version()
     # A child process uses its parent's server.
     reservation = _reserve_embedded() if embedded and member is None and version is None else None
+    objects = _load_manifests(applied) if reservation else []
     if embedded:
         # An explicit kubeconfig takes precedence over login handlers and a pod's service account.
         kubeconfig = os.environ["KUBECONFIG"]
@@ -160,7 +161,7 @@ def run(
         if reservation is None:
             return _share(processes, doors, contextlib.nullcontext())
         plan = load(paths, modules).compile()  # for its CRDs: the handlers run in the child processes
-        return _share(processes, doors, _embedded(reservation, applied, data, plan))
+        return _share(processes, doors, _embedded(reservation, objects, data, plan))
     link = member.open_link() if member is not None else None
     # From here on mistakes are in files; until here in the command itself, which exits with 2.
     settings = Settings() if member is None else member.settings()
@@ -200,7 +201,7 @@ def run(
         # Before any code of the author's can fork.
         stack.enter_context(children_hear_their_own_signals())
         runner = stack.enter_context(asyncio.Runner(loop_factory=_loop_factory()))
-        server = _embedded(reservation, applied, data, operator.plan) if reservation else None
+        server = _embedded(reservation, objects, data, operator.plan) if reservation else None
         shown = offered(operator) if link is None else _answering(link, operator)
         signals = Signals(operator, is_told=member is not None)
         status = 1
@@ -307,15 +308,25 @@ def _reserve_embedded() -> Reservation:
     return reservation
 
 
+def _load_manifests(paths: tuple[str, ...]) -> list[dict[str, Any]]:
+    """Read the files of --apply, so that an invalid one is reported before the slow imports of handlers and kopf."""
+    from opkit.apiserver import manifests
+
+    with told_plainly():
+        return manifests.load(paths)
+
+
 @contextlib.asynccontextmanager
 async def _embedded(
-    reservation: Reservation, applied: tuple[str, ...], data: str | None, plan: Plan
+    reservation: Reservation, objects: list[dict[str, Any]], data: str | None, plan: Plan
 ) -> AsyncIterator[None]:
     """An API server in this process, which the operator connects to over HTTP as to any other."""
     # Loaded here: an operator on a real cluster needs no server.
     from opkit.apiserver.embedded import embedded_server
 
-    async with embedded_server(applied, data=data, definitions=plan.definitions, reservation=reservation) as embedded:
+    async with embedded_server(
+        objects=objects, data=data, definitions=plan.definitions, reservation=reservation
+    ) as embedded:
         # Again, because a handler module may have changed the environment when it was imported.
         with embedded_environment(embedded.kubeconfig):
             click.echo(
