@@ -184,3 +184,13 @@ def test_handlers_that_are_nowhere(develop):
     project = develop({}, "nowhere.py")
     assert project.process.wait(60) == 2
     assert "no such file or folder: nowhere.py" in project.output.read_text()
+
+
+def test_a_reload_creates_a_module_level_metric_again(develop):
+    metric = "import prometheus_client\nRUNS = prometheus_client.Counter('greetings', 'Runs.')\n"
+    project = develop({"handlers.py": metric + HANDLERS, "words.py": "HELLO = 'Hello'", "sample.yaml": SAMPLE})
+    kubeconfig = re.search(r"KUBECONFIG=(\S+)", project.said("KUBECONFIG="))[1]
+    with contextlib.closing(Greeting(kubeconfig)) as greeting:
+        greeting.says("Hello you")
+        (project.folder / "words.py").write_text("HELLO = 'Good day'")
+        greeting.says("Good day you")
