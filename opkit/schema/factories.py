@@ -7,6 +7,7 @@ which the CRD was generated. So a factory counts as constant only if everything 
 
 from __future__ import annotations
 
+import builtins
 import collections
 import datetime
 import decimal
@@ -79,7 +80,7 @@ def _is_constant_function(function: types.FunctionType, seen: set[int]) -> bool:
     if any(one.opname == "IMPORT_NAME" for one in instructions):
         return False
     names = frozenset(one.argval for one in instructions if one.opcode in dis.hasname)
-    scope = collections.ChainMap(function.__globals__, function.__builtins__)
+    scope = collections.ChainMap(function.__globals__, vars(builtins))
     used = [scope[one.argval] for one in instructions if one.opname == "LOAD_GLOBAL"]
     used += [cell.cell_contents for cell in function.__closure__ or ()]
     return _is_constant([*used, function.__defaults__, function.__kwdefaults__], names, seen)
