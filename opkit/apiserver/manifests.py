@@ -129,7 +129,7 @@ async def apply(store: Store, bodies: Sequence[Raw]) -> list[Raw]:
     Gives the objects as stored. Raises `ApiError` at the first that is refused, `ManifestError` for an
     unknown kind.
     """
-    cluster = SimulatedCluster(store)
+    cluster = SimulatedCluster(store, drops_nulls=True)
     return [await _apply(cluster, body) for body in bodies]
 
 

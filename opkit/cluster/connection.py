@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import json
 import logging
 import os
 import threading
@@ -20,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from opkit.cluster.answers import may_pass, refusal, unreadable, words
-from opkit.cluster.body import Raw
+from opkit.cluster.body import Raw, serialize
 from opkit.cluster.credentials.connection_info import Infos
 from opkit.cluster.credentials.logins import login
 from opkit.cluster.credentials.proxies import ignored_proxy_hint
@@ -59,8 +58,6 @@ _LOGIN_PAUSE = 5.0
 
 # Logins for the sake of one request, each of which gave something new.
 _LOGINS_OF_A_REQUEST = 3
-
-_encode = json.JSONEncoder(separators=(",", ":")).encode
 
 
 class Connection:
@@ -210,7 +207,7 @@ class Connection:
         A list may take longer by default, as long as data keeps arriving.
         """
         target = f"{path}?{_query(tuple(params.items()))}" if params else path
-        body = None if payload is None else _encode(payload).encode()
+        body = None if payload is None else serialize(payload)
         headers = {} if body is None else {"Content-Type": media_type}
         if accept:
             headers["Accept"] = accept

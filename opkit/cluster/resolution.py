@@ -27,11 +27,8 @@ def resolution_error(selector: ResourceSelector, served: Sequence[Resource], fai
         return _bad_request("Ambiguous", f"{selector} is ambiguous ({_names(found)}): name the group and version too")
     for (group, kind), subresource in _SUBRESOURCES.items():
         if selector.group in (None, group) and selector.name.lower().removesuffix("s") == kind:
-            return _bad_request(
-                "Unsupported",
-                f"{selector.name} is sent to the subresource {subresource}, which `cluster` does not support; "
-                "use an injected kubernetes client",
-            )
+            fix = "create one of policy/v1" if kind == "eviction" else "use an injected kubernetes client"
+            return _bad_request("Unsupported", f"{selector.name} is only sent to the subresource {subresource}; {fix}")
     if groups := sorted(group or "core" for group in failed if selector.group in (None, group)):
         advice = "; name its API group so that it does not depend on others" if selector.group is None else ""
         message = f"can't look up {selector}, because API discovery failed for {', '.join(groups)}{advice}"

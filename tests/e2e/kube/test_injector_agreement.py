@@ -16,6 +16,7 @@ THINGS = (GROUP, "v1", "things")
 VALUES = [
     opkit.schema.Quantity("1Gi"),
     enum.StrEnum("Tier", "gold").gold,
+    "\N{ROCKET}\x85",
     (1, (2,)),
     {1: "a", None: "b"},
     datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC),

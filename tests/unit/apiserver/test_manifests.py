@@ -136,3 +136,10 @@ def test_identifying_fields_must_be_strings(tmp_path, text, field):
     (tmp_path / "bad.yaml").write_text(text)
     with pytest.raises(manifests.ManifestError, match=f"document 1: {field} must be a string"):
         manifests.load([tmp_path])
+
+
+def test_an_empty_key_is_dropped_as_by_kubectl_apply(tmp_path):
+    shop = {"apiVersion": "example.com/v1", "kind": "Shop", "metadata": {"name": "a"}, "spec": None}
+    (tmp_path / "all.yaml").write_text(f"{DEFINITION}\n---\n{json.dumps(shop)}")
+    _, stored = asyncio.run(manifests.apply(new_store(), manifests.load([tmp_path])))
+    assert "spec" not in stored
