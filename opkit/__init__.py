@@ -48,6 +48,10 @@ What authors import from here, and all others use:
     queue          what an author needs for a queue of their own
     backlog        the same, for one that several processes share
     observer       and for one who looks on
+    user_files     the reader of users' files
+    json_yaml      JSON and YAML as kubectl parses them
+    crd_files      the CRD files beside the handlers
+    limits         limits on size, nesting and YAML aliases
     clock          time, as the rooms see it
     slotted        dataclasses that cost little at the start
 

@@ -12,8 +12,6 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from opkit import limits, user_files
 from opkit.cluster.body import Raw
 from opkit.errors import NotFound, OpkitError
@@ -81,14 +79,6 @@ def _read(path: Path) -> list[Raw]:
         if document is not None
         for body in _objects(f"{path}: document {number}", document)
     ]
-
-
-def not_yaml(path: Path, error: Exception, first_line: int = 1) -> str:
-    """One line that names the file, and the line where the parser says it."""
-    if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
-        words = f"{error.context or ''} {error.problem or ''}".strip()
-        return f"{path}:{error.problem_mark.line + first_line}: not YAML: {' '.join(words.split())}"
-    return f"{path} is not YAML: {' '.join(str(error).split())}"
 
 
 def _objects(where: str, document: Any) -> list[Raw]:

@@ -18,10 +18,9 @@ import click
 from opkit.choices import LeaderElectionMode
 from opkit.cli.failure import told_plainly
 from opkit.cli.namespaces import namespace_list
-from opkit.generate.crd_files import kinds_in_files
 from opkit.generate.image import Source
 from opkit.generate.installation import Installation
-from opkit.generate.kinds import Kinds
+from opkit.generate.kinds import Kinds, kinds_in_files
 from opkit.generate.opkit_source import OpkitSource
 from opkit.loading import checked_plan, load
 from opkit.loading.source_files import handlers_here

@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 
 from opkit.cluster.body import Raw
 from opkit.cluster.resource import ResourceSelector
+from opkit.crd_files import Warn, find_crds
 from opkit.simulation.kinds.builtin_kinds import builtin_kinds
 
 # The built-in resources that the simulated server lacks, by group. `signers` and the subjects of impersonation are not
@@ -118,3 +120,15 @@ def kind_of(crd: Raw, *, is_external: bool = False) -> Kind:
         frozenset({names["kind"], names.get("singular") or names["kind"].lower(), *(names.get("shortNames") or ())}),
         is_external=is_external,
     )
+
+
+def kinds_in_files(folders: Iterable[Path], warn: Warn) -> Iterator[Kind]:
+    """Yield the kinds of the CRD files beside the handlers, nearest first."""
+    for file, crd in find_crds(folders, warn):
+        # A kustomize patch of a CRD has no names, and says nothing about the kind.
+        is_complete = isinstance(crd.get("spec"), dict) and "names" in crd["spec"]
+        if is_complete and str(crd.get("apiVersion")).startswith("apiextensions.k8s.io/"):
+            try:
+                yield kind_of(crd, is_external=True)
+            except (KeyError, TypeError, AttributeError):
+                warn(f"Ignoring a CRD: {file}: it needs spec.group, spec.names and spec.scope")

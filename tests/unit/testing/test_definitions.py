@@ -68,7 +68,7 @@ def test_definitions_are_used(injector, name):
     if name.endswith("json"):
         import json
 
-        from opkit.apiserver import json_yaml
+        from opkit import json_yaml
 
         assert size(injector({name: json.dumps(json_yaml.load(DEFINITION)[0])})) == 3
     else:

@@ -1,31 +1,27 @@
-"""Find the CRD files beside the handlers. They give the scope and the plural of resources that have no class."""
+"""Find the CRD files beside the handlers, for the injector and for `opkit generate`."""
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
 from opkit import user_files
-from opkit.generate.kinds import Kind, kind_of
+
+Warn = Callable[[str], object]
 
 _CRD = "CustomResourceDefinition"
 _SUFFIXES = (".yaml", ".yml", ".json")
 _BEFORE_DOCUMENT = re.compile(r"^(?=---\s)", re.MULTILINE)
 
 
-def kinds_in_files(folders: Iterable[Path], warn: Callable[[str], object]) -> Iterator[Kind]:
-    """Yield the kinds defined in these directories, their direct subdirectories and `config/crds`, nearest first."""
+def find_crds(folders: Iterable[Path], warn: Warn) -> Iterator[tuple[Path, dict[str, Any]]]:
+    """Yield the CRDs in these directories, their direct subdirectories and `config/crds`, each with its file."""
     places = (place for folder in folders for place in (folder, *_entries(folder), folder / "config" / "crds"))
     for file in (file for place in dict.fromkeys(places) for file in _entries(place)):
         if file.suffix in _SUFFIXES and file.is_file():
-            for crd in _crds(_documents(file, warn)):
-                try:
-                    yield kind_of(crd, is_external=True)
-                except (KeyError, TypeError, AttributeError):
-                    warn(f"Ignoring a CRD: {file}: it needs spec.group, spec.names and spec.scope")
+            yield from ((file, crd) for crd in _crds(_documents(file, warn)))
 
 
 def _entries(folder: Path) -> list[Path]:
@@ -35,20 +31,22 @@ def _entries(folder: Path) -> list[Path]:
         return []  # not a directory, or not readable
 
 
-def _documents(file: Path, warn: Callable[[str], object]) -> Iterator[Any]:
+def _documents(file: Path, warn: Warn) -> Iterator[Any]:
     """Yield the documents that may be CRDs. Each is parsed alone, so that a template does not hide the others."""
     try:
         text = user_files.read_text(file)
     except (OSError, user_files.FileError):
-        # A comment may be in a legacy encoding. Otherwise, nothing suggests a CRD, and unknown kinds get a warning.
-        with contextlib.suppress(OSError, user_files.FileError):
-            yield from user_files.read_documents(file, allow_duplicate_keys=True)
+        try:
+            # Unlike `read_text`, this accepts a comment in a legacy encoding.
+            yield from user_files.read_documents(file)
+        except (OSError, user_files.FileError) as error:
+            warn(f"Ignoring a file that may contain a CRD: {error}")
         return
     line = 1
     for part in _BEFORE_DOCUMENT.split(text):
         if _CRD in part:
             try:
-                yield from user_files.parse_documents(part, file, first_line=line, allow_duplicate_keys=True)
+                yield from user_files.parse_documents(part, file, first_line=line)
             except user_files.FileError as error:
                 warn(f"Ignoring a CRD: {error}")
         line += part.count("\n")
@@ -58,9 +56,7 @@ def _crds(documents: Iterable[Any]) -> Iterator[dict[str, Any]]:
     for document in documents:
         if not isinstance(document, dict):
             continue
-        if document.get("kind") == _CRD and str(document.get("apiVersion")).startswith("apiextensions.k8s.io/"):
-            # A kustomize patch of a CRD has no names, and says nothing about the kind.
-            if isinstance(document.get("spec"), dict) and "names" in document["spec"]:
-                yield document
+        if document.get("kind") == _CRD:
+            yield document
         elif str(document.get("kind")).endswith("List") and isinstance(document.get("items"), list):
             yield from _crds(document["items"])
