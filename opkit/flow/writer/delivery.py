@@ -16,7 +16,7 @@ import logging
 from collections.abc import Sequence
 from typing import Any
 
-from opkit.cluster.body import Raw, metadata, reference
+from opkit.cluster.body import Raw, metadata, reference, without_nulls
 from opkit.cluster.merging import sets_in_vain, would_change
 from opkit.cluster.protocol import PatchType
 from opkit.cluster.resource import Resource
@@ -173,8 +173,10 @@ def _missing(answer: Raw, patch: Any, path: str = "") -> list[str]:
     found: list[str] = []
     for key, value in patch.items():
         where = f"{path}.{key}" if path else key
-        if value:
-            found += [where] if key not in answer else _missing(answer[key], value, where)
+        if key in answer:
+            found += _missing(answer[key], value, where) if value else []
+        elif without_nulls(value):  # the server omits a map whose last key was removed
+            found.append(where)
     return found
 
 

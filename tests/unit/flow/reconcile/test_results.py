@@ -688,3 +688,16 @@ def test_what_was_given_up_is_run_once_for_an_event_and_given_up_again(scripted)
     op.advance(1000)
     assert op.script.attempts() == [1, 2, 3]
     assert [one.trigger for one in op.scheduled()] == [{Trigger.RESYNC}]
+
+
+def test_removing_the_last_label_is_not_reported_as_a_dropped_field(event_injector, caplog):
+    registry = opkit.Registry()
+
+    @opkit.reconcile("v1", "configmaps", registry=registry)
+    async def reconcile(patch):
+        patch.metadata.labels["only"] = None
+
+    op = event_injector(registry)
+    one = op.add("configmaps", "one", labels={"only": "label"})
+    op.settle()
+    assert op.get(one).labels == {} and "drops" not in caplog.text
