@@ -48,6 +48,26 @@ _QUOTATIONS = re.compile(
 )
 
 
+class SecretText(str):
+    """Mark the value of a pydantic secret in a request for any kind, so that errors can be redacted."""
+
+    __slots__ = ()
+
+
+def redact_marked(error: ApiError, payload: Any) -> None:
+    """Redact the values in a request that are marked as `SecretText` from its error."""
+    if marked := list(_marked(payload)):
+        redact_error(error, {"data": marked})
+
+
+def _marked(node: Any) -> Iterator[str]:
+    if isinstance(node, Mapping | list | tuple):
+        for one in node.values() if isinstance(node, Mapping) else node:
+            yield from _marked(one)
+    elif isinstance(node, SecretText):
+        yield node
+
+
 def is_secret_path(path: str) -> bool:
     """Return whether a request's path or URL addresses Secrets."""
     return _PATH.search(path) is not None

@@ -1,8 +1,8 @@
 """
 Find the default factories whose result can be a default in a CRD.
 
-Equal results of two calls prove nothing: `date.today` and `socket.gethostname` would freeze the day and the machine on
-which the CRD was generated. So a factory counts as constant only if everything that its code refers to is known to be.
+Equal results of two calls prove nothing: `date.today` would freeze the day on which the CRD was generated, and a module
+variable may hold a password from the environment. So a factory may use only literals and the names of classes.
 """
 
 from __future__ import annotations
@@ -11,13 +11,10 @@ import builtins
 import collections
 import datetime
 import decimal
-import dis
 import enum
 import functools
-import ipaddress
 import types
 import typing
-import uuid
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -28,66 +25,51 @@ from opkit.schema.objects import is_model
 from opkit.schema.texts import Quantity
 
 # Types whose instances depend only on the arguments of the constructor.
-_VALUES = (
-    type(None), str, bytes, int, float, decimal.Decimal, enum.Enum, datetime.timedelta, uuid.UUID, Quantity,
-    ipaddress.IPv4Address, ipaddress.IPv6Address, ipaddress.IPv4Network, ipaddress.IPv6Network, *models.SECRETS,
+_PURE = (
+    str, int, float, list, tuple, set, frozenset, dict, collections.deque, decimal.Decimal, datetime.timedelta,
+    enum.Enum, Quantity,
 )  # fmt: skip
-_CONTAINERS = (list, tuple, set, frozenset, dict, collections.deque, range)
+_HOOKS = ("__post_init__", "model_post_init")
 
 
 def constant_result(factory: Callable[..., Any]) -> Any:
     """Return the result of a factory. Raises `ValueError` if it may vary, and whatever the factory raises."""
-    if _is_constant(factory, frozenset(), set()):
+    if _is_constant(factory, frozenset()):
         first, second = factory(), factory()
         if first == second:  # a model's validators are not inspected
             return first
     raise ValueError("the result of the factory may vary")
 
 
-def _is_constant(value: Any, names: frozenset[str], seen: set[int]) -> bool:
-    """Return whether using a value always has the same result. `names` are the attributes that may be read of it."""
-    if isinstance(value, (types.FunctionType, types.ModuleType, *_CONTAINERS)) or is_model(value):
-        if id(value) in seen:
-            return True
-        seen = seen | {id(value)}
-    if isinstance(value, types.FunctionType):
-        return _is_constant_function(value, seen)
-    parts = _parts(typing.get_origin(value) or value, names)
-    return parts is not None and all(_is_constant(part, names, seen) for part in parts)
+def _is_constant(factory: Any, outer: frozenset[int]) -> bool:
+    if id(factory) in outer:
+        return True
+    outer |= {id(factory)}
+    if isinstance(factory, functools.partial):
+        return _is_constant(factory.func, outer)
+    if isinstance(factory, types.FunctionType):
+        return all(isinstance(one, type) and _is_constant(one, outer) for one in _used_by(factory))
+    cls = typing.get_origin(factory) or factory
+    if is_model(cls):
+        own = [vars(base) for base in cls.__mro__ if base not in pydantic.BaseModel.__mro__]
+        has_hook = any(hook in one for one in own for hook in _HOOKS)
+        return not has_hook and all(_is_constant(one, outer) for one in models.default_factories(cls))
+    return isinstance(cls, type) and issubclass(cls, _PURE)
 
 
-def _parts(value: Any, names: frozenset[str]) -> list[Any] | None:
-    """Return the values on which the use of a value depends, or `None` if they are unknown."""
-    if isinstance(value, _VALUES):
-        return []
-    if isinstance(value, _CONTAINERS):
-        return [*value, *(value.values() if isinstance(value, dict) else ())]
-    if isinstance(value, functools.partial):
-        return [value.func, value.args, value.keywords]
-    if isinstance(value, types.ModuleType):
-        return [getattr(value, name) for name in names if hasattr(value, name)]
-    if is_model(value):
-        own = [vars(base) for base in value.__mro__ if base not in pydantic.BaseModel.__mro__]
-        hooks = names | {"__post_init__", "model_post_init"}
-        return [*models.default_factories(value), *(one[name] for one in own for name in hooks if name in one)]
-    if is_model(type(value)):
-        return [type(value)]
-    return [] if isinstance(value, type) and issubclass(value, (*_VALUES, *_CONTAINERS)) else None
-
-
-def _is_constant_function(function: types.FunctionType, seen: set[int]) -> bool:
-    instructions = list(_instructions(function.__code__))
-    if any(one.opname == "IMPORT_NAME" for one in instructions):
-        return False
-    names = frozenset(one.argval for one in instructions if one.opcode in dis.hasname)
+def _used_by(function: types.FunctionType) -> list[Any]:
+    """Return what a function refers to, with `None` for each import and each attribute other than an enum member."""
     scope = collections.ChainMap(function.__globals__, vars(builtins))
-    used = [scope[one.argval] for one in instructions if one.opname == "LOAD_GLOBAL"]
+    names = set(_names(function.__code__))
+    used = [scope[name] for name in names if name in scope]
     used += [cell.cell_contents for cell in function.__closure__ or ()]
-    return _is_constant([*used, function.__defaults__, function.__kwdefaults__], names, seen)
+    used += [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
+    members = {name for one in used if isinstance(one, enum.EnumType) for name in one.__members__}
+    return [*used, *(None for name in names if name not in scope and name not in members)]
 
 
-def _instructions(code: types.CodeType) -> Iterator[dis.Instruction]:
-    yield from dis.get_instructions(code)
+def _names(code: types.CodeType) -> Iterator[str]:
+    yield from code.co_names
     for constant in code.co_consts:
         if isinstance(constant, types.CodeType):
-            yield from _instructions(constant)
+            yield from _names(constant)

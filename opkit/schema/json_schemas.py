@@ -89,10 +89,10 @@ class _Generator(GenerateJsonSchema):
     def default_schema(self, schema: Any) -> JsonSchema:
         if "default_factory" in schema:
             schema = self._with_factory_result(schema)
-        if has_secret(schema.get("default")):
+        found = super().default_schema(schema)
+        if "default" in found and self._is_secret(schema, found):
             # Every user of a cluster can read a CRD's defaults. pydantic fills this one in when an object is read.
             return self.generate_inner(schema["schema"])
-        found = super().default_schema(schema)
         if isinstance(default := schema.get("default"), datetime.timedelta) and NOTE not in found:
             found["default"] = written_span(default)  # people will read it in their objects
         return found
@@ -101,13 +101,28 @@ class _Generator(GenerateJsonSchema):
         self._core_definitions = [*self._core_definitions, *schema["definitions"]]
         return super().definitions_schema(schema)
 
+    def _is_secret(self, schema: Any, found: JsonSchema) -> bool:
+        """Return whether a default contains a secret, or a plain value where the type has one."""
+        if has_secret(schema.get("default")):
+            return True
+        # pydantic marks secrets in this way. Other defaults are not validated, which would run the user's code.
+        if not found["default"] or "'writeOnly': True" not in str((found, self.definitions)):
+            return False
+        try:
+            return has_secret(self._validated(schema, found["default"]))
+        except Exception:  # validators are the user's code
+            return "'writeOnly': True" in str(found)
+
+    def _validated(self, schema: Any, encoded: Any) -> Any:
+        validator = SchemaValidator(core_schema.definitions_schema(schema["schema"], list(self._core_definitions)))
+        return validator.validate_json(json.dumps(encoded))
+
     def _with_factory_result(self, schema: Any) -> Any:
         """Replace a default factory with its result, if that is constant and valid."""
         try:
             default = constant_result(schema["default_factory"])
             # pydantic does not validate defaults, but the API server rejects a CRD with an invalid one.
-            validator = SchemaValidator(core_schema.definitions_schema(schema["schema"], list(self._core_definitions)))
-            validator.validate_json(json.dumps(self.encode_default(default)))
+            self._validated(schema, self.encode_default(default))
         except Exception:  # factories and validators are the user's code
             return schema
         return {**{key: value for key, value in schema.items() if key != "default_factory"}, "default": default}

@@ -20,6 +20,7 @@ import pydantic
 from pydantic_core import SchemaError
 
 from opkit.cluster.body import clone
+from opkit.cluster.secret_errors import SecretText
 from opkit.errors import describe
 
 SECRETS = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)
@@ -152,9 +153,9 @@ def revealed(secret: Any) -> Any:
     """Return the value of a secret as decoded JSON. Raises `ValueError` for bytes that are not UTF-8."""
     value = secret.get_secret_value()
     if not isinstance(value, bytes):
-        return value if isinstance(value, str) else written(Any, value)
+        return SecretText(value) if isinstance(value, str) else written(Any, value)
     with contextlib.suppress(UnicodeDecodeError):  # which contains the value
-        return value.decode()
+        return SecretText(value.decode())
     raise ValueError("a SecretBytes value is not UTF-8, so JSON cannot hold it; encode it with base64 first")
 
 

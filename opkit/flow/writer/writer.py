@@ -21,6 +21,7 @@ from opkit.cluster.merging import would_change
 from opkit.cluster.protocol import Cluster, PatchType, Propagation
 from opkit.cluster.resource import Resource, ResourceSelector
 from opkit.cluster.retries import has_unknown_outcome, own_conflict
+from opkit.cluster.secret_errors import redact_marked
 from opkit.errors import ApiError, NotFound, not_leading
 from opkit.flow.informer.progress import version_number
 from opkit.flow.informer.store import EVERYONE, Origin
@@ -405,6 +406,7 @@ class Writer:
             result = "sent"
         except ApiError as error:
             is_rejected = not has_unknown_outcome(error)
+            redact_marked(error, write.body)
             raise
         except (TypeError, ValueError):  # could not be serialized
             is_rejected = True

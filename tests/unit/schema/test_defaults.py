@@ -2,6 +2,7 @@
 
 import dataclasses
 import datetime
+import enum
 import functools
 import itertools
 import os
@@ -17,6 +18,12 @@ from opkit.schema.structural import Structure
 
 PORTS = [80, 443]
 NUMBERS = itertools.count()
+IMAGE = "set by a startup handler"
+TOKEN = SecretStr("change-me")
+
+
+class Tier(enum.StrEnum):
+    GOLD = "gold"
 
 
 class Backup(BaseModel):
@@ -57,7 +64,7 @@ def schema_of(annotation, default):
         (list[Backup], lambda: [Backup(enabled=False)], [{"enabled": False, "days": [1]}]),
         (Backup, functools.partial(Backup, days=[]), {"enabled": True, "days": []}),
         (Limits, Limits, {"cpu": 1}),
-        (list[int], lambda: PORTS.copy(), [80, 443]),
+        (Tier, lambda: Tier.GOLD, "gold"),
         (set[str], lambda: {"b", "a"}, ["a", "b"]),
     ],
 )
@@ -76,6 +83,9 @@ def test_a_constant_factory_is_a_default(annotation, factory, default):
         (list[str], lambda: [socket.gethostname() for _ in range(1)]),
         (str, lambda: os.environ.get("IMAGE", "nginx")),
         (int, lambda: next(NUMBERS)),
+        (list[int], lambda: PORTS.copy()),
+        (str, lambda: IMAGE),
+        (str, lambda: TOKEN.get_secret_value()),
         (Stamped, Stamped),
         (int, lambda data: data["other"]),
         (int, lambda: 1 // 0),
@@ -93,6 +103,10 @@ def test_a_varying_or_invalid_factory_is_no_default(annotation, factory):
         (SecretBytes, SecretBytes(b"change-me")),
         (list[SecretStr], [SecretStr("change-me")]),
         (SecretStr, Field(default_factory=lambda: SecretStr("change-me"))),
+        (SecretStr, "change-me"),
+        (SecretStr | None, Field(default_factory=lambda: "change-me")),
+        (dict[str, SecretStr], {"a": "change-me"}),
+        (Login, {"password": "change-me"}),
         (Login, Login()),
         (Login, Field(default_factory=Login)),
     ],

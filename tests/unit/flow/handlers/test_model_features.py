@@ -134,3 +134,18 @@ def test_binary_secret_bytes_are_rejected_without_their_value(webapps):
     op.drain()
     error = op.calls()[0].error
     assert "base64" in str(error) and error.__context__ is None
+
+
+def test_a_secret_that_the_server_quotes_is_redacted(event_injector, caplog):
+    registry = opkit.Registry()
+
+    @opkit.reconcile("v1", "services", registry=registry)
+    async def reconcile(cluster):
+        meta = {"name": "child", "labels": {"token": pydantic.SecretStr("not a label!")}}
+        await cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta})
+
+    op = event_injector(registry)
+    service = op.add("services", "one", spec={"ports": [{"port": 80}]})
+    op.drain()
+    shown = str((op.calls("reconcile")[0].error, op.explain(service), op.list("events"), caplog.text))
+    assert "metadata.labels" in shown and "<redacted>" in shown and "not a label!" not in shown
