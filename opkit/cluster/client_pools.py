@@ -16,6 +16,7 @@ from opkit.cluster.credentials.connection_info import (
     tls_context,
     tls_server_name,
 )
+from opkit.cluster.credentials.urls import basic_auth, without_user
 from opkit.cluster.keepalive import KEEPALIVE_OPTIONS
 
 
@@ -46,33 +47,19 @@ def proxy_of(info: ConnectionInfo) -> str | None:
 
 def proxy_headers(info: ConnectionInfo) -> dict[str, str]:
     """Return the header that authenticates to the proxy, if its URL has a user name."""
-    user = _user_of(proxy_of(info) or "")
-    return urllib3.make_headers(proxy_basic_auth=user) if user else {}
+    basic = basic_auth(proxy_of(info) or "")
+    return {"proxy-authorization": basic} if basic else {}
 
 
 def request_headers(headers: Mapping[str, Any], info: ConnectionInfo) -> Any:
     """Return a request's headers with the operator's identity in place of any other. Names can repeat."""
     # urllib3 1 does not export this class.
     found = type(urllib3.HTTPResponse().headers)(headers)
-    if user := _user_of(info.server):
-        found.update(urllib3.make_headers(basic_auth=user))
+    if basic := basic_auth(info.server):
+        found["Authorization"] = basic
     identity = identity_headers(info)
     for name, _ in identity:
         found.discard(name)
     for name, value in identity:
-        found.add(name, value)
+        found.add(name, value.encode().decode("latin-1"))  # http.client encodes as Latin-1, and the server reads UTF-8
     return found
-
-
-def without_user(url: str) -> str:
-    """Return a URL without user, password and trailing slash. The libraries quote it in their errors."""
-    parts = urllib.parse.urlsplit(url)
-    return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path.rstrip('/')}"
-
-
-def _user_of(url: str) -> str | None:
-    """Return `USER:PASSWORD` if a URL has them."""
-    parts = urllib.parse.urlsplit(url)
-    if parts.username is None:
-        return None
-    return f"{urllib.parse.unquote(parts.username)}:{urllib.parse.unquote(parts.password or '')}"

@@ -16,6 +16,7 @@ from typing import Any, Protocol
 
 from opkit.cluster.client_writes import ClientWrite, parse_write
 from opkit.cluster.credentials.connection_info import ConnectionInfo, impersonation_headers, tls_server_name
+from opkit.cluster.credentials.urls import without_user
 from opkit.cluster.fence import Fence, is_write
 from opkit.cluster.secret_errors import is_secret_path, redacted_response
 from opkit.cluster.server_warnings import ServerWarnings
@@ -136,14 +137,14 @@ def _kubernetes(followed: _Followed, on_write: OnWrite) -> Any:
 
     info = followed.info
     configuration: Any = client.Configuration()
-    configuration.host = client_pools.without_user(info.server)
+    configuration.host = without_user(info.server)
     configuration.retries = _retries()
     # The rest of the configuration is for `kubernetes.stream`, which makes its own connections.
     configuration.verify_ssl = not info.insecure
     configuration.ssl_ca_cert = followed.authority
     configuration.tls_server_name = tls_server_name(info)
     proxy = client_pools.proxy_of(info)
-    configuration.proxy, configuration.no_proxy = proxy and client_pools.without_user(proxy), None
+    configuration.proxy, configuration.no_proxy = proxy and without_user(proxy), None
     configuration.proxy_headers = client_pools.proxy_headers(info) or None
 
     def show_token(shown: Any) -> None:
@@ -299,7 +300,7 @@ def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
         user["username"], user["password"] = info.username, info.password
     if followed.certificate and followed.key:
         user["client-certificate"], user["client-key"] = followed.certificate, followed.key
-    cluster: dict[str, Any] = {"server": client_pools.without_user(info.server)}
+    cluster: dict[str, Any] = {"server": without_user(info.server)}
     if info.insecure:
         cluster["insecure-skip-tls-verify"] = True
     elif followed.authority:

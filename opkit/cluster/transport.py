@@ -22,6 +22,7 @@ from aiohttp.http import HttpProcessingError, StreamWriter
 
 from opkit.cluster.answers import words
 from opkit.cluster.credentials.connection_info import ConnectionInfo, identity_headers, tls_server_name
+from opkit.cluster.credentials.urls import basic_auth, without_user
 from opkit.cluster.fence import Fence, is_write
 from opkit.cluster.keepalive import KEEPALIVE_OPTIONS
 from opkit.cluster.retries import ConnectFailed
@@ -56,6 +57,13 @@ class Transport:
         # Sent with each request, because aiohttp also sends a session's default headers to the proxy.
         self._headers = _headers(info) if provided is None else []
         self._server = _base_url(info.server, dict(self._headers)) if provided is None else info.server.rstrip("/")
+        # aiohttp would encode the password of the proxy's URL as Latin-1.
+        self._tunnel_headers: dict[str, str] | None = None
+        if provided is None and (proxy_auth := basic_auth(info.proxy_url or "")):
+            if tls is None:
+                self._headers.append(("Proxy-Authorization", proxy_auth))
+            else:
+                self._tunnel_headers = {"Proxy-Authorization": proxy_auth}
         self._server_name = tls_server_name(info)
         self._connect_timeout = connect_timeout
         self._fence = fence
@@ -102,6 +110,7 @@ class Transport:
                 # A list, because impersonation repeats header names.
                 headers=[*(one for one in self._headers if one[0] not in headers), *headers.items()],
                 server_hostname=self._server_name,
+                proxy_headers=self._tunnel_headers,
                 timeout=_timeout(total, self._connect_timeout, read_timeout),
                 allow_redirects=self._allow_redirects,
                 raise_for_status=False,
@@ -262,7 +271,7 @@ def _new_session(info: ConnectionInfo, tls: ssl.SSLContext | None) -> aiohttp.Cl
         connector=aiohttp.TCPConnector(limit=0, ssl=tls or True, socket_factory=_keepalive_socket),
         cookie_jar=aiohttp.DummyCookieJar(),
         response_class=_AbortingResponse,
-        proxy=info.proxy_url or None,
+        proxy=without_user(info.proxy_url) if info.proxy_url else None,
         trust_env=info.trust_env,
         max_headers=_MAX_HEADERS,
         max_field_size=_MAX_HEADER_BYTES,

@@ -4,9 +4,12 @@ import asyncio
 import base64
 import contextlib
 import datetime
+import http.server
 import ipaddress
 import json
+import select
 import socket
+import threading
 import types
 
 import kopf
@@ -151,13 +154,13 @@ def test_verification_stays_on(connect, fault):
 
 
 def test_impersonation_headers_are_sent(connect):
-    user = {"token": "t", "as": "ops", "as-uid": "7", "as-groups": ["a", "b"], "as-user-extra": {"x.io/k": ["1", "2"]}}
+    user = {"token": "t", "as": "ops", "as-uid": "7", "as-groups": ["a", "ü€"], "as-user-extra": {"x.io/k": ["1", "2"]}}
     headers = connect(user=user)
     assert [(name.lower(), value) for name, value in headers.items() if name.lower().startswith("impersonate")] == [
         ("impersonate-user", "ops"),
         ("impersonate-uid", "7"),
         ("impersonate-group", "a"),
-        ("impersonate-group", "b"),
+        ("impersonate-group", "ü€"),
         ("impersonate-extra-x.io%2fk", "1"),
         ("impersonate-extra-x.io%2fk", "2"),
     ]
@@ -190,11 +193,37 @@ def test_proxy_variables_are_ignored_by_default(connect, monkeypatch):
     assert connect()
 
 
+PROXY_USER, PROXY_AUTHORIZATION = "//u:p%40%E2%82%AC@", "Basic dTpwQOKCrA=="
+
+
 def test_the_proxy_of_the_kubeconfig_gets_its_password(connect):
     headers = connect(
-        cluster=lambda server: {"server": "http://127.0.0.1:1", "proxy-url": server.url.replace("//", "//u:p%40@")}
+        cluster=lambda server: {"server": "http://127.0.0.1:1", "proxy-url": server.url.replace("//", PROXY_USER)}
     )
-    assert (headers["Host"], headers["Proxy-Authorization"]) == ("127.0.0.1:1", "Basic dTpwQA==")
+    assert (headers["Host"], headers["Proxy-Authorization"]) == ("127.0.0.1:1", PROXY_AUTHORIZATION)
+
+
+def test_a_tunnel_keeps_the_credentials_of_proxy_and_server_apart(connect):
+    heads = []
+
+    class Tunnel(http.server.BaseHTTPRequestHandler):
+        def do_CONNECT(self):
+            heads.append(self.headers)
+            with socket.create_connection(("127.0.0.1", int(self.path.rpartition(":")[2]))) as upstream:
+                self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+                peers = {self.connection: upstream, upstream: self.connection}
+                with contextlib.suppress(OSError):
+                    while data := (ready := select.select(peers, [], [])[0][0]).recv(65536):
+                        peers[ready].sendall(data)
+
+    authority = certificate("kubernetes")
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Tunnel) as proxy:
+        threading.Thread(target=proxy.handle_request, daemon=True).start()
+        url = f"http:{PROXY_USER}127.0.0.1:{proxy.server_port}"
+        cluster = {**trusting(authority.pem), "proxy-url": url, "tls-server-name": "api.internal"}
+        headers = connect(certificate("api", authority, x509.DNSName("api.internal")), cluster)
+    assert (heads[0]["Proxy-Authorization"], heads[0]["Authorization"]) == (PROXY_AUTHORIZATION, None)
+    assert "Proxy-Authorization" not in headers and headers["Authorization"] == "Bearer secret"
 
 
 def test_connections_use_tcp_keepalive(connect, monkeypatch):

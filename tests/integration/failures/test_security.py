@@ -302,7 +302,7 @@ def test_the_state_is_readable_by_its_owner_only(tmp_path, open_umask):
     assert mode(path) == 0o600
 
 
-def test_key_files_for_other_clients_are_readable_by_their_owner_only(open_umask, monkeypatch):
+def test_key_files_for_other_clients_are_readable_by_their_owner_only(open_umask, monkeypatch, write_pair, tmp_path):
     """pykube and kubernetes want certificates and keys as files."""
     written = []
     real = tempfile.mkstemp
@@ -313,7 +313,8 @@ def test_key_files_for_other_clients_are_readable_by_their_owner_only(open_umask
         return handle, name
 
     monkeypatch.setattr(tempfile, "mkstemp", mkstemp)
-    info = kopf.ConnectionInfo(server="https://127.0.0.1:1", certificate_data="Yw==", private_key_data="aw==")
+    certificate, key = write_pair(tmp_path), (tmp_path / "tls.key").read_text()
+    info = kopf.ConnectionInfo(server="https://127.0.0.1:1", certificate_data=certificate, private_key_data=key)
     clients.make_client("kubernetes", types.SimpleNamespace(current=lambda: info))
     assert len(written) == 2
     assert all(mode(name) == 0o600 for name in written if os.path.exists(name))
