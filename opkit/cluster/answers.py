@@ -10,6 +10,7 @@ import email.utils
 import json
 from collections.abc import Mapping
 
+from opkit.cluster.decoding import TooDeep
 from opkit.errors import ApiError, Unreachable, is_not_leading
 
 # Characters of a refusal that is no Status: proxies send whole pages.
@@ -59,4 +60,6 @@ def unreadable(error: Exception, request: str) -> ApiError:
     """The error for an answer that was cut off (`OSError`), or that can't be decoded (`ValueError`)."""
     if isinstance(error, OSError):
         return Unreachable(f"the response was cut off: {words(error)}")
+    if isinstance(error, TooDeep):
+        return ApiError(f"{request} succeeded, but the object is nested too deeply to decode", status=502)
     return ApiError(f"the response to {request} is not JSON", status=502)

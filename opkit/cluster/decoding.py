@@ -15,6 +15,10 @@ from typing import Any
 Decode = Callable[[bytes], Any]
 
 
+class TooDeep(ValueError):
+    """Report JSON that is nested more deeply than Python can decode."""
+
+
 def _decoder() -> Decode:
     try:
         import orjson
@@ -44,7 +48,7 @@ def fallback(fast: Decode) -> Decode:
             except ValueError:
                 return json.loads(text)
         except RecursionError:
-            raise ValueError("the JSON is nested too deeply") from None
+            raise TooDeep from None
 
     return decode
 

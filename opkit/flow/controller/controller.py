@@ -35,7 +35,7 @@ from opkit.flow.reconcile.failures import Failures
 from opkit.flow.reconcile.finalizers import Finalizers
 from opkit.flow.reconcile.foreign_finalizers import attached_by
 from opkit.flow.reconcile.policy import Policy, logger
-from opkit.flow.reconcile.reconciler import Reconciler, Steps
+from opkit.flow.reconcile.reconciler import Reconciler, Steps, undecodable
 from opkit.flow.reconcile.results import Results
 from opkit.flow.workqueue.queue import Added
 from opkit.flow.workqueue.requests import RESYNC_ONLY, Request
@@ -331,7 +331,10 @@ class Controller:
             self.sieve.seen(request.key)
         lead = self._runtime.lead
         turn = lead.turn
-        report = await self._reconciler.run(request)
+        try:
+            report = await self._reconciler.run(request)
+        except RecursionError:
+            report = undecodable("it is nested too deeply")
         if lead.is_elected and not lead.is_held_since(turn):
             raise asyncio.CancelledError  # nothing of it can be written, and what has failed did so for that reason
         again = await self.results.settle(request, report)

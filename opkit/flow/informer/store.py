@@ -99,6 +99,8 @@ class Store:
         self._born: dict[str, tuple[str, Origin | None]] = {}
         self._writing: dict[_Name, list[tuple[Scope, EventType | str, Raw]]] = {}
         self._writers: dict[_Name, int] = {}
+        self.outdated: dict[str, str] = {}
+        """By UID: why the newest state of a cached object could not be stored."""
 
     # Reading.
 
@@ -211,6 +213,8 @@ class Store:
         if not self._keep_managed_fields:
             meta.pop("managedFields", None)
         uid = meta.get("uid") or identity(raw)  # the path of every event: a call less
+        if self.outdated:
+            self.outdated.pop(uid, None)
         if type_ == "LISTED":
             self._listing.setdefault(scope, set()).add(uid)
         if name in self._writing:
@@ -234,6 +238,8 @@ class Store:
             logger.warning("Skipping %s, which can't be decoded: %s.", describe(raw), reason)
         else:
             logger.warning("Skipping an invalid object: %s", describe(raw))
+        if uid in self._seen:
+            self.outdated[uid] = reason or "its labels are not a map"
         if type_ == "LISTED" and (uid in self._seen or name in self._writing):
             self._listing.setdefault(scope, set()).add(uid)
 
@@ -302,6 +308,7 @@ class Store:
         """Forget an object; its newest body."""
         raw = self._seen.pop(uid)
         own = self._own.pop(uid, None)
+        self.outdated.pop(uid, None)
         meta = raw["metadata"]
         name = (meta.get("namespace"), meta["name"])
         self._uids.pop(name, None)

@@ -122,6 +122,9 @@ class Reconciler:
         raw = self._store.get(request.key)
         if raw is None:
             return skipped("the object is gone")
+        if (reason := self._store.outdated.get(request.key)) is not None:
+            # The cached state may lack a new spec or the start of a deletion.
+            return undecodable(reason)
         if not self._view.matches_all and not self._view.matches(raw):
             return skipped("the selector does not match any more")
         if raw["metadata"].get("deletionTimestamp"):
@@ -308,6 +311,11 @@ def _report_of(returned: Any, handler: Handler) -> Report:
 
 def _failed(error: BaseException, why: str) -> Report:
     return Report(Outcome.FAILURE, why=why, error=error)
+
+
+def undecodable(reason: str) -> Report:
+    """Return the report of a run whose object can't be used."""
+    return _refused("reading the object", ApiError(f"{reason}; edit the object", status=422, reason="Undecodable"))
 
 
 def _refused(what: str, error: ApiError) -> Report:

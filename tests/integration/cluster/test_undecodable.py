@@ -44,13 +44,14 @@ def listed(*items):
     return raw(b'{"metadata":{"resourceVersion":"10"},"items":[%s]}' % b",".join(items))
 
 
-def run(lists, watches):
+def run(lists, watches, requeue_after=None):
     """Run an operator until it has reconciled the object `last`. Return its calls, and the number of lists."""
     registry, calls = opkit.Registry(), []
 
     @opkit.reconcile("v1", "configmaps", registry=registry)
     async def reconcile(name, body):
         calls.append(name)
+        return opkit.success(requeue_after=requeue_after if name != "last" else None)
 
     @opkit.filter.update("v1", "configmaps", registry=registry)
     def has_changed(old, new):
@@ -102,6 +103,12 @@ def test_it_is_not_deleted_by_a_relist_and_is_reconciled_once_it_is_fixed(bad):
     lists = [listed(item("one", 1)), listed(item("one", 2, bad))]
     watches = [stream(pause(0.2), EXPIRED), stream(pause(0.2), line("MODIFIED", "one", 11, b"1"), *LAST)]
     assert run(lists, watches) == (["one", "one", "last"], 2)
+
+
+def test_its_outdated_state_is_not_reconciled(bad, caplog):
+    watches = [stream(pause(0.2), line("MODIFIED", "one", 11, bad), pause(1.5), *LAST)]
+    assert run([listed(item("one", 1))], watches, requeue_after=1) == (["one", "last"], 1)
+    assert "422 Undecodable: it " in caplog.text
 
 
 def test_its_deletion_is_handled(bad):

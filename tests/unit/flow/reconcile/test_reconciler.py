@@ -42,7 +42,8 @@ def reconcile(loop):
                     raw=raw, resource=None, controller="c", number=1, attempt=1
                 )),
                 steps=Steps(one(name="handler", typed=()), None, None, "manager", auto_attach=False),
-                store=one(get=lambda uid: raw), view=one(matches_all=False, matches=lambda raw: matches),
+                store=one(get=lambda uid: raw, outdated={}),
+                view=one(matches_all=False, matches=lambda raw: matches),
                 sieve=None, finalizers=None, results=None, interrupts=one(is_cancelling=lambda uid: interrupted),
                 invoker=one(call=lambda *_: call()), observer=Observer(),
                 meter=ControllerMeter("c", "handler"), clock=LoopClock(),
