@@ -64,12 +64,12 @@ class Phase(enum.StrEnum):
     """Where an operator is between its start and its end."""
 
     STARTING = "starting"
-    """Startup handlers run, or it logs in."""
+    """Startup handlers or the login are running, or no replica leads yet."""
     LISTING = "listing"
     """What there is to serve is not completely known yet."""
     READY = "ready"
     CUT_OFF = "cut off"
-    """The shared queue or the Leases can't be used. Changes are kept in memory until they can."""
+    """The shared queue or the Leases can't be used, or a watch is denied."""
     STANDBY = "standby"
     """Everything is known, and another replica leads."""
     STOPPING = "stopping"
@@ -98,6 +98,8 @@ def readiness(operator: Operator) -> Readiness:
     if missing := [str(stream.scope) for stream in operator.streams() if not stream.listed]:
         more = f" and {len(missing) - _NAMED} more" if len(missing) > _NAMED else ""
         return Readiness(Phase.LISTING, f"not listed yet: {', '.join(missing[:_NAMED])}{more}")
+    if denied := [str(stream.scope) for stream in operator.streams() if stream.is_denied]:
+        return Readiness(Phase.CUT_OFF, f"the API server denies watching {denied[0]}; the log has the fix")
     if (exchange := operator.exchange) is not None and exchange.error:
         return Readiness(Phase.CUT_OFF, f"the shared queue can't be used: {exchange.error}")
     leadership = operator.leadership()
@@ -108,6 +110,9 @@ def readiness(operator: Operator) -> Readiness:
         return Readiness(Phase.READY, does)
     if leadership.state is State.SUSPECT:
         return Readiness(Phase.STANDBY, "everything is listed, and nothing runs, since the Lease can't be renewed")
+    if leadership.mode is LeaderElectionMode.SINGLE and not leadership.holder:
+        # Only the first write shows whether the Lease can be taken. A rollout must not continue before that.
+        return Readiness(Phase.STARTING, "everything is listed, and no replica holds the Lease yet")
     if leadership.holder:
         return Readiness(Phase.STANDBY, f"everything is listed, and another replica leads ({leadership.holder})")
     return Readiness(Phase.STANDBY, "everything is listed, and this replica is waiting to become the leader")

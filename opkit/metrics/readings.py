@@ -158,7 +158,9 @@ def _streams(operator: Operator) -> Iterator[_Reading]:
         # Without any, as after the definition is gone, nobody is silent.
         silence = max((operator.clock.now() - stream.last_sign for stream in streams), default=0.0)
         yield "opkit_stream_silence_seconds", (name,), silence
-        yield "opkit_streams_failing", (name,), sum(stream.failures > 0 for stream in streams)
+        # The count of failures is reset only when a healthy watch ends.
+        down = [one for one in streams if one.failures and (one.pausing or one.problem is not None)]
+        yield "opkit_streams_failing", (name,), len(down)
         yield "opkit_stream_lists_total", (name,), meter.lists
         for reason, count in meter.failures.items():
             yield "opkit_stream_failures_total", (name, reason), count

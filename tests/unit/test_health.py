@@ -139,6 +139,32 @@ def test_an_api_server_outage_does_not_fail_liveness(registry):
     assert status == 200 and "failed attempts" in body["checks"]["stream of configmaps.v1"]["detail"]
 
 
+def test_a_revoked_permission_fails_readiness_until_it_is_granted(registry):
+    with FakeEventInjector(registry) as op:
+        op.drain()
+        op.fail("watch", "configmaps").times(5, status=403)
+        op.watch("configmaps").disconnect()
+        op.advance(5)
+        assert "denies watching configmaps.v1" in readiness(op._process.operator).reason
+        assert op.metric("opkit_streams_failing") == 1
+        op.advance(200)
+        op.add("configmaps", "one")
+        op.drain()
+        assert readiness(op._process.operator).is_ready and op.metric("opkit_streams_failing") == 0
+
+
+@pytest.mark.parametrize("error", [SystemExit, asyncio.CancelledError])
+def test_a_probe_cannot_end_the_operator(registry, error):
+    @opkit.probe(registry=registry)
+    async def value():
+        raise error
+
+    with FakeEventInjector(registry) as op:
+        op.drain()
+        status, body = healthz(op)
+    assert status == 200 and error.__name__ in body["probes"]["value"]
+
+
 class Limits(pydantic.BaseModel):
     until: datetime.date
 
@@ -195,6 +221,9 @@ def elected(mode, namespace="default"):
 @pytest.mark.parametrize("mode", ["single", "scoped"])
 def test_a_missing_lease_namespace_fails_readiness_until_it_is_created(registry, replicas, caplog, mode):
     group = replicas(registry, n=1, settings=elected(mode, "not-created"))
+    for _ in range(20):
+        group.advance(1)
+        assert not readiness(group[0].operator).is_ready
     for _ in range(20):
         group.advance(20)
         now = readiness(group[0].operator)

@@ -80,7 +80,7 @@ class Probes:
     async def _call(self, name: str, handler: Handler) -> Any:
         try:
             return await self._invoker.call(handler, Source(f"probe {name}", **self._arguments))
-        except Exception as error:
+        except (Exception, SystemExit, asyncio.CancelledError) as error:  # nothing waits for a cancelled call
             return describe(error)
 
     def cancel(self) -> None:

@@ -64,6 +64,8 @@ class StreamStatistics:
     watches: int
     shards: Literal["server", "client"] | None = None
     """Who leaves out what other replicas have; `None`: nobody does, or nobody knows yet."""
+    is_denied: bool = False
+    """Whether the server rejects the credentials, or a permission is missing."""
 
 
 class Stream:
@@ -175,7 +177,9 @@ class Stream:
         # The version of the list comes as a bookmark right after it, before the watch is even asked for.
         alive = bool(batch) and not self._just_listed and batch[-1][0] != "LISTED"
         self._just_listed = False
-        if alive:
+        # Acceptance ends a 401, 403 or 404. Other failures can also come as an event, and need more proof.
+        is_accepted = not batch and not self._is_list_incomplete
+        if alive or (is_accepted and self._reported in _ADVICE):
             self._report_recovery()
         return alive
 
@@ -246,6 +250,7 @@ class Stream:
             lists=self._lists,
             watches=self._watches,
             shards=self._shards,
+            is_denied=self._reported in (401, 403),
         )
 
 

@@ -396,3 +396,8 @@ def test_a_version_that_the_server_has_not_come_to_leads_to_a_list(play):
     too_large = ApiError.of(504, "Timeout", "Too large resource version: 5000, current: 100")
     cluster = play([*listing("5000"), Lasts(60)], [too_large], [*listing("100"), FOR_EVER])
     assert cluster.versions() == [None, "5000", None]
+
+
+@pytest.mark.parametrize(("then", "is_denied"), [([ApiError.of(403)], True), ([(), FOR_EVER], False)])
+def test_an_accepted_watch_ends_a_denial_without_any_event(play, then, is_denied):
+    assert play([*listing("5"), ApiError.of(403)], then, until=100).stream.statistics().is_denied is is_denied
