@@ -92,7 +92,7 @@ class Connections:
         except (TypeError, ValueError):  # its text may have a part of the password
             raise BacklogError(
                 "the queue's URL can't be read: it is redis://user:password@host:6379/0, with %40 for an @ in the "
-                "password"
+                "password, rediss:// for TLS, and only redis-py's options in the query"
             ) from None
         self._client = self._clients[0]
         options = self._client.connection_pool.connection_kwargs

@@ -24,6 +24,7 @@ from opkit.generate.kinds import Kinds, kinds_in_files
 from opkit.generate.opkit_source import OpkitSource
 from opkit.loading import checked_plan, load
 from opkit.loading.source_files import handlers_here
+from opkit.operator_name import lease_name
 from opkit.plan.plan import Plan
 from opkit.plan.resource_names import singular_of
 
@@ -69,6 +70,8 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
             plan = checked_plan(load(places, modules))
             source = Source.of(places, modules)
             name = _checked("--name", name or _name_of(plan))
+            if lease is not None and lease_name(lease) != lease:
+                raise click.UsageError(f"--lease {lease!r} is not a valid name: use lowercase letters, digits, - and .")
             installation = Installation(
                 name=name,
                 namespace=_checked("--namespace", namespace or f"{name}-system"),
@@ -77,7 +80,7 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
                 served=served,
                 election=LeaderElectionMode(mode or LeaderElectionMode.NONE),
                 lease=lease,
-                lease_namespace=lease_namespace,
+                lease_namespace=lease_namespace and _checked("--lease-namespace", lease_namespace),
                 metrics_tls=metrics_tls,
                 is_namespace_named=bool(namespace),
                 create_namespace=not no_create_namespace,

@@ -20,7 +20,7 @@ class Placeholder(dict[str, Any]):
         """Return the placeholder for `parent[key]`."""
         found = _PENDING.get((id(parent), key))
         if not isinstance(found, cls) or found:
-            _register_with_yaml()
+            dump_as_dict(Placeholder)
             found = _PENDING[id(parent), key] = cls()
             found._place = parent, key
         return found
@@ -56,10 +56,10 @@ class Placeholder(dict[str, Any]):
 
 
 @functools.cache
-def _register_with_yaml() -> None:
-    """Make PyYAML dump placeholders as plain maps: it looks up the exact type."""
+def dump_as_dict(cls: type[dict[str, Any]]) -> None:
+    """Make PyYAML dump a subclass of dict as a plain map: it looks up the exact type."""
     import yaml
     from yaml.representer import Representer, SafeRepresenter
 
     for dumper in (SafeRepresenter, Representer, yaml.SafeDumper, yaml.Dumper):
-        dumper.yaml_representers[Placeholder] = dumper.yaml_representers[dict]
+        dumper.yaml_representers[cls] = dumper.yaml_representers[dict]

@@ -181,8 +181,8 @@ def filter_problems(part: FunctionFilter) -> list[str]:
     call = {FilterKind.UPDATE: "(new, old)", FilterKind.DELETE: "(body) or (body, final_state_unknown)"}.get(
         part.kind, "(body)"
     )
-    if is_async(function) or _form(function):
-        what = "async" if is_async(function) else _form(function)
+    if wraps_async(function) or _form(function):
+        what = "async" if wraps_async(function) else _form(function)
         return [f"the filter {name} is {what}; filters must be synchronous functions"]
     try:
         signature = inspect.signature(function)

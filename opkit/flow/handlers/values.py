@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import Any, Protocol
 
 from opkit.cluster.body import clone, map_at
+from opkit.cluster.placeholder import dump_as_dict
 from opkit.schema.objects import Object, is_model
 
 
@@ -41,9 +42,17 @@ class PatchMeta(dict[str, Any]):
     def labels(self) -> dict[str, str | None]:
         return map_at(self, "labels")
 
+    @labels.setter
+    def labels(self, value: dict[str, str | None]) -> None:
+        self["labels"] = value
+
     @property
     def annotations(self) -> dict[str, str | None]:
         return map_at(self, "annotations")
+
+    @annotations.setter
+    def annotations(self, value: dict[str, str | None]) -> None:
+        self["annotations"] = value
 
 
 class Patch(dict[str, Any]):
@@ -129,6 +138,7 @@ class Patch(dict[str, Any]):
     def metadata(self) -> PatchMeta:
         branch = self.get("metadata")
         if not isinstance(branch, PatchMeta):
+            dump_as_dict(PatchMeta)
             branch = self["metadata"] = PatchMeta(branch or {})
         return branch
 

@@ -116,10 +116,13 @@ class Garbage:
         return dependent.kind.namespaced or not kind.namespaced
 
     def _owner(self, dependent: Record, reference: Raw) -> Raw | None:
-        """Return the metadata of an owner. One in another namespace counts as absent."""
+        """Return the metadata of an owner. One in another namespace, or of another name or kind, counts as absent."""
         place = self._ownership.place_of(str(reference.get("uid")))
         found = self._find(place) if place is not None and place[1] in ("", dependent.namespace) else None
-        return None if found is None else found[1].body()["metadata"]
+        if found is None or (found[0].kind.kind, found[1].name) != (reference.get("kind"), reference.get("name")):
+            return None
+        meta: Raw = found[1].body()["metadata"]
+        return meta
 
     def _serve_finalizers(self, endpoint: Endpoint, record: Record, meta: Raw) -> None:
         finalizers = meta.get("finalizers") or []

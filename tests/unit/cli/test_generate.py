@@ -462,3 +462,9 @@ def test_a_file_in_the_place_of_a_folder(opkit_command, write, folder, out):
     result = opkit_command("generate", "crd", "--out", out)
     assert result.exit_code == 2
     assert result.stderr == f"Error: --out names a folder; for one file, write `opkit generate ... > {out}`\n"
+
+
+@pytest.mark.parametrize("options", [("--lease", "Bad_"), ("--lease", "good", "--lease-namespace", "Bad_")])
+def test_an_invalid_lease_is_rejected(generate, options):
+    result = generate(*options)
+    assert result.exit_code != 0 and "Bad_" in result.stderr

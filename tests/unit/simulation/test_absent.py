@@ -38,7 +38,7 @@ def cluster(store, clock):
 
 
 def pods(cluster):
-    """Pods are never scheduled and never run: they stay `Pending`."""
+    """Pods are never scheduled and never run: they stay `Pending`. Deleting or evicting one has no grace period."""
     pod = cluster.create("Pod", "a", spec=POD)
     assert pod["status"]["phase"] == "Pending" and "nodeName" not in pod["spec"]
 

@@ -175,3 +175,20 @@ def test_replicas_record_the_same_rbac_usage_as_the_injector(event_injector, rep
 
     monkeypatch.setattr(REQUESTS, "is_on", True)
     assert usage(replicas) == usage(event_injector) >= {("", "secrets", "patch")}
+
+
+@pytest.mark.parametrize(("wrong", "stays"), [({}, True), ({"name": "other"}, False), ({"kind": "Secret"}, False)])
+def test_an_owner_reference_must_match_by_name_and_kind_too(event_injector, wrong, stays):
+    registry = opkit.Registry()
+
+    @opkit.reconcile("v1", "configmaps", registry=registry)
+    async def reconcile(body, cluster):
+        owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": body.name, "uid": body.uid, **wrong}
+        await cluster.apply(
+            {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a", "ownerReferences": [owner]}}
+        )
+
+    op = event_injector(registry)
+    op.add("configmaps", "owner")
+    op.drain()
+    assert op.exists(("secrets", "a")) is stays

@@ -190,3 +190,18 @@ def test_kopf_can_tell_that_a_callable_login_object_is_async():
     bound = protect_bound(functools.partial(Login(), server="mine"))
     assert inspect.iscoroutinefunction(inspect.unwrap(bound))
     assert asyncio.run(bound(server="kopf's")) == "mine"
+
+
+def test_a_decorated_async_condition_is_rejected():
+    registry = opkit.Registry()
+
+    async def is_wanted(body):
+        return False
+
+    @opkit.reconcile(
+        "v1", "configmaps", when=functools.wraps(is_wanted)(lambda body: is_wanted(body)), registry=registry
+    )
+    def reconcile(): ...
+
+    with pytest.raises(opkit.RegistrationError, match="is_wanted is async"):
+        opkit.Operator(registry=registry)

@@ -6,6 +6,7 @@ import itertools
 
 import kopf
 import pytest
+import yaml
 
 import opkit
 from opkit import Settings, Trigger
@@ -701,3 +702,10 @@ def test_removing_the_last_label_is_not_reported_as_a_dropped_field(event_inject
     one = op.add("configmaps", "one", labels={"only": "label"})
     op.settle()
     assert op.get(one).labels == {} and "drops" not in caplog.text
+
+
+def test_the_metadata_of_a_patch_acts_as_a_dict():
+    patch = opkit.Patch()
+    patch.metadata.labels |= {"a": "b"}
+    patch.metadata.annotations = {"c": "d"}
+    assert yaml.safe_load(yaml.safe_dump(patch.metadata)) == {"labels": {"a": "b"}, "annotations": {"c": "d"}}
