@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextlib
+import dataclasses
 from typing import Any
 
 import kopf
@@ -61,7 +62,9 @@ async def main() -> None:
     # The login is opkit's, from the same kubeconfig; the stream below is kopf's own, which looks for it in this place.
     cluster = RemoteCluster()
     await cluster.open()
-    vault = credentials.Vault({"opkit": kopf.ConnectionInfo(**vars(cluster.credentials().current()))})
+    login = vars(cluster.credentials().current())
+    info = kopf.ConnectionInfo(**{field.name: login[field.name] for field in dataclasses.fields(kopf.ConnectionInfo)})
+    vault = credentials.Vault({"opkit": info})
     auth.vault_var.set(vault)
     operator = Operator()
     await asyncio.gather(operator.watch(), *(operator.work() for _ in range(4)))

@@ -22,12 +22,12 @@ from opkit.flow.controller.served_resource import ServedResource
 from opkit.flow.handlers.runtime import Runtime
 from opkit.flow.leadership.lead import Lead
 from opkit.flow.leadership.leadership import Leadership
-from opkit.lease.map import Member
 from opkit.lease.state import State
 
 if TYPE_CHECKING:
     from opkit.flow.assembly.sharing import Sharing
     from opkit.lease.elector import Standing
+    from opkit.lease.map import Member
 
 logger = logging.getLogger("opkit.lease")
 
@@ -143,6 +143,8 @@ class Leading:
         if standing is None:
             return None
         if self.sharing is None:
+            from opkit.lease.map import Member  # most operators have no election, and never load it
+
             return Member(standing.holder) if standing.holder else None
         if standing.ring is None:
             return None

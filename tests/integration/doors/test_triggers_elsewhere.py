@@ -17,6 +17,7 @@ class Replica:
 
     is_ready = True
     exchange = None
+    settings = opkit.Settings()
 
     def __init__(self, has_it, owner=None):
         self.has_it = has_it
