@@ -69,7 +69,7 @@ class Phase(enum.StrEnum):
     """What there is to serve is not completely known yet."""
     READY = "ready"
     CUT_OFF = "cut off"
-    """The shared queue or the Leases can't be used, or a watch is denied."""
+    """The shared queue or the Leases can't be used, or every watch is denied."""
     STANDBY = "standby"
     """Everything is known, and another replica leads."""
     STOPPING = "stopping"
@@ -98,8 +98,9 @@ def readiness(operator: Operator) -> Readiness:
     if missing := [str(stream.scope) for stream in operator.streams() if not stream.listed]:
         more = f" and {len(missing) - _NAMED} more" if len(missing) > _NAMED else ""
         return Readiness(Phase.LISTING, f"not listed yet: {', '.join(missing[:_NAMED])}{more}")
-    if denied := [str(stream.scope) for stream in operator.streams() if stream.is_denied]:
-        return Readiness(Phase.CUT_OFF, f"the API server denies watching {denied[0]}; the log has the fix")
+    # While one watch works, so does a part of the operator.
+    if (streams := operator.streams()) and all(stream.is_denied for stream in streams):
+        return Readiness(Phase.CUT_OFF, "the API server denies every watch; the log has the fix")
     if (exchange := operator.exchange) is not None and exchange.error:
         return Readiness(Phase.CUT_OFF, f"the shared queue can't be used: {exchange.error}")
     leadership = operator.leadership()

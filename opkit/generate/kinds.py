@@ -31,6 +31,7 @@ _MORE_CLUSTER_SCOPED = {
     "metrics.k8s.io": "nodes",
     "networking.k8s.io": "ipaddresses servicecidrs",
     "node.k8s.io": "runtimeclasses",
+    "policy": "podsecuritypolicies",
     "resource.k8s.io": "deviceclasses devicetaintrules resourcepoolstatusrequests resourceslices",
     "storage.k8s.io": "csidrivers csinodes volumeattachments volumeattributesclasses",
     "storagemigration.k8s.io": "storageversionmigrations",

@@ -7,10 +7,14 @@ import time
 import urllib.request
 from pathlib import Path
 
+import pytest
+from packaging.version import Version
+
 from opkit.testing.kube import KubeServer
+from tests.e2e.conftest import kubectl_on_path  # noqa: F401
 from tests.e2e.kube.audit import Audit
 from tests.e2e.kube.installation import SAMPLES, Installed, Site
-from tests.e2e.requirements import assets
+from tests.e2e.requirements import assets, kube_version
 from tests.support.client import eventually
 
 IDLE = 15 * 60
@@ -24,6 +28,8 @@ def resident_bytes(pid):
 
 
 def test_an_idle_operator_stays_live_and_quiet_and_does_not_grow(tmp_path):
+    if Version(kube_version()) < Version("1.25"):
+        pytest.skip(f"the sample's CRD needs kube-apiserver 1.25 or newer, found {kube_version()}")
     audit, log = Audit(tmp_path), tmp_path / "log"
     with KubeServer(assets(), options=audit.options) as server:
         site = Site(server, audit)

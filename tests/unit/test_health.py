@@ -145,7 +145,7 @@ def test_a_revoked_permission_fails_readiness_until_it_is_granted(registry):
         op.fail("watch", "configmaps").times(5, status=403)
         op.watch("configmaps").disconnect()
         op.advance(5)
-        assert "denies watching configmaps.v1" in readiness(op._process.operator).reason
+        assert "denies every watch" in readiness(op._process.operator).reason
         assert op.metric("opkit_streams_failing") == 1
         op.advance(200)
         op.add("configmaps", "one")

@@ -241,7 +241,7 @@ def test_refusals_say_what_to_do(tmp_path):
         "redis://:secret@127.0.0.1:{port}": r"refuses the queue: .* as in redis://user:password@host$",
         "valkey://127.0.0.1:{port}": r"refuses the queue: .* as in redis://user:password@host$",
         "redis://secret@127.0.0.1:{port}": r"refuses the queue: .* as in redis://user:password@host$",
-        "redis://:sec@/ret@127.0.0.1:{port}": r"^the queue's URL can't be read: .* %40 for an @ in the password$",
+        "redis://:sec@/ret@127.0.0.1:{port}": r"^the queue's URL can't be read: .* %40 for an @ in the password, ",
         "redis://:right@127.0.0.1:{port}/99": r"refuses the queue: DB index is out of range$",
     }
 
