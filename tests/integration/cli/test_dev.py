@@ -109,7 +109,13 @@ class Greeting:
         self._api = Api(config["clusters"][0]["cluster"]["server"], config["users"][0]["user"]["token"])
 
     def says(self, text):
-        eventually(lambda: ((self._api.get(self.PATH).body or {}).get("status") or {}).get("text") == text, 60)
+
+        def has_text():
+            # Until the CRD is served, the response is a 404 in plain text.
+            response = self._api.get(self.PATH)
+            return response.status == 200 and (response.body.get("status") or {}).get("text") == text
+
+        eventually(has_text, 60)
 
     def rename(self, name):
         self._api.patch(self.PATH, {"spec": {"name": name}}).ok(200)
