@@ -184,7 +184,10 @@ class Sieve:
         for filter_, bodies in questions:
             if filter_ is None:
                 continue
-            arguments: list[object] = [Body.of(raw) for raw in bodies]
+            try:
+                arguments: list[object] = [Body.of(raw) for raw in bodies]
+            except RecursionError:
+                return _ACCEPTED  # too deep to copy: its run fails, instead of the whole watch
             if final_state_unknown is not None:
                 arguments.append(final_state_unknown)
             decision = filter_.decide(*arguments)

@@ -81,6 +81,11 @@ LAST = (pause(0.2), line("ADDED", "last", 99), pause(30))
 EXPIRED = b'{"type":"ERROR","object":{"kind":"Status","code":410}}\n'
 
 
+@pytest.fixture
+def unchanged_bodies():
+    """Turn off the check of cached bodies, which copies each one recursively."""
+
+
 @pytest.fixture(params=UNDECODABLE)
 def bad(request):
     return UNDECODABLE[request.param]
