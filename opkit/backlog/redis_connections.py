@@ -55,7 +55,7 @@ _NO_WRITES: dict[tuple[type[Exception] | tuple[()], str], str] = {
 
 
 def _client(url: str) -> Redis:
-    # A request that is sent twice would take entries that nobody runs, so only the caller retries.
+    # A repeated request could claim entries that no worker processes, so only the caller retries.
     client: Redis = Redis.from_url(
         url, protocol=2, retry=Retry(NoBackoff(), 0), socket_connect_timeout=TIMEOUT, socket_timeout=TIMEOUT
     )

@@ -11,6 +11,7 @@ import zipfile
 import pytest
 
 from opkit.generate.wheel import wheel_name
+from tests.e2e.requirements import missing
 from tests.support import ROOT
 from tests.support.dockerfile import build
 
@@ -81,7 +82,7 @@ def test_an_existing_project_that_only_names_opkit(tmp_path, capfd, files):
 def test_a_git_url_as_the_source(tmp_path, capfd):
     """The opkit that pip installs from there packs the same package as this one."""
     if shutil.which("git") is None:
-        pytest.skip("needs git")
+        missing("git is not installed")
     clone = tmp_path / "clone"
     shutil.copytree(ROOT / "opkit", clone / "opkit", ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("setup.cfg", "setup.py", "pyproject.toml", "README.md", "LICENSE"):

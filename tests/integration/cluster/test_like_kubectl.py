@@ -23,6 +23,7 @@ from kubernetes.client import CoreV1Api
 from opkit.cluster import connection
 from opkit.cluster.clients import make_client
 from opkit.cluster.credentials import logins
+from opkit.cluster.credentials.proxies import ignored_proxy_hint
 from opkit.cluster.remote import RemoteCluster
 from opkit.cluster.resource import Resource
 from opkit.errors import Unreachable
@@ -335,3 +336,30 @@ def test_a_request_without_a_response_is_sent_again(monkeypatch, verb):
             return await (cluster.get(PODS, "a", "default") if verb == "get" else cluster.list(PODS, "default"))
 
     assert asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("given", "no_proxy", "has_hint"),
+    [({}, "", True), ({}, ".example", False), ({"proxy_url": "http://other"}, "", False)],
+)
+def test_the_hint_for_a_remote_server_names_the_setting(given, no_proxy, has_hint):
+    info = kopf.ConnectionInfo(server="https://api.example", **given)
+    hint = ignored_proxy_hint(info, {"https_proxy": "http://proxy", "NO_PROXY": no_proxy})
+    assert ("https_proxy is set" in hint and "trust_env" in hint) if has_hint else hint is None
+
+
+def test_a_first_request_that_hangs_names_the_ignored_proxy_variable(monkeypatch, caplog):
+    monkeypatch.setattr(connection, "_HANGING", 0.0)
+    monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:2")
+    for name in ("NO_PROXY", "no_proxy"):
+        monkeypatch.delenv(name, raising=False)
+
+    async def main():
+        async with ScriptedServer() as server:
+            server.on("GET", f"{PATH}/a", lambda request: asyncio.Event().wait())
+            cluster = await server.cluster()
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(cluster.get(PODS, "a", "default"), 0.1)
+
+    asyncio.run(main())
+    assert "HTTP_PROXY is ignored" in caplog.text
