@@ -34,8 +34,11 @@ class MemoryCluster:
         if spec is not None:
             body["spec"] = spec
         body["metadata"] |= {
-            "namespace": "default", "uid": f"{plural}-{name}", "resourceVersion": str(self._count), "generation": 1,
-        }  # fmt: skip
+            "namespace": "default",
+            "uid": f"{plural}-{name}",
+            "resourceVersion": str(self._count),
+            "generation": 1,
+        }
         self._events[plural].put_nowait([("ADDED", body)])
 
     async def watched(self) -> None:

@@ -177,11 +177,13 @@ async def running(
     inherited = environment()
     started = time.monotonic()
     process = await asyncio.create_subprocess_exec(
-        program, *profiler, *arguments,
+        program,
+        *profiler,
+        *arguments,
         stdout=asyncio.subprocess.PIPE,
         cwd=_ROOT,
         env={**inherited, "KUBECONFIG": str(kubeconfig), "BENCHMARK_REPORT": report, **(variables or {})},
-    )  # fmt: skip
+    )
     try:
         yield Process(peer, process, started)
     finally:

@@ -68,19 +68,31 @@ class Replica:
         kubeconfig = folder / f"{name}.kubeconfig"
         kubeconfig.write_text(yaml.safe_dump(config))
         self._command = [
-            sys.executable, "-m", "opkit", "run", str(folder / "handlers.py"), "-n", "default", "--leader-election",
-            "scoped", "--lease", "ring", "--lease-namespace", "default",
-        ]  # fmt: skip
+            sys.executable,
+            "-m",
+            "opkit",
+            "run",
+            str(folder / "handlers.py"),
+            "-n",
+            "default",
+            "--leader-election",
+            "scoped",
+            "--lease",
+            "ring",
+            "--lease-namespace",
+            "default",
+        ]
         self._environment = {
-            **os.environ, "KUBECONFIG": str(kubeconfig), "POD_NAME": name, "RING_LOG": str(self.log),
+            **os.environ,
+            "KUBECONFIG": str(kubeconfig),
+            "POD_NAME": name,
+            "RING_LOG": str(self.log),
             "PYTHONUNBUFFERED": "1",
-        }  # fmt: skip
+        }
         self.start()
 
     def start(self) -> None:
-        self.process = subprocess.Popen(
-            self._command, env=self._environment, stdout=self._output, stderr=self._output
-        )  # fmt: skip
+        self.process = subprocess.Popen(self._command, env=self._environment, stdout=self._output, stderr=self._output)
 
     def close(self) -> None:
         if self.process.poll() is None:

@@ -230,9 +230,16 @@ class Chaos:
                 await self._outage()
             name, namespace = f"t{self._chance.randrange(NAMES)}", self._chance.choice((*NAMESPACES, COMING_AND_GOING))
             actions = {
-                self._change: 50, self._flip: 15, self._status: 10, self._delete: 8, self._child: 6, self._visitors: 1,
-                self._changeling: 8, self._definition: 2, self._namespace: 0.6,
-            }  # fmt: skip
+                self._change: 50,
+                self._flip: 15,
+                self._status: 10,
+                self._delete: 8,
+                self._child: 6,
+                self._visitors: 1,
+                self._changeling: 8,
+                self._definition: 2,
+                self._namespace: 0.6,
+            }
             action = self._chance.choices(list(actions), list(actions.values()))[0]
             try:
                 await action(name, namespace)
@@ -296,9 +303,11 @@ class Chaos:
             await self._cluster.delete(crds, f"visitors.{GROUP}")
         else:
             body = {
-                "apiVersion": f"{GROUP}/v1", "kind": "Visitor", "metadata": {"generateName": "v-"},
+                "apiVersion": f"{GROUP}/v1",
+                "kind": "Visitor",
+                "metadata": {"generateName": "v-"},
                 "spec": {"n": self._serial},
-            }  # fmt: skip
+            }
             await self._cluster.create(await self._resource("visitors"), body, namespace)
 
     async def _changeling(self, name: str, namespace: str) -> None:
@@ -467,11 +476,17 @@ async def soak(minutes: float, seed: int) -> Verdict:
             if (after := len(asyncio.all_tasks())) > before:
                 leaked.append(f"{after - before} tasks are left after the stop")
     return Verdict(
-        actions=dict(chaos.actions), runs=handlers.runs, failures=handlers.failures, lost=lost,
-        explained=explained, overlaps=handlers.overlaps,
-        told_gone=handlers.told_gone, leaked=leaked, bugs=handlers.bugs,
+        actions=dict(chaos.actions),
+        runs=handlers.runs,
+        failures=handlers.failures,
+        lost=lost,
+        explained=explained,
+        overlaps=handlers.overlaps,
+        told_gone=handlers.told_gone,
+        leaked=leaked,
+        bugs=handlers.bugs,
         memory=[middle, end],
-    )  # fmt: skip
+    )
 
 
 async def _converge(chaos: Chaos, operator: opkit.Operator) -> list[str]:

@@ -63,12 +63,25 @@ class Worker:
         self.killed: list[float] = []
         """When it was killed: what ran then has ended."""
         self._command = [
-            sys.executable, "-m", "opkit", "run", str(folder / "handlers.py"), "-n", "default", "--role", role, "-q",
-        ]  # fmt: skip
+            sys.executable,
+            "-m",
+            "opkit",
+            "run",
+            str(folder / "handlers.py"),
+            "-n",
+            "default",
+            "--role",
+            role,
+            "-q",
+        ]
         self._environment = {
-            **os.environ, "KUBECONFIG": str(server.kubeconfig), "OPKIT_QUEUE": queue, "POD_NAME": name,
-            "WORKER_LOG": str(self.log), "PYTHONUNBUFFERED": "1",
-        }  # fmt: skip
+            **os.environ,
+            "KUBECONFIG": str(server.kubeconfig),
+            "OPKIT_QUEUE": queue,
+            "POD_NAME": name,
+            "WORKER_LOG": str(self.log),
+            "PYTHONUNBUFFERED": "1",
+        }
         self.start()
 
     def start(self) -> None:

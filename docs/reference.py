@@ -27,8 +27,17 @@ from opkit.metrics.families import ALL
 from opkit.schema import texts
 
 DECORATORS = (
-    "reconcile", "finalizer", "delete", "secondary", "poll", "startup", "shutdown", "login", "probe", "rbac",
-)  # fmt: skip
+    "reconcile",
+    "finalizer",
+    "delete",
+    "secondary",
+    "poll",
+    "startup",
+    "shutdown",
+    "login",
+    "probe",
+    "rbac",
+)
 
 FILTERS = ("add", "update", "delete", "generic")
 
@@ -48,10 +57,19 @@ COLUMNS = {
 # Methods of what programs use, beside the command line.
 PROGRAMS = {
     "Operator": (
-        "run", "stop", "trigger", "explain", "is_ready", "is_stopping", "statistics", "pending", "polls", "probe",
+        "run",
+        "stop",
+        "trigger",
+        "explain",
+        "is_ready",
+        "is_stopping",
+        "statistics",
+        "pending",
+        "polls",
+        "probe",
     ),
     "Registry": ("compile", "as_default", "declarations"),
-}  # fmt: skip
+}
 
 HEAD = """\
 # Reference
@@ -74,9 +92,17 @@ explains how it all fits together, and [semantics](semantics.md) defines the exa
 def page() -> str:
     """The whole page."""
     parts = [
-        HEAD, *_decorators(), *_filters(), *_types(), *_arguments(), *_cluster(), *_status(), *_results(), *_settings(),
+        HEAD,
+        *_decorators(),
+        *_filters(),
+        *_types(),
+        *_arguments(),
+        *_cluster(),
+        *_status(),
+        *_results(),
+        *_settings(),
         *_operator(),
-    ]  # fmt: skip
+    ]
     return "\n".join(part.rstrip() + "\n" for part in parts)
 
 
@@ -119,9 +145,11 @@ Markers stand in annotations, as in `Annotated[list[Port], opkit.schema.list_map
     functions = {name: one for name, one in schema.items() if inspect.isfunction(one)}
     yield _table(
         ("marker", "meaning"),
-        [(f"`{name}({', '.join(inspect.signature(one).parameters)})`", _doc(opkit.schema, name))
-         for name, one in sorted(functions.items())],
-    )  # fmt: skip
+        [
+            (f"`{name}({', '.join(inspect.signature(one).parameters)})`", _doc(opkit.schema, name))
+            for name, one in sorted(functions.items())
+        ],
+    )
     yield "And two types:"
     types = [("`Duration`", _texts_in(ast.parse(inspect.getsource(texts)))["Duration"])]
     yield _table(("type", "meaning"), [*types, ("`Quantity`", _doc(opkit.schema, "Quantity"))])

@@ -135,9 +135,13 @@ class Operator:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stop_called = False
         given = Given(
-            cluster=cluster, clock=clock, clients=clients, kubeconfig=kubeconfig, context=context,
+            cluster=cluster,
+            clock=clock,
+            clients=clients,
+            kubeconfig=kubeconfig,
+            context=context,
             whereabouts=whereabouts,
-        )  # fmt: skip
+        )
         self._connections = Connections(self.plan, given, self._random, self.meters, self._on_client_write)
         self._give_up = give_up
 

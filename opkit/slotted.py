@@ -39,9 +39,14 @@ def slotted(cls: Any = None, **options: bool) -> Any:
 
 
 def _made(
-    cls: type[Any], *, frozen: bool = False, eq: bool = True, order: bool = False, repr: bool = True,
+    cls: type[Any],
+    *,
+    frozen: bool = False,
+    eq: bool = True,
+    order: bool = False,
+    repr: bool = True,
     kw_only: bool = False,
-) -> type[Any]:  # fmt: skip
+) -> type[Any]:
     made: type[Any] = dataclasses.dataclass(slots=True, eq=False, repr=False, kw_only=kw_only)(cls)
     fields, methods = dataclasses.fields(made), dict[str, Any]()
     if repr:

@@ -125,10 +125,14 @@ class Watchdog:
         # A start on a slow machine loads modules for this long, which nobody can help.
         level = logging.DEBUG if authors is None and what == _SOMETHING else logging.WARNING
         logger.log(
-            level, "The event loop has been blocked for more than %g s by %s, at %s. Nothing else runs meanwhile: "
+            level,
+            "The event loop has been blocked for more than %g s by %s, at %s. Nothing else runs meanwhile: "
             "await, or make it a plain function (`def`), which runs in a thread.",
-            self._limit, what, _place(authors or frames[0]), extra=extra,
-        )  # fmt: skip
+            self._limit,
+            what,
+            _place(authors or frames[0]),
+            extra=extra,
+        )
 
 
 def _frames_in_loop(innermost: FrameType | None) -> Iterator[FrameType]:

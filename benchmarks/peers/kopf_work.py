@@ -41,9 +41,15 @@ async def close(memo: kopf.Memo, **_: Any) -> None:
 @kopf.on.create("example.com", "v1", "widgets")
 @kopf.on.update("example.com", "v1", "widgets", field="spec")
 async def handle(
-    name: str, namespace: str, spec: kopf.Spec, meta: kopf.Meta, body: kopf.Body, patch: kopf.Patch, memo: kopf.Memo,
+    name: str,
+    namespace: str,
+    spec: kopf.Spec,
+    meta: kopf.Meta,
+    body: kopf.Body,
+    patch: kopf.Patch,
+    memo: kopf.Memo,
     **_: Any,
-) -> None:  # fmt: skip
+) -> None:
     child = {
         "apiVersion": "v1",
         "kind": "ConfigMap",

@@ -79,8 +79,14 @@ def _as_served(number: int) -> dict[str, Any]:
         "generation": 1,
         "creationTimestamp": created,
         "managedFields": [
-            {"apiVersion": "example.com/v1", "fieldsType": "FieldsV1", "fieldsV1": {"f:spec": fields},
-             "manager": "python", "operation": "Update", "time": created},
+            {
+                "apiVersion": "example.com/v1",
+                "fieldsType": "FieldsV1",
+                "fieldsV1": {"f:spec": fields},
+                "manager": "python",
+                "operation": "Update",
+                "time": created,
+            },
         ],
-    }  # fmt: skip
+    }
     return body

@@ -26,9 +26,15 @@ _SLOWEST = "the slowest answer"
 
 # The answers that have to do with all objects, and those that the page asks for most.
 _PATHS = (
-    "overview", "failures", "objects", "objects?limit=1000", "objects?state=scheduled&limit=1000", "objects?q=no-such",
-    "objects?state=terminating", "objects/widgets/-/no-such",
-)  # fmt: skip
+    "overview",
+    "failures",
+    "objects",
+    "objects?limit=1000",
+    "objects?state=scheduled&limit=1000",
+    "objects?q=no-such",
+    "objects?state=terminating",
+    "objects/widgets/-/no-such",
+)
 
 
 async def measure(options: Options) -> Row:

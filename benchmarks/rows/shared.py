@@ -24,9 +24,10 @@ async def measure(options: Options) -> Row:
     collect_rarely()
     count = options.size(10_000, 50_000, options.objects)
     row = Row(
-        "shared", f"from the events of {count:,} new objects to the end of their no-op runs",
+        "shared",
+        f"from the events of {count:,} new objects to the end of their no-op runs",
         [Goal("PostgreSQL", 3000, at_least=True)],
-    )  # fmt: skip
+    )
     with contextlib.ExitStack() as stack:
         postgres = stack.enter_context(postgres_server())
         folder = stack.enter_context(tempfile.TemporaryDirectory())

@@ -36,9 +36,17 @@ class Spec(BaseModel):
 
 
 _SPEC = {
-    "image": "nginx:stable", "replicas": 2, "paused": False, "command": ["serve", "--all"], "env": {"A": "1"},
-    "ratio": 0.5, "revisions": 3, "host": "example.com", "note": "x", "ports": [{"name": "web", "port": 8080}],
-}  # fmt: skip
+    "image": "nginx:stable",
+    "replicas": 2,
+    "paused": False,
+    "command": ["serve", "--all"],
+    "env": {"A": "1"},
+    "ratio": 0.5,
+    "revisions": 3,
+    "host": "example.com",
+    "note": "x",
+    "ports": [{"name": "web", "port": 8080}],
+}
 
 
 async def measure(options: Options) -> Row:

@@ -64,9 +64,13 @@ async def _measure_one(options: Options, row: Row, peer: str, command: Command, 
     server = await options.target.apart()
     await server.grow(objects)
     async with running(
-        peer, server.kubeconfig, "", profile=options.profile_of(row.name, peer),
-        command=(*command, server.namespace), variables={"BENCHMARK_PARALLEL": str(_PARALLEL)},
-    ) as process:  # fmt: skip
+        peer,
+        server.kubeconfig,
+        "",
+        profile=options.profile_of(row.name, peer),
+        command=(*command, server.namespace),
+        variables={"BENCHMARK_PARALLEL": str(_PARALLEL)},
+    ) as process:
         ended = await process.until(finished(server.watch(), objects, generation=1))
         row.add(peer, "start, wall", "s", ended - process.started)
         row.add(peer, "start, cpu", "s", process.cpu())

@@ -103,9 +103,10 @@ class MemoryBacklog:
         now, data = self._now(), self.data
         data.news[self][resource, controller].clear()
         free = [
-            entry for place, entry in data.waiting.items()
+            entry
+            for place, entry in data.waiting.items()
             if place[:2] == (resource, controller) and (resource, place.uid) not in data.held
-        ]  # fmt: skip
+        ]
         due = sorted((entry for entry in free if entry.request.due <= now), key=_by_urgency)
         holds = []
         for entry in due[:limit]:
@@ -179,9 +180,10 @@ class MemoryBacklog:
         waiting = [Waiting(moved(entry, -now)) for entry in self.data.waiting.values()]
         waiting.sort(key=lambda one: one.entry.request.due)
         found = [
-            one for one in held + waiting
+            one
+            for one in held + waiting
             if resource in (None, one.entry.resource) and uid in (None, one.entry.request.key)
-        ]  # fmt: skip
+        ]
         return found[:limit]
 
     async def counts(self) -> Mapping[tuple[str, str], Counts]:

@@ -227,9 +227,13 @@ def _row(key: _Key, draft: _Draft) -> dict[str, object]:
         return {"uid": uid, "token": token}
     due = entry.request.due
     return {
-        "uid": uid, "token": token, "priority": entry.priority, "rest": due, "entry": to_text(entry, -due),
+        "uid": uid,
+        "token": token,
+        "priority": entry.priority,
+        "rest": due,
+        "entry": to_text(entry, -due),
         "version": draft.version,
-    }  # fmt: skip
+    }
 
 
 def _entry(row: Any, resource: str, controller: str) -> Entry:

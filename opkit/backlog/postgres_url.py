@@ -33,9 +33,13 @@ _FOR_ASYNCPG = (
     "gsslib",
 )  # fmt: skip
 _WITHOUT_EFFECT = (
-    "client_encoding", "sslcompression", "sslkeylogfile", "gssdelegation", "min_protocol_version",
+    "client_encoding",
+    "sslcompression",
+    "sslkeylogfile",
+    "gssdelegation",
+    "min_protocol_version",
     "max_protocol_version",
-)  # fmt: skip
+)
 _VERIFY = "use sslmode=verify-full with sslrootcert to authenticate the server"
 # Parameters that asyncpg can't enforce: their harmless values, and the alternative.
 _UNSUPPORTED = {

@@ -61,7 +61,16 @@ def from_text(text: str, place: Place, due: float, now: float) -> Entry:
     fields, _ = _read(text)
     get, retry_due = fields.get, fields.get("r")
     request = Request(
-        place.uid, due - now, _triggers_from_names(tuple(fields["t"])), get("a", 1), get("g"), None,
-        None if retry_due is None else retry_due - now, "o" in fields, get("c", 0), "f" in fields, "l" in fields,
-    )  # fmt: skip
+        place.uid,
+        due - now,
+        _triggers_from_names(tuple(fields["t"])),
+        get("a", 1),
+        get("g"),
+        None,
+        None if retry_due is None else retry_due - now,
+        "o" in fields,
+        get("c", 0),
+        "f" in fields,
+        "l" in fields,
+    )
     return Entry(place.resource, place.controller, get("ns"), fields["n"], request, get("x", 0))

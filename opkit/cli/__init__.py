@@ -140,8 +140,12 @@ def _show_version(context: click.Context, _parameter: click.Parameter, asked: bo
     context_settings={"help_option_names": ["-h", "--help"], "auto_envvar_prefix": "OPKIT"},
 )
 @click.option(
-    "--version", is_flag=True, is_eager=True, expose_value=False, callback=_show_version,
+    "--version",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_show_version,
     help="Show the versions of opkit, kopf and Python.",
-)  # fmt: skip
+)
 def main() -> None:
     """Kubernetes operators as plain Python functions."""

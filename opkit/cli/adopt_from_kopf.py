@@ -40,9 +40,16 @@ _TRIES = 10
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
 def adopt_from_kopf(
-    resource: str, names: tuple[str, ...], namespaces: tuple[str, ...], everywhere: bool, yes: bool,
-    finalizers: tuple[str, ...], prefixes: tuple[str, ...], kubeconfig: str | None, context: str | None,
-) -> int:  # fmt: skip
+    resource: str,
+    names: tuple[str, ...],
+    namespaces: tuple[str, ...],
+    everywhere: bool,
+    yes: bool,
+    finalizers: tuple[str, ...],
+    prefixes: tuple[str, ...],
+    kubeconfig: str | None,
+    context: str | None,
+) -> int:
     """
     Remove the finalizer and the notes of a kopf operator from objects, so that opkit can take over.
 

@@ -34,9 +34,14 @@ from opkit.state.words import duration, one_line, table
 @click.option("--json", "output", flag_value="json", help="The same as --output json.")
 @backlog_options
 def backlog(
-    backlog: Backlog | None, resource: str | None, name: str | None, namespace: tuple[str, ...], limit: int,
-    forget: str | None, output: str,
-) -> None:  # fmt: skip
+    backlog: Backlog | None,
+    resource: str | None,
+    name: str | None,
+    namespace: tuple[str, ...],
+    limit: int,
+    forget: str | None,
+    output: str,
+) -> None:
     """
     Show what waits in the queue that several processes share, and which worker has what.
 

@@ -133,17 +133,26 @@ def door_options(function: Callable[..., Any]) -> Callable[..., Any]:
     @click.option("--page-name", "page_names", metavar="HOST", multiple=True, help="A name under which --page is used.")
     @functools.wraps(function)
     def wrapper(
-        liveness: str | None, metrics: str | None, metrics_tls: str | None,
-        trigger: str | None, trigger_token: str | None,
-        page: str | None, page_tls: str | None, page_token: str | None, page_names: tuple[str, ...], **options: Any,
-    ) -> Any:  # fmt: skip
+        liveness: str | None,
+        metrics: str | None,
+        metrics_tls: str | None,
+        trigger: str | None,
+        trigger_token: str | None,
+        page: str | None,
+        page_tls: str | None,
+        page_token: str | None,
+        page_names: tuple[str, ...],
+        **options: Any,
+    ) -> Any:
         if this_one() is not None:  # its parent has them, and has read the files that they need
             return function(doors=Doors(()), **options)
         with _as_usage_error():
             asked = (
-                *_health(liveness), *_metrics(metrics, metrics_tls), *_triggers(trigger, trigger_token),
+                *_health(liveness),
+                *_metrics(metrics, metrics_tls),
+                *_triggers(trigger, trigger_token),
                 *_state(page, page_tls, page_token, page_names),
-            )  # fmt: skip
+            )
         return function(doors=Doors(asked), **options)
 
     return wrapper

@@ -51,9 +51,13 @@ def election_options(function: Callable[..., Any]) -> Callable[..., Any]:
     @click.option("--identity", metavar="NAME", help="The name of this replica in the Lease.  [default: the pod's]")
     @functools.wraps(function)
     def wrapper(
-        mode: str | None, standalone: bool, lease: str | None, lease_namespace: str | None, identity: str | None,
+        mode: str | None,
+        standalone: bool,
+        lease: str | None,
+        lease_namespace: str | None,
+        identity: str | None,
         **options: Any,
-    ) -> Any:  # fmt: skip
+    ) -> Any:
         if standalone and mode not in (None, "none"):
             raise click.UsageError(f"--standalone and --leader-election {mode} can't be combined")
         if options.get("processes") is not None:

@@ -34,9 +34,12 @@ _LIMITS = """\
 @click.option("--lease-namespace", metavar="NS", help="Its namespace.  [default: that of the service account]")
 @click.option("--service-account", "account", metavar="NS/NAME", required=True, help="The operator's service account.")
 @click.option(
-    "--mode", type=click.Choice(["single", "scoped"]), default="single", show_default=True,
+    "--mode",
+    type=click.Choice(["single", "scoped"]),
+    default="single",
+    show_default=True,
     help="How the replicas agree on who works.",
-)  # fmt: skip
+)
 def fence(lease: str, lease_namespace: str | None, account: str, mode: str) -> None:
     """
     Print a policy by which the API server refuses replicas without their Lease.

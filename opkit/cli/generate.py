@@ -59,9 +59,19 @@ def _part_first(function: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--force", is_flag=True, help="Replace an existing Dockerfile, .dockerignore and wheel of opkit.")
 @click.option("--allow-breaking", is_flag=True, help="Accept CRD changes that break existing objects or clients.")
 def generate(
-    plan: Plan, source: Source, installation: Installation, part: Part, out: str | None, check: bool, form: str,
-    observed: str | None, monitored: bool, force: bool, allow_breaking: bool, opkit_source: OpkitSource | None,
-) -> int:  # fmt: skip
+    plan: Plan,
+    source: Source,
+    installation: Installation,
+    part: Part,
+    out: str | None,
+    check: bool,
+    form: str,
+    observed: str | None,
+    monitored: bool,
+    force: bool,
+    allow_breaking: bool,
+    opkit_source: OpkitSource | None,
+) -> int:
     """
     Generate manifests for the operator in PATHS: CRDs, RBAC, a Deployment, monitoring, a Dockerfile.
 

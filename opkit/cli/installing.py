@@ -56,11 +56,21 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
     @click.option("-d", "--debug", is_flag=True, help="Show tracebacks.")
     @functools.wraps(function)
     def wrapper(
-        paths: tuple[str, ...], modules: tuple[str, ...], name: str | None, namespace: str | None,
-        served: tuple[str, ...], clusterwide: bool, mode: str | None, lease: str | None, lease_namespace: str | None,
-        debug: bool, image: str | None = None, metrics_tls: str | None = None, no_create_namespace: bool = False,
+        paths: tuple[str, ...],
+        modules: tuple[str, ...],
+        name: str | None,
+        namespace: str | None,
+        served: tuple[str, ...],
+        clusterwide: bool,
+        mode: str | None,
+        lease: str | None,
+        lease_namespace: str | None,
+        debug: bool,
+        image: str | None = None,
+        metrics_tls: str | None = None,
+        no_create_namespace: bool = False,
         **options: Any,
-    ) -> Any:  # fmt: skip
+    ) -> Any:
         if served and clusterwide:
             raise click.UsageError("either -n or --all-namespaces can be used, not both")
         if lease is not None and mode is None:

@@ -70,8 +70,11 @@ class Traces:
         """
         status = _removing("/status/kopf", self.status) if self.status is not None else []
         # From the last one on, so that the places of the others stay as they are.
-        last = [step for place in sorted(self.finalizers, reverse=True)
-                for step in _removing(f"/metadata/finalizers/{place}", self.finalizers[place])]  # fmt: skip
+        last = [
+            step
+            for place in sorted(self.finalizers, reverse=True)
+            for step in _removing(f"/metadata/finalizers/{place}", self.finalizers[place])
+        ]
         for key, text in self.annotations.items():
             last += _removing(f"/metadata/annotations/{key.replace('~', '~0').replace('/', '~1')}", text)
         if has_status and status:

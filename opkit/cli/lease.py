@@ -41,9 +41,14 @@ from opkit.lease.trial import LEASES
 @click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True)
 @click.option("--json", "output", flag_value="json", help="The same as --output json.")
 def lease(
-    name: str, home: str | None, wanted: tuple[str, str] | None, namespace: str | None, kubeconfig: str | None,
-    context: str | None, output: str,
-) -> None:  # fmt: skip
+    name: str,
+    home: str | None,
+    wanted: tuple[str, str] | None,
+    namespace: str | None,
+    kubeconfig: str | None,
+    context: str | None,
+    output: str,
+) -> None:
     """
     Show which replica of an operator works, or which part of the objects each of them has.
 

@@ -168,8 +168,12 @@ def _json_formatter(prefix: bool, reference_key: str, process: int | None) -> Au
 
 
 def _severity(level: int) -> str:
-    for limit, name in ((logging.DEBUG, "debug"), (logging.INFO, "info"), (logging.WARNING, "warn"),
-                        (logging.ERROR, "error")):  # fmt: skip
+    for limit, name in (
+        (logging.DEBUG, "debug"),
+        (logging.INFO, "info"),
+        (logging.WARNING, "warn"),
+        (logging.ERROR, "error"),
+    ):
         if level <= limit:
             return name
     return "fatal"

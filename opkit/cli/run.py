@@ -62,16 +62,25 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
     @click.option("--log-refkey", help="Key of the object's reference in JSON logs.  [default: object]")
     @functools.wraps(function)
     def wrapper(
-        verbose: bool, debug: bool, quiet: bool, log_format: str, log_prefix: bool | None, log_refkey: str | None,
+        verbose: bool,
+        debug: bool,
+        quiet: bool,
+        log_format: str,
+        log_prefix: bool | None,
+        log_refkey: str | None,
         **options: Any,
-    ) -> Any:  # fmt: skip
+    ) -> Any:
         member = this_one()
         parent = 0 if (options["processes"] or 1) > 1 else None
         configure(
-            verbose=verbose, debug=debug, quiet=quiet, log_format=LogFormat(log_format),
-            prefix=log_prefix, reference_key=log_refkey,
+            verbose=verbose,
+            debug=debug,
+            quiet=quiet,
+            log_format=LogFormat(log_format),
+            prefix=log_prefix,
+            reference_key=log_refkey,
             process=member.number if member is not None else parent,
-        )  # fmt: skip
+        )
         if member is not None:
             take_turns(member.turn)
         with told_plainly(debug=debug):
@@ -177,10 +186,16 @@ def run(
 
         summary = Summary()
     operator = Operator(
-        registry=load(paths, modules), settings=settings, namespaces=namespaces, clusterwide=clusterwide,
-        observers=[summary] if summary else [], kubeconfig=kubeconfig, context=context, give_up=leave_to_others,
+        registry=load(paths, modules),
+        settings=settings,
+        namespaces=namespaces,
+        clusterwide=clusterwide,
+        observers=[summary] if summary else [],
+        kubeconfig=kubeconfig,
+        context=context,
+        give_up=leave_to_others,
         whereabouts=member.whereabouts if member is not None else Whereabouts.here(port=doors.port("--trigger")),
-    )  # fmt: skip
+    )
     if embedded and os.environ.get("KUBECONFIG") != kubeconfig:
         logger.warning(
             "A handler module changed KUBECONFIG, so clients that it creates may connect to another cluster; "

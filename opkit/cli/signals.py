@@ -96,9 +96,7 @@ class Signals:
             self._loop.call_soon_threadsafe(self._tell, signal.Signals(number))
 
     def _tell(self, number: signal.Signals) -> None:
-        logger.log(
-            self._level, "Stopping on %s: running handlers may finish; a second signal stops them.", number.name
-        )  # fmt: skip
+        logger.log(self._level, "Stopping on %s: running handlers may finish; a second signal stops them.", number.name)
 
     def patience(self) -> float | None:
         """Seconds for which a loop that is blocked may still be waited for; `None` as long as nothing is to stop."""
@@ -109,9 +107,10 @@ class Signals:
     def give_up(self, who: str) -> None:
         """The loop is blocked for too long: end the process, as a second signal would."""
         _leave(
-            128 + self._first, logging.ERROR,
+            128 + self._first,
+            logging.ERROR,
             f"The event loop is still blocked by {who}, so a graceful stop is impossible: exiting.",
-        )  # fmt: skip
+        )
 
     def bound_the_end(self, status: int) -> None:
         """The operator has ended, by a signal: what goes on in this process gets what is left of the grace."""

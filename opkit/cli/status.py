@@ -71,10 +71,17 @@ def _controller(one: dict[str, Any]) -> Sequence[str]:
     if not one["served"]:
         return one["controller"], *["-"] * (len(_HEAD) - 1)
     return (
-        one["controller"], str(one["objects"]), f"{one['running']}/{one['limit']}", str(one["due"]),
-        str(one["scheduled"]), str(one["failing"]), _rate(one["runs_per_minute"]),
-        _rate(one["failures_per_minute"]), _seconds(one["p50"]), _seconds(one["p99"]),
-    )  # fmt: skip
+        one["controller"],
+        str(one["objects"]),
+        f"{one['running']}/{one['limit']}",
+        str(one["due"]),
+        str(one["scheduled"]),
+        str(one["failing"]),
+        _rate(one["runs_per_minute"]),
+        _rate(one["failures_per_minute"]),
+        _seconds(one["p50"]),
+        _seconds(one["p99"]),
+    )
 
 
 def _rate(value: float) -> str:

@@ -248,9 +248,14 @@ class Connection:
         """A request has failed for good: for whoever knows more of the server."""
 
     async def _send(
-        self, method: str, target: str, body: bytes | None, headers: Mapping[str, str], total: float | None,
+        self,
+        method: str,
+        target: str,
+        body: bytes | None,
+        headers: Mapping[str, str],
+        total: float | None,
         read_timeout: float | None,
-    ) -> Response:  # fmt: skip
+    ) -> Response:
         """Send it once, or once with each of the credentials until the server takes one of them."""
         error: ApiError | None = None
         for session in self._sessions.current:

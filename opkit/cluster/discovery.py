@@ -282,8 +282,11 @@ class Discovery:
             return None if await self._is_gone(before, selector.version is not None) else before
         found = selector.select(known)
         if not found:
-            self._note(str(selector), f"{selector} is not served by the API server yet; opkit waits for it. "
-                       "Apply its CustomResourceDefinition if it is missing.")  # fmt: skip
+            self._note(
+                str(selector),
+                f"{selector} is not served by the API server yet; opkit waits for it. "
+                "Apply its CustomResourceDefinition if it is missing.",
+            )
         elif len(found) > 1:
             names = ", ".join(sorted(map(str, found)))
             self._note(str(selector), f"{selector} is ambiguous ({names}) and not served: name its group and version.")
@@ -336,8 +339,9 @@ class Discovery:
                 pause = pacing.failed(_now() - started)
                 if error.status == 410 and pacing.failures == 1:
                     continue  # it has grown old: list at once
-                self._note("crds", "CustomResourceDefinitions can't be watched, so new ones are noticed more slowly: "
-                           f"{error}")  # fmt: skip
+                self._note(
+                    "crds", f"CustomResourceDefinitions can't be watched, so new ones are noticed more slowly: {error}"
+                )
                 if not self._is_blind:
                     self._is_blind = True
                     changed.set()

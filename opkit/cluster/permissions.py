@@ -56,9 +56,14 @@ class _Right:
 
 
 def explained(
-    error: ApiError, method: str, path: str, *, params: Mapping[str, str] | None = None, media_type: str | None = None,
+    error: ApiError,
+    method: str,
+    path: str,
+    *,
+    params: Mapping[str, str] | None = None,
+    media_type: str | None = None,
     payload: Any = None,
-) -> ApiError:  # fmt: skip
+) -> ApiError:
     """Return the error without the data of a Secret, and with the RBAC rule to add if one is missing."""
     if is_secret_path(path):
         # The authorizer never sees the payload, and the rule needs its words even if a value equals one of them.

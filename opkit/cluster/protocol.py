@@ -85,9 +85,11 @@ class Topology:
 
     @classmethod
     def of(
-        cls, claims: Mapping[ResourceSelector, Resource], namespaces: Iterable[str | None],
+        cls,
+        claims: Mapping[ResourceSelector, Resource],
+        namespaces: Iterable[str | None],
         unresolved: Mapping[ResourceSelector, str] | None = None,
-    ) -> Topology:  # fmt: skip
+    ) -> Topology:
         return cls(frozenset(claims.values()), frozenset(namespaces), claims, unresolved or {})
 
     def resource_for(self, selector: ResourceSelector) -> Resource | None:

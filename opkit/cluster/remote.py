@@ -130,9 +130,12 @@ class RemoteCluster(Connection):
     ) -> Raw:
         params = {"fieldManager": manager, "force": "true" if force else "false"}
         return await self.json(
-            "PATCH", resource.path(namespace, name), payload=body, params=params,
+            "PATCH",
+            resource.path(namespace, name),
+            payload=body,
+            params=params,
             media_type="application/apply-patch+yaml",
-        )  # fmt: skip
+        )
 
     async def patch(
         self,
@@ -146,9 +149,12 @@ class RemoteCluster(Connection):
         manager: str | None = None,
     ) -> Raw:
         return await self.json(
-            "PATCH", resource.path(namespace, name, subresource), payload=patch, params=_managed_by(manager),
+            "PATCH",
+            resource.path(namespace, name, subresource),
+            payload=patch,
+            params=_managed_by(manager),
             media_type=_MEDIA_TYPES[type],
-        )  # fmt: skip
+        )
 
     async def replace(
         self,

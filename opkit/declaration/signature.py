@@ -363,8 +363,12 @@ class _Reading:
         if advice or "body" in self.arguments or any(not one.part for one in self.typed):
             logger.warning(
                 "%s() receives the %s object as %r. If that is intended, name the parameter 'body' or %r; otherwise %s",
-                self.name, words.resource, name, words.shown, advice or self._known(),
-            )  # fmt: skip
+                self.name,
+                words.resource,
+                name,
+                words.shown,
+                advice or self._known(),
+            )
 
     def _known(self) -> str:
         return f"the available arguments are {' '.join(sorted(self.role.known))}"

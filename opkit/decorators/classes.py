@@ -53,10 +53,18 @@ def resource(
     scope = frame.f_globals, local_names(frame)
     words = resource
     options = {
-        "kind": kind, "singular": singular, "short_names": short_names, "categories": categories,
-        "namespaced": namespaced, "columns": columns, "scale": scale, "served": served, "storage": storage,
-        "deprecated": deprecated, "selectable": selectable,
-    }  # fmt: skip
+        "kind": kind,
+        "singular": singular,
+        "short_names": short_names,
+        "categories": categories,
+        "namespaced": namespaced,
+        "columns": columns,
+        "scale": scale,
+        "served": served,
+        "storage": storage,
+        "deprecated": deprecated,
+        "selectable": selectable,
+    }
 
     def decorate(cls: T) -> T:
         declaration = ClassDeclaration(function=cls, place=place, options=options, resource=words)

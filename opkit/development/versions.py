@@ -54,11 +54,13 @@ class Version:
         ours.setblocking(False)
         with theirs:
             process = await asyncio.create_subprocess_exec(
-                *command, stdin=asyncio.subprocess.DEVNULL,
-                env={**os.environ, VARIABLE: str(theirs.fileno())}, pass_fds=[theirs.fileno()],
+                *command,
+                stdin=asyncio.subprocess.DEVNULL,
+                env={**os.environ, VARIABLE: str(theirs.fileno())},
+                pass_fds=[theirs.fileno()],
                 # What a terminal sends to all that run in it is for the parent.
                 start_new_session=True,
-            )  # fmt: skip
+            )
         return cls(process, ours)
 
     async def told(self) -> dict[str, Any] | None:
@@ -107,9 +109,14 @@ class Versions:
     """One version after the other."""
 
     def __init__(
-        self, command: Sequence[str], places: Iterable[Path], *, others: Callable[[], Iterable[Path]], install: Install,
+        self,
+        command: Sequence[str],
+        places: Iterable[Path],
+        *,
+        others: Callable[[], Iterable[Path]],
+        install: Install,
         say: Say,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`places` are the files and folders with the handlers; `others` finds what else a version depends on."""
         self._command = command
         self._folders = {place if place.is_dir() else place.parent for place in places}

@@ -44,9 +44,11 @@ def differences(folder: Path, files: Mapping[str, str], *, whole: bool) -> Itera
         there = _read(path)
         if there != text:
             lines = difflib.unified_diff(
-                (there or "").splitlines(keepends=True), text.splitlines(keepends=True),
-                str(path) if there is not None else "/dev/null", str(path) if text else "/dev/null",
-            )  # fmt: skip
+                (there or "").splitlines(keepends=True),
+                text.splitlines(keepends=True),
+                str(path) if there is not None else "/dev/null",
+                str(path) if text else "/dev/null",
+            )
             yield "".join(lines).removesuffix("\n")
 
 

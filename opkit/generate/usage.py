@@ -33,10 +33,14 @@ class Usage:
         try:
             (document,) = user_files.read_documents(file)
             rules = document["rules"]
-            return cls({
-                (group, resource): frozenset(map(str, rule["verbs"]))
-                for rule in rules for group in rule["apiGroups"] for resource in rule["resources"]
-            })  # fmt: skip
+            return cls(
+                {
+                    (group, resource): frozenset(map(str, rule["verbs"]))
+                    for rule in rules
+                    for group in rule["apiGroups"]
+                    for resource in rule["resources"]
+                }
+            )
         except OSError as error:
             raise UnusableUsage(f"{file} can't be read: {error.strerror}") from error
         except user_files.FileError as error:

@@ -254,8 +254,10 @@ class Campaign:
         if error is not None and self._trouble is None:
             logger.warning(
                 "The Leases in %s can't be reached, and are tried every %g s: %s",
-                self._office.namespace, self._times.period, error,
-            )  # fmt: skip
+                self._office.namespace,
+                self._times.period,
+                error,
+            )
         elif error is None and self._trouble is not None:
             logger.info("The Leases in %s can be reached again.", self._office.namespace)
         self._trouble = str(error) if error is not None else None

@@ -160,11 +160,14 @@ def written(map: Map) -> str:
     }
     return json.dumps(
         {
-            "format": _FORMAT, "epoch": map.epoch, "key": map.layout.key, "slots": map.layout.slots,
+            "format": _FORMAT,
+            "epoch": map.epoch,
+            "key": map.layout.key,
+            "slots": map.layout.slots,
             "members": members,
         },
         separators=(",", ":"),
-    )  # fmt: skip
+    )
 
 
 @functools.lru_cache(maxsize=16)

@@ -48,9 +48,14 @@ def noted(body: Raw, notes: Mapping[str, str | None], labels: Mapping[str, str])
 
 
 def of_member(
-    layout: Layout, serves: Collection[str], seen: str | None, keeps: Collection[int], *, is_leaving: bool,
+    layout: Layout,
+    serves: Collection[str],
+    seen: str | None,
+    keeps: Collection[int],
+    *,
+    is_leaving: bool,
     address: str | None,
-) -> dict[str, str | None]:  # fmt: skip
+) -> dict[str, str | None]:
     """All that a member tells."""
     return {
         _LAYOUT: str(layout),

@@ -67,9 +67,15 @@ class Ring:
         self._serves = frozenset(serves)
         self._address = address
         self._keeper = Keeper(
-            self.member, namespace, identify(), times=times, random=random, place=place,
-            labels=notes.labels(name), notes=self._told,
-        )  # fmt: skip
+            self.member,
+            namespace,
+            identify(),
+            times=times,
+            random=random,
+            place=place,
+            labels=notes.labels(name),
+            notes=self._told,
+        )
         self._keeper.may_take = False
         self._roster = Roster(name, layout, times, random)
         self._scribe = Scribe(self.member, namespace, self._roster, layout, times, random)
@@ -270,12 +276,17 @@ class Ring:
         # All by hand, since `dataclasses.replace` takes longer than everything else that a renewal costs.
         return Standing(
             State.SUSPECT if is_ending else mine.state,
-            mine.valid_until, mine.lease_end, mine.turn, mine.term, mine.identity, mine.holder,
+            mine.valid_until,
+            mine.lease_end,
+            mine.turn,
+            mine.term,
+            mine.identity,
+            mine.holder,
             shares=self._held,
             map=self._version if is_usable else None,
             ring=self._roster.map if is_usable else None,
             problem=self._problem(),
-        )  # fmt: skip
+        )
 
     def _problem(self) -> str | None:
         if self._roster.unknown_format is None or not self._roster.is_for_others():

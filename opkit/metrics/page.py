@@ -87,8 +87,10 @@ class Page:
                 yield metric
             elif taken not in self._hidden:
                 self._hidden.add(taken)
-                logger.warning("%s is registered with prometheus_client, but is a metric of opkit's, which is shown "
-                               "instead.", taken)  # fmt: skip
+                logger.warning(
+                    "%s is registered with prometheus_client, but is a metric of opkit's, which is shown instead.",
+                    taken,
+                )
 
 
 class _Collected(Collector):

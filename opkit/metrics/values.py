@@ -28,9 +28,10 @@ def value_of(readings: Mapping[Family, Sequence[Sample]], name: str, labels: Map
     if bound not in (bounds := (*family.buckets, "+Inf")):
         raise LookupError(f"{name} has no bucket le={bound!r}; it has {', '.join(bounds)}")
     found = [
-        sample.value for sample in readings[family]
+        sample.value
+        for sample in readings[family]
         if wanted.items() <= dict(zip(family.labels, sample.labels, strict=True)).items()
-    ]  # fmt: skip
+    ]
     return float(sum(_number(value, part, bounds.index(bound)) for value in found))
 
 

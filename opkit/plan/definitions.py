@@ -94,10 +94,14 @@ def _definition(group: str, plural: str, classes: Sequence[ClassDeclaration], pr
     _compare(plural, classes, problems)
     first = classes[0]
     names = definition.Names(
-        group=group, plural=plural, kind=str(_shared(first, "kind")), singular=str(_shared(first, "singular")),
-        short_names=_all(first, "short_names", str, problems), categories=_all(first, "categories", str, problems),
+        group=group,
+        plural=plural,
+        kind=str(_shared(first, "kind")),
+        singular=str(_shared(first, "singular")),
+        short_names=_all(first, "short_names", str, problems),
+        categories=_all(first, "categories", str, problems),
         namespaced=problems.attempt(first.place, options.flag, first.namespaced, "namespaced") is not False,
-    )  # fmt: skip
+    )
     versions, notes = [], []
     for one in classes:
         outline = definition.outline(one.function)
@@ -128,10 +132,15 @@ def _version(one: ClassDeclaration, make: Callable[..., Any], problems: Problems
     if one.scale is not None and not isinstance(one.scale, Scale):
         problems.add(one.place, f"scale must be an opkit.scale(...), not {one.scale!r}")
     return make(
-        cls=one.function, name=str(ResourceSelector.parse(*one.resource).version), served=flag("served"),
-        storage=flag("storage"), deprecated=one.deprecated, columns=_all(one, "columns", Column, problems),
-        scale=one.scale if isinstance(one.scale, Scale) else None, selectable=_all(one, "selectable", str, problems),
-    )  # fmt: skip
+        cls=one.function,
+        name=str(ResourceSelector.parse(*one.resource).version),
+        served=flag("served"),
+        storage=flag("storage"),
+        deprecated=one.deprecated,
+        columns=_all(one, "columns", Column, problems),
+        scale=one.scale if isinstance(one.scale, Scale) else None,
+        selectable=_all(one, "selectable", str, problems),
+    )
 
 
 def _all(one: ClassDeclaration, option: str, type_: type, problems: Problems) -> tuple[Any, ...]:

@@ -19,12 +19,15 @@ def named_for_metrics(plans: Sequence[ResourcePlan]) -> tuple[ResourcePlan, ...]
     wishes = [[list(_candidates(plan, controller)) for controller in plan.controllers] for plan in plans]
     uses = collections.Counter(name for names in wishes for one in names for name in one)
     return tuple(
-        dataclasses.replace(plan, controllers=tuple(
-            dataclasses.replace(controller, metrics_name=next((name for name in one if uses[name] == 1), one[-1]))
-            for controller, one in zip(plan.controllers, names, strict=True)
-        ))
+        dataclasses.replace(
+            plan,
+            controllers=tuple(
+                dataclasses.replace(controller, metrics_name=next((name for name in one if uses[name] == 1), one[-1]))
+                for controller, one in zip(plan.controllers, names, strict=True)
+            ),
+        )
         for plan, names in zip(plans, wishes, strict=True)
-    )  # fmt: skip
+    )
 
 
 def _candidates(plan: ResourcePlan, controller: ControllerPlan) -> Iterator[str]:

@@ -22,10 +22,18 @@ _READING = "get, list or watch"
 
 # Words of HTTP and of people that no API server asks for. Others may be verbs of somebody's own.
 _NOT_VERBS = {
-    "read": _READING, "view": _READING, "post": "create", "add": "create", "put": "update", "replace": "update",
-    "write": "create, patch or update", "edit": "patch or update", "apply": "create and patch", "remove": "delete",
+    "read": _READING,
+    "view": _READING,
+    "post": "create",
+    "add": "create",
+    "put": "update",
+    "replace": "update",
+    "write": "create, patch or update",
+    "edit": "patch or update",
+    "apply": "create and patch",
+    "remove": "delete",
     "all": "each verb",
-}  # fmt: skip
+}
 
 # An object has no name yet when it is created, and a whole collection has none.
 _NAMELESS = ("create", "deletecollection")

@@ -14,28 +14,43 @@ from opkit.cluster.resource import ResourceSelector
 # By group: the names that mean one kind, as kubectl knows them.
 _WELL_KNOWN: dict[str, tuple[str, ...]] = {
     "": (
-        "componentstatuses componentstatus cs", "configmaps configmap cm", "endpoints endpoint ep",
-        "events event ev", "limitranges limitrange limits limit", "namespaces namespace ns", "nodes node no",
-        "persistentvolumeclaims persistentvolumeclaim pvc", "persistentvolumes persistentvolume pv", "pods pod po",
-        "podtemplates podtemplate", "replicationcontrollers replicationcontroller rc",
-        "resourcequotas resourcequota quota", "secrets secret", "serviceaccounts serviceaccount sa",
+        "componentstatuses componentstatus cs",
+        "configmaps configmap cm",
+        "endpoints endpoint ep",
+        "events event ev",
+        "limitranges limitrange limits limit",
+        "namespaces namespace ns",
+        "nodes node no",
+        "persistentvolumeclaims persistentvolumeclaim pvc",
+        "persistentvolumes persistentvolume pv",
+        "pods pod po",
+        "podtemplates podtemplate",
+        "replicationcontrollers replicationcontroller rc",
+        "resourcequotas resourcequota quota",
+        "secrets secret",
+        "serviceaccounts serviceaccount sa",
         "services service svc",
     ),
     "apps": (
-        "deployments deployment deploy", "daemonsets daemonset ds", "statefulsets statefulset sts",
-        "replicasets replicaset rs", "controllerrevisions controllerrevision",
+        "deployments deployment deploy",
+        "daemonsets daemonset ds",
+        "statefulsets statefulset sts",
+        "replicasets replicaset rs",
+        "controllerrevisions controllerrevision",
     ),
     "batch": ("jobs job", "cronjobs cronjob cj"),
     "autoscaling": ("horizontalpodautoscalers horizontalpodautoscaler hpa",),
     "networking.k8s.io": (
-        "ingresses ingress ing", "networkpolicies networkpolicy netpol", "ingressclasses ingressclass",
+        "ingresses ingress ing",
+        "networkpolicies networkpolicy netpol",
+        "ingressclasses ingressclass",
     ),
     "policy": ("poddisruptionbudgets poddisruptionbudget pdb",),
     "storage.k8s.io": ("storageclasses storageclass sc",),
     "scheduling.k8s.io": ("priorityclasses priorityclass pc",),
     "certificates.k8s.io": ("certificatesigningrequests certificatesigningrequest csr",),
     "apiextensions.k8s.io": ("customresourcedefinitions customresourcedefinition crd crds",),
-}  # fmt: skip
+}
 
 CORE = frozenset(name for names in _WELL_KNOWN[""] for name in names.split()) - {"endpoint", "limit"}
 """
@@ -49,10 +64,26 @@ _SHORT = frozenset(names.split()[2] for names in _WELL_KNOWN[""] if len(names.sp
 
 # What a plural may end in, and what its singular may end in instead.
 _ENDINGS = (
-    ("ies", "y"), ("ies", "ie"), ("ves", "f"), ("ves", "fe"), ("ices", "ex"), ("ices", "ix"), ("ices", "ice"),
-    ("es", ""), ("es", "is"), ("s", ""), ("men", "man"), ("people", "person"), ("children", "child"),
-    ("zzes", "z"), ("sses", "s"), ("ia", "ium"), ("ta", "tum"), ("eria", "erion"), ("i", "us"),
-)  # fmt: skip
+    ("ies", "y"),
+    ("ies", "ie"),
+    ("ves", "f"),
+    ("ves", "fe"),
+    ("ices", "ex"),
+    ("ices", "ix"),
+    ("ices", "ice"),
+    ("es", ""),
+    ("es", "is"),
+    ("s", ""),
+    ("men", "man"),
+    ("people", "person"),
+    ("children", "child"),
+    ("zzes", "z"),
+    ("sses", "s"),
+    ("ia", "ium"),
+    ("ta", "tum"),
+    ("eria", "erion"),
+    ("i", "us"),
+)
 
 
 def plain(name: str) -> str:

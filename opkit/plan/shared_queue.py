@@ -30,25 +30,28 @@ def _of_custom_queue(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
     for controller, resource in controllers[1:]:
         first, first_resource = controllers[0]
         yield Problem(
-            controller.reconcile.file, controller.reconcile.line,
+            controller.reconcile.file,
+            controller.reconcile.line,
             f"a second controller for {resource} (besides {first.name!r} for {first_resource}) needs a queue of its "
             "own, but settings.queue.strategy is one object; use opkit.QueueStrategy.IN_MEMORY, or run each "
             "controller in a separate operator",
-        )  # fmt: skip
+        )
 
 
 def _of_controller(controller: ControllerPlan, settings: Settings) -> Iterator[Problem]:
     handler = controller.reconcile
     if (controller.strategy or settings.reconcile.strategy) is ReconcileStrategy.BY_RESOURCE_VERSION:
         yield _problem(
-            handler, "the strategy by-resource-version can't be used with workers, each of whose writes would be taken "
+            handler,
+            "the strategy by-resource-version can't be used with workers, each of whose writes would be taken "
             "for a change; use by-generation",
-        )  # fmt: skip
+        )
     if (delete := controller.delete) is not None:
         yield _problem(
-            delete, f"{delete.name}() is told of objects that are gone, which workers can't read any more; use "
+            delete,
+            f"{delete.name}() is told of objects that are gone, which workers can't read any more; use "
             "@opkit.finalizer",
-        )  # fmt: skip
+        )
 
 
 def _problem(handler: Handler, message: str) -> Problem:
@@ -64,6 +67,8 @@ def _of_versions(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
             if seen.setdefault(key, resource) is not resource:
                 handler = controller.reconcile
                 yield Problem(
-                    handler.file, handler.line, f"settings.queue.strategy: {controller.name!r} is a controller of "
+                    handler.file,
+                    handler.line,
+                    f"settings.queue.strategy: {controller.name!r} is a controller of "
                     "another version, too, which a shared queue can't tell apart; name this one with controller=",
-                )  # fmt: skip
+                )

@@ -77,13 +77,14 @@ class Child:
         self.starts += 1
         with ours, theirs:
             self._process = process = await asyncio.create_subprocess_exec(
-                sys.executable, *sys.orig_argv[1:],
+                sys.executable,
+                *sys.orig_argv[1:],
                 stdin=asyncio.subprocess.DEVNULL,
                 env={**os.environ, VARIABLE: member.as_text()},
                 pass_fds=(member.link, member.turns),
                 # What a terminal sends to all that run in it is for the parent.
                 start_new_session=True,
-            )  # fmt: skip
+            )
             theirs.close()
             self._since = math.inf
             if self._end is not None:  # meanwhile

@@ -125,8 +125,12 @@ _CONTROLLER: Mapping[str, _Rule] = {
     "runs_per_minute": sum, "failures_per_minute": sum, "p50": _most, "p99": _most, "history": _sums,
 }  # fmt: skip
 _STREAM: Mapping[str, _Rule] = {
-    "listed": all, "silent_for": max, "silent": any, "failures": max, "problem": _any_text,
-}  # fmt: skip
+    "listed": all,
+    "silent_for": max,
+    "silent": any,
+    "failures": max,
+    "problem": _any_text,
+}
 
 
 def _together(found: Answers, part: str, key: str, rules: Mapping[str, _Rule]) -> list[dict[str, Any]]:
@@ -135,8 +139,9 @@ def _together(found: Answers, part: str, key: str, rules: Mapping[str, _Rule]) -
     for one in found.values():
         for row in one[part]:
             rows.setdefault(row[key], []).append(row)
-    return [{**same[0], **{name: rule(row[name] for row in same) for name, rule in rules.items()}}
-            for same in rows.values()]  # fmt: skip
+    return [
+        {**same[0], **{name: rule(row[name] for row in same) for name, rule in rules.items()}} for same in rows.values()
+    ]
 
 
 def failures(found: Iterable[dict[str, Any]]) -> dict[str, Any]:

@@ -26,9 +26,20 @@ from opkit.schema.texts import Quantity
 
 # Types whose instances depend only on the arguments of the constructor.
 _PURE = (
-    str, int, float, list, tuple, set, frozenset, dict, collections.deque, decimal.Decimal, datetime.timedelta,
-    enum.Enum, Quantity,
-)  # fmt: skip
+    str,
+    int,
+    float,
+    list,
+    tuple,
+    set,
+    frozenset,
+    dict,
+    collections.deque,
+    decimal.Decimal,
+    datetime.timedelta,
+    enum.Enum,
+    Quantity,
+)
 _HOOKS = ("__post_init__", "model_post_init")
 
 

@@ -17,10 +17,17 @@ from opkit.cluster import quantities
 from opkit.schema.markers import INT_OR_STRING, JsonSchema
 
 _MICROSECONDS = {
-    "w": decimal.Decimal(604_800_000_000), "d": decimal.Decimal(86_400_000_000), "h": decimal.Decimal(3_600_000_000),
-    "m": decimal.Decimal(60_000_000), "s": decimal.Decimal(1_000_000), "ms": decimal.Decimal(1000),
-    "us": decimal.Decimal(1), "µs": decimal.Decimal(1), "μs": decimal.Decimal(1), "ns": decimal.Decimal("0.001"),
-}  # fmt: skip
+    "w": decimal.Decimal(604_800_000_000),
+    "d": decimal.Decimal(86_400_000_000),
+    "h": decimal.Decimal(3_600_000_000),
+    "m": decimal.Decimal(60_000_000),
+    "s": decimal.Decimal(1_000_000),
+    "ms": decimal.Decimal(1000),
+    "us": decimal.Decimal(1),
+    "µs": decimal.Decimal(1),
+    "μs": decimal.Decimal(1),
+    "ns": decimal.Decimal("0.001"),
+}
 _PART = re.compile(r"(\d++\.?\d*+|\.\d++) ?(w|d|h|ms|m|s|us|µs|μs|ns)")
 _SPAN = re.compile(rf"([-+]?)((?:{_PART.pattern.replace('(', '(?:')} ?)+|0)")
 

@@ -27,9 +27,13 @@ from opkit.state.objects import Query
 from opkit.state.state import Source
 
 PATHS = (
-    "/api/v1/overview", "/api/v1/objects", "/api/v1/failures", "/api/v1/objects/{resource}/{namespace}/{name}",
-    "/api/v1/stream", "/api/v1/plan",
-)  # fmt: skip
+    "/api/v1/overview",
+    "/api/v1/objects",
+    "/api/v1/failures",
+    "/api/v1/objects/{resource}/{namespace}/{name}",
+    "/api/v1/stream",
+    "/api/v1/plan",
+)
 
 HEADERS = {
     "Cache-Control": "no-store",

@@ -79,9 +79,14 @@ class Query:
     def as_text(self) -> str:
         """The query string that is read as this query."""
         given = {
-            "controller": self.controller, "state": self.state, "q": self.text, "limit": self.limit,
-            "after": self.after, "way": self.way, "ours": "1" if self.is_ours else "",
-        }  # fmt: skip
+            "controller": self.controller,
+            "state": self.state,
+            "q": self.text,
+            "limit": self.limit,
+            "after": self.after,
+            "way": self.way,
+            "ours": "1" if self.is_ours else "",
+        }
         return urllib.parse.urlencode({name: value for name, value in given.items() if value})
 
     @property

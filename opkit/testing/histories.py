@@ -38,7 +38,7 @@ _CUT, _PAUSED, _DOWN = 40.0, 60.0, 40.0
 
 def disturb(
     town: Town, seconds: float = 120.0, *, change: Callable[[], object] = lambda: None, most: int | None = None
-) -> None:  # fmt: skip
+) -> None:
     """
     Let this go wrong for so many seconds: cuts of either direction, pauses, clocks that drift or are set, kills,
     restarts, stops, joins, outages of the API server, Leases that somebody changes or deletes. Then end all of it.
@@ -62,9 +62,21 @@ class _Trouble:
         self._town = town
         self._most = most
         self.kinds = [
-            self._cut, self._cut, self._pause, self._pause, self._drift, self._kill, self._stop, self._restart,
-            self._restart, self._join, self._down, self._set_clock, self._edit_lease, self._delete_lease,
-        ]  # fmt: skip
+            self._cut,
+            self._cut,
+            self._pause,
+            self._pause,
+            self._drift,
+            self._kill,
+            self._stop,
+            self._restart,
+            self._restart,
+            self._join,
+            self._down,
+            self._set_clock,
+            self._edit_lease,
+            self._delete_lease,
+        ]
 
     def _one(self) -> Replica:
         return self.chance.choice(list(self._town))

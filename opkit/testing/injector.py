@@ -136,8 +136,13 @@ class FakeEventInjector(Observations):
             if self._owns_code:
                 self._code.close()
         ended = self._process.error() if self._process is not None else None
-        errors = [*self._errors, *self._loop.errors, *self._recorder.bugs, *self._recorder.take_mistakes(),
-                  *([ended] if ended is not None else [])]  # fmt: skip
+        errors = [
+            *self._errors,
+            *self._loop.errors,
+            *self._recorder.bugs,
+            *self._recorder.take_mistakes(),
+            *([ended] if ended is not None else []),
+        ]
         verify([error for error in errors if error not in self._told], leftovers)
 
     @contextlib.contextmanager
@@ -152,10 +157,17 @@ class FakeEventInjector(Observations):
     def _new_process(self) -> Process:
         cluster = Connection(self.store, self._guesses, faults=self._faults, bookmark_interval=None)
         return Process(
-            loop=self._loop, cluster=cluster,
-            registry=self._code.registry, settings=self._settings, observers=[self._recorder], gates=self._gates,
-            seed=self.seed, start=self._start, namespaces=self._namespaces, clients=self._clients,
-        )  # fmt: skip
+            loop=self._loop,
+            cluster=cluster,
+            registry=self._code.registry,
+            settings=self._settings,
+            observers=[self._recorder],
+            gates=self._gates,
+            seed=self.seed,
+            start=self._start,
+            namespaces=self._namespaces,
+            clients=self._clients,
+        )
 
     def _raise_errors(self) -> None:
         errors = [*self._loop.errors, *self._recorder.bugs, *self._recorder.take_mistakes()]
@@ -361,9 +373,14 @@ class FakeEventInjector(Observations):
         def fresh() -> FakeEventInjector:
             self._code.restart()
             injector = FakeEventInjector(
-                self._code, copy.deepcopy(self._settings), self.seed, self._start, namespaces=self._namespaces,
-                clients=self._clients, collect_garbage=self._collect_garbage,
-            )  # fmt: skip
+                self._code,
+                copy.deepcopy(self._settings),
+                self.seed,
+                self._start,
+                namespaces=self._namespaces,
+                clients=self._clients,
+                collect_garbage=self._collect_garbage,
+            )
             injector._owns_code = False
             return injector
 

@@ -52,10 +52,7 @@ class Records(ClusterEdits):
     def calls(self, handler: str | None = None, ref: Reference | None = None) -> Sequence[Call]:
         """The calls of handlers, in order: of one handler, or for one object, or all."""
         uid = self._uid(ref)
-        return [
-            call for call in self._recorder.calls
-            if handler in (None, call.handler) and uid in (None, call.uid)
-        ]  # fmt: skip
+        return [call for call in self._recorder.calls if handler in (None, call.handler) and uid in (None, call.uid)]
 
     def refused(self, ref: Reference | None = None) -> Sequence[Refused]:
         """The events that did not become requests."""

@@ -40,12 +40,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("opkit")
     group.addoption("--opkit-seed", type=int, default=None, help="seed of every event injector and town")
     group.addoption(
-        "--opkit-interleavings", type=int, default=None, metavar="N",
+        "--opkit-interleavings",
+        type=int,
+        default=None,
+        metavar="N",
         help="run each test that uses event_injector or replicas with N seeds, in N interleavings",
-    )  # fmt: skip
+    )
     group.addoption(
-        "--opkit-rbac", metavar="FILE", help="write the verbs and resources that operators under test have used",
-    )  # fmt: skip
+        "--opkit-rbac",
+        metavar="FILE",
+        help="write the verbs and resources that operators under test have used",
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -103,11 +103,21 @@ class Process:
     """One operator at work."""
 
     def __init__(
-        self, *, loop: VirtualLoop, cluster: Connection, registry: Registry, settings: Settings,
-        observers: Sequence[Observer], gates: Gates, seed: int, start: datetime.datetime,
-        namespaces: tuple[str, ...] = (), clients: Mapping[str, Any] | None = None,
-        whereabouts: Whereabouts | None = None, give_up: GiveUp | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        loop: VirtualLoop,
+        cluster: Connection,
+        registry: Registry,
+        settings: Settings,
+        observers: Sequence[Observer],
+        gates: Gates,
+        seed: int,
+        start: datetime.datetime,
+        namespaces: tuple[str, ...] = (),
+        clients: Mapping[str, Any] | None = None,
+        whereabouts: Whereabouts | None = None,
+        give_up: GiveUp | None = None,
+    ) -> None:
         self._loop = loop
         self._gates = gates
         self.cluster = cluster

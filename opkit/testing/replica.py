@@ -31,9 +31,14 @@ class Replica:
     """One pod. What is done to it takes effect at once, and shows when time moves: `town.advance()`, `.settle()`."""
 
     def __init__(
-        self, name: str, loop: VirtualLoop, network: Network, recorder: Recorder,
-        make_process: Callable[[Replica], Process], running: Callable[[], contextlib.AbstractContextManager[None]],
-    ) -> None:  # fmt: skip
+        self,
+        name: str,
+        loop: VirtualLoop,
+        network: Network,
+        recorder: Recorder,
+        make_process: Callable[[Replica], Process],
+        running: Callable[[], contextlib.AbstractContextManager[None]],
+    ) -> None:
         """`running` is the block in which handlers may run."""
         self.name = name
         self.loop = loop

@@ -163,12 +163,19 @@ class Town(Records):
         witness = self._judge.of(replica)
         registry = _with_election(self._code.registry) if self._elects else self._code.registry
         process = Process(
-            loop=replica.loop, cluster=Wire(self.store, self._guesses, self.api, replica, witness.see_write),
-            registry=registry, settings=self._settings, observers=[self._recorder, self._served, witness],
-            gates=Gates(), seed=self._seed_of(f"{replica.name} {self.now}"), start=self._start,
-            namespaces=self._namespaces, clients=self._clients,
-            whereabouts=Whereabouts(replica.name, place=f"{replica.name}/main"), give_up=replica.give_up,
-        )  # fmt: skip
+            loop=replica.loop,
+            cluster=Wire(self.store, self._guesses, self.api, replica, witness.see_write),
+            registry=registry,
+            settings=self._settings,
+            observers=[self._recorder, self._served, witness],
+            gates=Gates(),
+            seed=self._seed_of(f"{replica.name} {self.now}"),
+            start=self._start,
+            namespaces=self._namespaces,
+            clients=self._clients,
+            whereabouts=Whereabouts(replica.name, place=f"{replica.name}/main"),
+            give_up=replica.give_up,
+        )
         for method in ("gain_lead", "lose_lead") if self._elects else ():
             setattr(process.operator, method, functools.partial(self._lead_by_hand, replica, method))
         return process

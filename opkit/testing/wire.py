@@ -74,9 +74,13 @@ class Wire(Connection):
     # Requests.
 
     async def _request(
-        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], _T],
+        self,
+        verb: str,
+        resource: Resource,
+        subresource: str | None,
+        request: Callable[[Endpoint], _T],
         within: float = _PATIENCE,
-    ) -> _T:  # fmt: skip
+    ) -> _T:
         self.check()
         if verb != "discover":  # which needs no RBAC permission
             REQUESTS.note(verb, resource, subresource)
@@ -85,10 +89,12 @@ class Wire(Connection):
         if verb not in _READS:
             request = self._told(verb, request)
         sent = Request(
-            verb, resource, subresource,
+            verb,
+            resource,
+            subresource,
             carry_out=lambda fault: self._answer(fault, resource, request),
             reply=lambda result: self._reply(functools.partial(_settle, answer, result)),
-        )  # fmt: skip
+        )
         self._pod.requests.send(functools.partial(self._server.receive, sent))
         patience = loop.call_later(within, _settle, answer, ApiError.of(0, message="there was no answer"))
         try:

@@ -68,15 +68,20 @@ class Replica:
         self.name = name
         self.output = site.folder / f"{name}.output"
         environment = {
-            **os.environ, "KUBECONFIG": str(kubeconfig), "PYTHONUNBUFFERED": "1", "POD_NAME": name,
+            **os.environ,
+            "KUBECONFIG": str(kubeconfig),
+            "PYTHONUNBUFFERED": "1",
+            "POD_NAME": name,
             "REPLICA_LOG": str(site.log),
-        }  # fmt: skip
+        }
         options = ["-n", site.namespace, "--lease", "op", "--lease-namespace", site.namespace]
         with self.output.open("ab") as output:
             self.process = subprocess.Popen(
                 [sys.executable, "-m", "opkit", "run", str(site.handlers), *options],
-                env=environment, stdout=output, stderr=output,
-            )  # fmt: skip
+                env=environment,
+                stdout=output,
+                stderr=output,
+            )
 
     def send(self, number):
         self.process.send_signal(number)

@@ -10,9 +10,13 @@ from opkit.conditions import applied, are_changed
 
 BEFORE, NOW = "2029-01-01T00:00:00Z", "2030-01-01T00:00:00Z"
 READY = {
-    "type": "Ready", "status": "True", "reason": "Up", "message": "all", "observedGeneration": 1,
+    "type": "Ready",
+    "status": "True",
+    "reason": "Up",
+    "message": "all",
+    "observedGeneration": 1,
     "lastTransitionTime": BEFORE,
-}  # fmt: skip
+}
 
 
 def conditions_of(*stored, generation=1, **status):

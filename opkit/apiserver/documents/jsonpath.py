@@ -39,8 +39,13 @@ _TOKEN = re.compile(
 _COMPARISON = re.compile(r"([^!<>=]+)([!<>=]+)(.+)")
 _SLICE = re.compile(r"(-?[0-9]+)?(:(-?[0-9]+)?(?::(-?[0-9]+)?)?)?")
 _OPERATORS = {
-    "==": operator.eq, "!=": operator.ne, "<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge,
-}  # fmt: skip
+    "==": operator.eq,
+    "!=": operator.ne,
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+}
 # Repeated unions and descents multiply their results.
 _MOST_VALUES = 100_000
 

@@ -110,9 +110,13 @@ def load(*, path: str | Path | None = None, context: str | None = None) -> Crede
         given = run_plugin(user["exec"], cluster, origin)
         identity = {"token": given.get("token"), "expiration": given.get("expiration"), "from_plugin": True}
     return Credentials(
-        namespace=merged.context.get("namespace"), context=merged.name, **way, **identity, **_overrides(merged),
+        namespace=merged.context.get("namespace"),
+        context=merged.name,
+        **way,
+        **identity,
+        **_overrides(merged),
         **_certificate({**user, **given}, origin, is_checked="client-certificate-data" not in given),
-    )  # fmt: skip
+    )
 
 
 def _overrides(merged: _Merged) -> dict[str, Any]:
@@ -149,9 +153,12 @@ def _way(cluster: Mapping[str, Any], origin: str) -> dict[str, Any]:
         _check_authority(ca_path, ca_data, origin)
     proxy = cluster.get("proxy-url") or None
     return {
-        "server": _server(cluster, origin), "insecure": insecure, "ca_path": ca_path, "ca_data": ca_data,
+        "server": _server(cluster, origin),
+        "insecure": insecure,
+        "ca_path": ca_path,
+        "ca_data": ca_data,
         "proxy_url": checked_proxy(proxy, f"{origin}: proxy-url") if proxy else None,
-    }  # fmt: skip
+    }
 
 
 def _server(cluster: Mapping[str, Any], origin: str) -> str:
@@ -159,8 +166,10 @@ def _server(cluster: Mapping[str, Any], origin: str) -> str:
     server: str = cluster["server"].strip()
     try:
         if "://" not in server:
-            secure = any(cluster.get(key) for key in ("insecure-skip-tls-verify", "certificate-authority",
-                                                      "certificate-authority-data"))  # fmt: skip
+            secure = any(
+                cluster.get(key)
+                for key in ("insecure-skip-tls-verify", "certificate-authority", "certificate-authority-data")
+            )
             server = f"{'https' if secure else 'http'}://{server}"
         parts = urllib.parse.urlsplit(server)
         if parts.scheme in ("http", "https") and parts.hostname and (parts.port is None or parts.port):
@@ -211,8 +220,9 @@ def _refuse_encrypted(path: str | None, data: str | None, origin: str, *, in_bas
         raw, field = (data or "").encode(), "client-key-data"
         content = base64.b64decode(raw) if in_base64 else raw
     if b"ENCRYPTED" in content:
-        raise CredentialsError(f"{origin}: {field} is encrypted, and opkit can't ask for its password: use a key "
-                               "without one")  # fmt: skip
+        raise CredentialsError(
+            f"{origin}: {field} is encrypted, and opkit can't ask for its password: use a key without one"
+        )
 
 
 def _file_or_data(

@@ -18,8 +18,13 @@ _Check = Callable[[Any, str, Path], Any]
 
 # As they are called in YAML and JSON.
 _TYPES: dict[type, str] = {
-    str: "a text", bool: "true or false", int: "a number", float: "a number", list: "a list", dict: "a mapping",
-}  # fmt: skip
+    str: "a text",
+    bool: "true or false",
+    int: "a number",
+    float: "a number",
+    list: "a list",
+    dict: "a mapping",
+}
 
 
 def read_fields(path: Path) -> dict[str, Any]:
@@ -105,28 +110,52 @@ def _named(key: str, known: Mapping[str, _Check]) -> _Check:
 _EXTENSIONS = _list_of(_fields({"name": _text}))
 
 _CLUSTER: dict[str, _Check] = {
-    "server": _text, "tls-server-name": _text, "insecure-skip-tls-verify": _truth, "certificate-authority": _text,
-    "certificate-authority-data": _text, "proxy-url": _text, "disable-compression": _truth, "extensions": _EXTENSIONS,
-}  # fmt: skip
+    "server": _text,
+    "tls-server-name": _text,
+    "insecure-skip-tls-verify": _truth,
+    "certificate-authority": _text,
+    "certificate-authority-data": _text,
+    "proxy-url": _text,
+    "disable-compression": _truth,
+    "extensions": _EXTENSIONS,
+}
 
 _PLUGIN: dict[str, _Check] = {
-    "command": _text, "args": _list_of(_text), "env": _list_of(_fields({"name": _text, "value": _text})),
-    "apiVersion": _text, "installHint": _text, "provideClusterInfo": _truth, "interactiveMode": _text,
-}  # fmt: skip
+    "command": _text,
+    "args": _list_of(_text),
+    "env": _list_of(_fields({"name": _text, "value": _text})),
+    "apiVersion": _text,
+    "installHint": _text,
+    "provideClusterInfo": _truth,
+    "interactiveMode": _text,
+}
 
 _USER: dict[str, _Check] = {
-    "client-certificate": _text, "client-certificate-data": _text, "client-key": _text, "client-key-data": _text,
-    "token": _text, "tokenFile": _text, "username": _text, "password": _text, "as": _text, "as-uid": _text,
-    "as-groups": _list_of(_text), "as-user-extra": _lists_by_key,
-    "auth-provider": _mapping, "exec": _fields(_PLUGIN),
-}  # fmt: skip
+    "client-certificate": _text,
+    "client-certificate-data": _text,
+    "client-key": _text,
+    "client-key-data": _text,
+    "token": _text,
+    "tokenFile": _text,
+    "username": _text,
+    "password": _text,
+    "as": _text,
+    "as-uid": _text,
+    "as-groups": _list_of(_text),
+    "as-user-extra": _lists_by_key,
+    "auth-provider": _mapping,
+    "exec": _fields(_PLUGIN),
+}
 
 _CONTEXT: dict[str, _Check] = {"cluster": _text, "user": _text, "namespace": _text}
 
 _FILE = _fields(
     {
-        "apiVersion": _text, "kind": _text, "current-context": _text,
-        "clusters": _named("cluster", _CLUSTER), "users": _named("user", _USER),
+        "apiVersion": _text,
+        "kind": _text,
+        "current-context": _text,
+        "clusters": _named("cluster", _CLUSTER),
+        "users": _named("user", _USER),
         "contexts": _named("context", _CONTEXT),
     }
-)  # fmt: skip
+)

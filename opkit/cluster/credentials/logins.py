@@ -117,11 +117,13 @@ class _KubeconfigLogin:
         self._server, self._context = found.server, found.context
         files = (found.token_path, found.certificate_path, found.key_path)
         return Reading(
-            (connection_info(found, self._trust_env),), files=tuple(file for file in files if file),
-            is_cheap=not found.from_plugin, expiration=found.expiration,
+            (connection_info(found, self._trust_env),),
+            files=tuple(file for file in files if file),
+            is_cheap=not found.from_plugin,
+            expiration=found.expiration,
             # Whom to trust matters to new connections only, while the others are looked at before each request.
             slow_files=(found.ca_path,) if found.ca_path else (),
-        )  # fmt: skip
+        )
 
 
 def connection_info(found: kubeconfigs.Credentials, trust_env: bool = False) -> ConnectionInfo:

@@ -79,10 +79,16 @@ def _cluster_info(cluster: Mapping[str, Any]) -> dict[str, Any]:
     """The cluster as plugins are told of it; the authority's file as data."""
     info = {
         key: cluster[key]
-        for key in ("server", "tls-server-name", "insecure-skip-tls-verify", "certificate-authority-data", "proxy-url",
-                    "disable-compression")
+        for key in (
+            "server",
+            "tls-server-name",
+            "insecure-skip-tls-verify",
+            "certificate-authority-data",
+            "proxy-url",
+            "disable-compression",
+        )
         if cluster.get(key)
-    }  # fmt: skip
+    }
     if "certificate-authority-data" not in info and cluster.get("certificate-authority"):
         content = Path(cluster["certificate-authority"]).read_bytes()
         info["certificate-authority-data"] = base64.b64encode(content).decode()
@@ -131,8 +137,12 @@ def _status(printed: bytes, command: str, version: str) -> dict[str, Any]:
         raise CredentialsError(f"the credential plugin {command} printed a certificate or a key, not both")
     if not token and not certificate:
         raise CredentialsError(f"the credential plugin {command} printed neither a token nor a certificate")
-    given = {"token": token.strip(), "client-certificate-data": certificate, "client-key-data": key,
-             "expiration": expiration}  # fmt: skip
+    given = {
+        "token": token.strip(),
+        "client-certificate-data": certificate,
+        "client-key-data": key,
+        "expiration": expiration,
+    }
     return {field: value for field, value in given.items() if value}
 
 

@@ -85,9 +85,7 @@ def _is_excluded(host: str, port: int, environment: Mapping[str, str]) -> bool:
     return any(_means(entry.strip(), host, port, _address(host)) for entry in entries if entry.strip())
 
 
-def _means(
-    entry: str, host: str, port: int, address: ipaddress.IPv4Address | ipaddress.IPv6Address | None
-) -> bool:  # fmt: skip
+def _means(entry: str, host: str, port: int, address: ipaddress.IPv4Address | ipaddress.IPv6Address | None) -> bool:
     """Whether one entry of `NO_PROXY` means this host: a name with all below it, an address, a network; with a port."""
     if entry == "*":
         return True

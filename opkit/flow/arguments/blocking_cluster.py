@@ -49,15 +49,21 @@ class BlockingCluster:
 
     @overload
     def list(
-        self, resource: type[Typed], namespace: str | None = None, label_selector: str | None = None,
+        self,
+        resource: type[Typed],
+        namespace: str | None = None,
+        label_selector: str | None = None,
         field_selector: str | None = None,
-    ) -> builtins.list[Typed]: ...  # fmt: skip
+    ) -> builtins.list[Typed]: ...
 
     @overload
     def list(
-        self, resource: ResourceName, namespace: str | None = None, label_selector: str | None = None,
+        self,
+        resource: ResourceName,
+        namespace: str | None = None,
+        label_selector: str | None = None,
         field_selector: str | None = None,
-    ) -> builtins.list[Body]: ...  # fmt: skip
+    ) -> builtins.list[Body]: ...
 
     def list(
         self,

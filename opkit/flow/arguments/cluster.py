@@ -116,15 +116,21 @@ class Cluster:
 
     @overload
     def list(
-        self, resource: type[Typed], namespace: str | None = None, label_selector: str | None = None,
+        self,
+        resource: type[Typed],
+        namespace: str | None = None,
+        label_selector: str | None = None,
         field_selector: str | None = None,
-    ) -> Coroutine[Any, Any, builtins.list[Typed]]: ...  # fmt: skip
+    ) -> Coroutine[Any, Any, builtins.list[Typed]]: ...
 
     @overload
     def list(
-        self, resource: ResourceName, namespace: str | None = None, label_selector: str | None = None,
+        self,
+        resource: ResourceName,
+        namespace: str | None = None,
+        label_selector: str | None = None,
         field_selector: str | None = None,
-    ) -> Coroutine[Any, Any, builtins.list[Body]]: ...  # fmt: skip
+    ) -> Coroutine[Any, Any, builtins.list[Body]]: ...
 
     def list(
         self,
@@ -173,9 +179,11 @@ class Cluster:
         target = await self._complete(prepared, owner)
         namespace = metadata(prepared).get("namespace")
         with _known_path():
-            return Body.of(await self._writer.create(
-                target, prepared, namespace, origin=self._origin, manager=self._manager, has_owner=owner is not None
-            ))  # fmt: skip
+            return Body.of(
+                await self._writer.create(
+                    target, prepared, namespace, origin=self._origin, manager=self._manager, has_owner=owner is not None
+                )
+            )
 
     async def _evict(self, eviction: Raw) -> Body:
         meta = eviction["metadata"]
@@ -222,10 +230,18 @@ class Cluster:
             encode_string_data(prepared)
         claim = self._claim(controller_of(prepared) if owner is not None else None, manager)
         with _known_path(), _no_own_conflict(prepared):
-            return own(await self._writer.apply(
-                target, meta["name"], meta.get("namespace"), prepared,
-                manager=manager or self._manager, force=force, origin=self._origin, claim=claim,
-            ))  # fmt: skip
+            return own(
+                await self._writer.apply(
+                    target,
+                    meta["name"],
+                    meta.get("namespace"),
+                    prepared,
+                    manager=manager or self._manager,
+                    force=force,
+                    origin=self._origin,
+                    claim=claim,
+                )
+            )
 
     def _claim(self, owner: Raw | None, manager: str | None) -> Claim:
         handled = self._handled
@@ -346,9 +362,14 @@ class Cluster:
         return self._handled
 
     async def _patch(
-        self, resource: AnyResource, name: str, namespace: str | None, patch: Any, type: PatchType,
+        self,
+        resource: AnyResource,
+        name: str,
+        namespace: str | None,
+        patch: Any,
+        type: PatchType,
         subresource: str | None,
-    ) -> Body:  # fmt: skip
+    ) -> Body:
         path_segment(name, "name")
         # The author may change the same dict again while the request waits for an answer.
         wanted = as_json(patch, nulls=True)
@@ -358,10 +379,15 @@ class Cluster:
         def send(target: Resource) -> Awaitable[Raw]:
             where = self._within(target, namespace)
             delivery = Delivery(
-                self._writer, target, name, where, origin=self._origin, manager=self._manager,
+                self._writer,
+                target,
+                name,
+                where,
+                origin=self._origin,
+                manager=self._manager,
                 only=None if has_own_fence else self._meant(target, name, where),
                 seen=self._seen.get((target.kind_name, where, name), 0),
-            )  # fmt: skip
+            )
             if subresource is not None:
                 return delivery.patch_status(wanted, type)
             return delivery.patch(wanted, type)

@@ -55,9 +55,13 @@ class Secondaries:
     """Provide the secondary objects of one controller to its handlers."""
 
     def __init__(
-        self, controller: Controller, handlers: Iterable[Handler | None], finalizers: Collection[Handler],
-        group: list[Secondaries], runtime: Runtime,
-    ) -> None:  # fmt: skip
+        self,
+        controller: Controller,
+        handlers: Iterable[Handler | None],
+        finalizers: Collection[Handler],
+        group: list[Secondaries],
+        runtime: Runtime,
+    ) -> None:
         """Join `group`, which has one member for each controller of the resource."""
         self._controller = controller
         self._finalizers = finalizers
@@ -113,8 +117,9 @@ class Secondaries:
         readers = [reader for member in self._visible_to(handlers[0]) for reader in member._readers]
         problems = self._unrefreshed[uid] = {
             reader: "have to be read from the API server; the next run does that"
-            for reader in readers if reader.needs_refresh(primary)
-        }  # fmt: skip
+            for reader in readers
+            if reader.needs_refresh(primary)
+        }
         try:
             # Most handlers with **kwargs never call it, and should not pay for the lists.
             is_needed = any(one and ("secondary" in one.arguments or one in self._callers) for one in handlers)

@@ -120,10 +120,13 @@ class HandlerTools:
             about: Mapping[str, Any] | Object | None = None,
         ) -> None:
             made = make_event(
-                run.raw if about is None else body_of(about), reason, message, type,
+                run.raw if about is None else body_of(about),
+                reason,
+                message,
+                type,
                 action=as_word(run.handler.name) if action is None else action,
                 related=body_of(related) if related is not None else None,
-            )  # fmt: skip
+            )
             # Handlers in threads post too, and the recorder belongs to the loop.
             self._runtime.in_loop(self._runtime.events.take, made)
 

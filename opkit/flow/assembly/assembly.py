@@ -186,7 +186,7 @@ class Assembly:
         portions = Portions(shares) if isinstance(shares, Slots) and not settings.warm else None
         self.leading.sharing = Sharing(
             shares, self.clock, settings.handover_grace, gave_up, self._meters.lease, portions
-        )  # fmt: skip
+        )
 
     def _on_listed(self, kinds: Collection[str]) -> None:
         if self.runtime is not None and self.runtime.exchange is not None:
@@ -267,9 +267,13 @@ class Assembly:
             exchange=self._make_exchange() if settings.queue.is_shared else None,
         )
         self.watches = watches = Watches(
-            self.plan, runtime, namespaces=self._namespaces, clusterwide=self._clusterwide, on_listed=self._on_listed,
+            self.plan,
+            runtime,
+            namespaces=self._namespaces,
+            clusterwide=self._clusterwide,
+            on_listed=self._on_listed,
             portions=self.leading.sharing.portions if self.leading.sharing is not None else None,
-        )  # fmt: skip
+        )
         writer.look_into(watches.get)
         self.leading.serve(runtime, watches)
         if runtime.exchange is not None:

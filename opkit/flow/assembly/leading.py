@@ -97,7 +97,7 @@ class Leading:
         elif standing.state is State.SUSPECT and self.lead.is_open and not self._is_in_doubt:
             self._say(
                 logging.WARNING, "The Lease can't be renewed: nothing runs, and nothing is written, until it can."
-            )  # fmt: skip
+            )
             self._interrupt()
         elif standing.state is State.STANDBY and standing.holder:
             if self.sharing is None:
@@ -114,9 +114,10 @@ class Leading:
         if self._runtime is None or (_OURS.fullmatch(holder) and holder.rpartition("_")[0] != name):
             return
         why = (
-            f"has the name of this replica, {name}: give each one another identity" if _OURS.fullmatch(holder)
+            f"has the name of this replica, {name}: give each one another identity"
+            if _OURS.fullmatch(holder)
             else "is no replica of an opkit operator: if it is a stranger, use another lease_name"
-        )  # fmt: skip
+        )
 
         def look() -> None:
             if self._told is not None and self._told.state is State.STANDBY and self._told.holder == holder:

@@ -42,9 +42,12 @@ class Portions:
             self._define(served, portion)
         selector = (scope.label_selector, scope.field_selector)
         return PartialStream(
-            scope, portion=self._portions[served], store=served.stores[selector],
-            let_go=functools.partial(served.let_leave, selector), **options,
-        )  # fmt: skip
+            scope,
+            portion=self._portions[served],
+            store=served.stores[selector],
+            let_go=functools.partial(served.let_leave, selector),
+            **options,
+        )
 
     def _define(self, served: ServedResource, portion: Portion) -> None:
         """Find out who needs what of a resource."""
@@ -56,9 +59,10 @@ class Portions:
         portion.kinds = frozenset() if portion.is_whole else frozenset(own.union(filter(None, owners)))
         wanted = self._wanted
         portion.wanted = (
-            frozenset(range(shards.slots)) if portion.is_whole
+            frozenset(range(shards.slots))
+            if portion.is_whole
             else frozenset().union(*(wanted.get(kind, ()) for kind in portion.kinds))
-        )  # fmt: skip
+        )
 
     def adjust(self, busy: frozenset[int] | None = None) -> None:
         """

@@ -34,9 +34,14 @@ class Sharing:
     """The hand-overs of one replica. It belongs to the loop's thread."""
 
     def __init__(
-        self, shares: Shares, clock: Clock, grace: float, gave_up: GaveUp, meter: LeaseMeter,
+        self,
+        shares: Shares,
+        clock: Clock,
+        grace: float,
+        gave_up: GaveUp,
+        meter: LeaseMeter,
         portions: Portions | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`portions` say what is kept of the objects; `None`: all are."""
         self.shares = shares
         self.portions = portions

@@ -53,9 +53,15 @@ class Watches:
     """All streams of an operator, and the resources they serve."""
 
     def __init__(
-        self, plan: Plan, runtime: Runtime, *, namespaces: frozenset[str], clusterwide: bool,
-        on_listed: Callable[[Collection[str]], None] = lambda kinds: None, portions: Portions | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        plan: Plan,
+        runtime: Runtime,
+        *,
+        namespaces: frozenset[str],
+        clusterwide: bool,
+        on_listed: Callable[[Collection[str]], None] = lambda kinds: None,
+        portions: Portions | None = None,
+    ) -> None:
         """
         `on_listed` is told of the kinds that have controllers, whenever all of them are known anew. `portions` say what
         is kept of the objects; `None`: all are.
@@ -177,9 +183,10 @@ class Watches:
             self._portions.adjust()  # whom the objects concern may be somebody else from now on
         wanted = {
             (naming, scope): self._served[naming]
-            for naming in resources if not self._reads
+            for naming in resources
+            if not self._reads
             for scope in self._served[naming].scopes(topology.namespaces)
-        }  # fmt: skip
+        }
         # Their last batches must not come after what is told in their place.
         await self._end([place for place in self._running if place not in wanted], {_part(place) for place in wanted})
         for place, served in wanted.items():

@@ -246,10 +246,14 @@ class Controller:
                     self._warn_of_loop(change, paths)
                 self.meter.self_triggered = self._loops.repeated
         request = Request(
-            change.uid, now, triggers,
-            generation=body["metadata"].get("generation"), body=body, afresh=begins_deletion,
+            change.uid,
+            now,
+            triggers,
+            generation=body["metadata"].get("generation"),
+            body=body,
+            afresh=begins_deletion,
             listed=self.store.is_listing,
-        )  # fmt: skip
+        )
         # Dropped by the conflict strategy, or by a queue that is closed: it has not been seen then.
         if not self.add(request, now):
             self.sieve.dropped(change)
@@ -371,10 +375,16 @@ class Controller:
         if before is not None and raw.get("apiVersion") == before.api_version:
             resource = before  # while it moves, the store may still show the old version
         return Run(
-            raw=raw, resource=resource, controller=self.name, settings=self._runtime.settings,
-            number=next(self._runtime.run_numbers), attempt=request.attempt, trigger=request.triggers,
-            tools=self.tools, reason=reason,
-        )  # fmt: skip
+            raw=raw,
+            resource=resource,
+            controller=self.name,
+            settings=self._runtime.settings,
+            number=next(self._runtime.run_numbers),
+            attempt=request.attempt,
+            trigger=request.triggers,
+            tools=self.tools,
+            reason=reason,
+        )
 
     def wants(self, raw: Raw) -> bool:
         """Whether this controller is for an object that may not be in its store."""

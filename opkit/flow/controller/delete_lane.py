@@ -99,10 +99,12 @@ class DeleteLane:
     def add(self, change: Change) -> None:
         """Tell the delete handler of this deletion, when its turn has come."""
         reason = (
-            DeleteReason.LEFT_SELECTOR if change.left
-            else DeleteReason.UNKNOWN if change.final_state_unknown
+            DeleteReason.LEFT_SELECTOR
+            if change.left
+            else DeleteReason.UNKNOWN
+            if change.final_state_unknown
             else DeleteReason.DELETED
-        )  # fmt: skip
+        )
         self._pending[change.uid] = _Owed(reason)
         # No conflict strategy concerns it: this is no change of what is being run.
         request = Request(change.uid, self._runtime.clock.now(), _MODIFIED, body=change.body, afresh=True)
@@ -201,6 +203,8 @@ class DeleteLane:
         owed.reason = DeleteReason.UNKNOWN
         logger.warning(
             "Can't find out whether %s was deleted or only left the selector of %s: %s",
-            reference(body), self._controller.name, error,
-        )  # fmt: skip
+            reference(body),
+            self._controller.name,
+            error,
+        )
         return True

@@ -114,9 +114,13 @@ class Reader:
         now = self._resource.now
         subject = Subject({"apiVersion": now.api_version, "kind": now.kind, **known}, now, self._controller.name)
         report = Report(
-            Outcome.FAILURE, why=f"reading {reference(known)}: {error}", error=error, subject=subject, by_runtime=True,
+            Outcome.FAILURE,
+            why=f"reading {reference(known)}: {error}",
+            error=error,
+            subject=subject,
+            by_runtime=True,
             handler="reading the object",
-        )  # fmt: skip
+        )
         again = await self._controller.results.settle(request, report)
         self._controller.note_run(request, report, again, self._runtime.clock.now())
         self._controller.results.forget(request.key)

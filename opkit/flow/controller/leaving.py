@@ -125,8 +125,9 @@ class Leaving:
         if is_pending and self._runtime.exchange is not None:
             logger.warning(
                 "%s left its selector during its deletion, so no worker can finish its finalizers. Make it match the "
-                "selector again, or skip the cleanup and remove them with kubectl edit.", reference(raw),
-            )  # fmt: skip
+                "selector again, or skip the cleanup and remove them with kubectl edit.",
+                reference(raw),
+            )
             return None
         if is_pending or self._policy is OnLeave.FINALIZE:
             report = await self._controller.finalize(raw, request, only)

@@ -130,9 +130,13 @@ class Invoker:
         return self._clients(library)
 
     async def _call_plain(
-        self, function: Callable[..., Any], arguments: dict[str, Any], handler: Handler, source: Source,
+        self,
+        function: Callable[..., Any],
+        arguments: dict[str, Any],
+        handler: Handler,
+        source: Source,
         timeout: float | None,
-    ) -> Any:  # fmt: skip
+    ) -> Any:
         """Call a plain function, and await what it returns if that is awaitable."""
         deadline = None if timeout is None else asyncio.get_running_loop().time() + timeout
         if handler not in self._needs_loop:
@@ -147,9 +151,13 @@ class Invoker:
         return await _await_rest(function(**arguments), source, deadline)
 
     async def _in_thread(
-        self, function: Callable[..., Any], arguments: dict[str, Any], handler: Handler, source: Source,
+        self,
+        function: Callable[..., Any],
+        arguments: dict[str, Any],
+        handler: Handler,
+        source: Source,
         timeout: float | None,
-    ) -> Any:  # fmt: skip
+    ) -> Any:
         def call() -> Any:
             return call_in_thread(function, arguments)
 

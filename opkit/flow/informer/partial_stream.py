@@ -34,9 +34,15 @@ class PartialStream(Stream):
     """A stream of a portion, which somebody else changes; `adjust` has to be called then."""
 
     def __init__(
-        self, scope: WatchScope, *, portion: Portion, store: Store, sink: Callable[[Batch], None],
-        let_go: Callable[[Sequence[str]], None], **options: Any,
-    ) -> None:  # fmt: skip
+        self,
+        scope: WatchScope,
+        *,
+        portion: Portion,
+        store: Store,
+        sink: Callable[[Batch], None],
+        let_go: Callable[[Sequence[str]], None],
+        **options: Any,
+    ) -> None:
         """`let_go` takes objects (UIDs) that `sink` was told of for the last time: they are not to be kept."""
         super().__init__(scope, sink=self._sift, **options)
         self.portion = portion

@@ -205,5 +205,8 @@ class Sieve:
         self._logged[name] = now
         logger.error(
             "The filter %s of %s raised an error for %s, so the event is accepted. Filters must handle missing fields.",
-            name, self._controller, reference(raw), exc_info=error,
-        )  # fmt: skip
+            name,
+            self._controller,
+            reference(raw),
+            exc_info=error,
+        )

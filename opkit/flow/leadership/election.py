@@ -141,10 +141,16 @@ class LeaseElection:
         if candidate.shards is None:
             return Keeper(lease, namespace, identify(), times=self._times, random=candidate.random, place=place)
         return Ring(
-            lease, namespace, name or candidate.whereabouts.pod, identify,
-            times=self._times, random=candidate.random, layout=candidate.shards.layout, place=place,
+            lease,
+            namespace,
+            name or candidate.whereabouts.pod,
+            identify,
+            times=self._times,
+            random=candidate.random,
+            layout=candidate.shards.layout,
+            place=place,
             address=candidate.whereabouts.address,
-        )  # fmt: skip
+        )
 
     async def _review(self, cluster: Cluster, namespace: str, clock: Clock) -> None:
         """Find out whether there are the rights that it takes; as soon as the server answers at all."""

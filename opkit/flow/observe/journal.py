@@ -86,10 +86,20 @@ class Journal(Observer):
         # A deletion is told when the object is forgotten already.
         decisions = self._decisions.get(uid) or self._gone.get(uid)
         if decisions is not None:
-            decisions.append((
-                self._now(), "run", controller, report.handler, attempt, triggers, report.outcome, report.duration,
-                report.why, run,
-            ))  # fmt: skip
+            decisions.append(
+                (
+                    self._now(),
+                    "run",
+                    controller,
+                    report.handler,
+                    attempt,
+                    triggers,
+                    report.outcome,
+                    report.duration,
+                    report.why,
+                    run,
+                )
+            )
             if len(decisions) > _FULL:
                 _cut(decisions)
 

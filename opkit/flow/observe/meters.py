@@ -89,9 +89,9 @@ class ControllerMeter(QueueMeter):
         self.panics = 0
         """Faults of opkit's own, never the author's exceptions."""
         # What is sure to come begins at zero, here and below.
-        self.calls = collections.defaultdict(_no_calls, {
-            (handler, Outcome.SUCCESS): _no_calls(), (handler, Outcome.FAILURE): _no_calls()
-        })  # fmt: skip
+        self.calls = collections.defaultdict(
+            _no_calls, {(handler, Outcome.SUCCESS): _no_calls(), (handler, Outcome.FAILURE): _no_calls()}
+        )
         """Calls of each handler by their outcome: how many, and their seconds."""
         self.events = collections.Counter({("ADDED", ""): 0, ("UPDATED", ""): 0, ("DELETED", ""): 0})
         """Events that were judged, by their type and the filter that refused them; no filter for those accepted."""

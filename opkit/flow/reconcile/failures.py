@@ -51,10 +51,14 @@ class Failures:
             is_told = report.is_invalid or why.startswith((f"{who}:", f"{who} "))
             message = why if is_told else f"{who} failed: {why}"
             self._events.post(
-                raw, REASON_INVALID if report.is_invalid else REASON, message, "Warning",
-                action=as_word(who), is_ours=True,
+                raw,
+                REASON_INVALID if report.is_invalid else REASON,
+                message,
+                "Warning",
+                action=as_word(who),
+                is_ours=True,
                 on_loss=functools.partial(self._take_back, uid, way),
-            )  # fmt: skip
+            )
 
     def forget(self, uid: str) -> None:
         """The object does not fail any more, or is gone."""

@@ -25,8 +25,11 @@ def attached_by(managers: Collection[str], names: Iterable[str], raw: Raw, resou
                 "The deletion of %s %s waits for the finalizer %s, which this installation leaves alone: it does not "
                 "select the object, and has no record of attaching the finalizer. If no other installation handles the "
                 "object, make it match a selector, or skip the cleanup and remove the finalizer with: %s",
-                resource.kind, reference(raw), name, _edit_command(raw, resource),
-            )  # fmt: skip
+                resource.kind,
+                reference(raw),
+                name,
+                _edit_command(raw, resource),
+            )
     return attached
 
 
@@ -49,8 +52,13 @@ class UnknownFinalizers:
                 logger.warning(
                     "The deletion of %s %s waits for the finalizer %s, which this operator does not declare. If its "
                     'function was renamed, declare it with @opkit.finalizer(..., name="%s"). If it is obsolete, remove '
-                    "it with: %s", resource.kind, reference(raw), name, name, _edit_command(raw, resource),
-                )  # fmt: skip
+                    "it with: %s",
+                    resource.kind,
+                    reference(raw),
+                    name,
+                    name,
+                    _edit_command(raw, resource),
+                )
 
 
 def _edit_command(raw: Raw, resource: Resource) -> str:

@@ -81,8 +81,10 @@ class Policy:
     def _give_up(self, request: Request, report: Report, now: float, chance: random.Random) -> Request | None:
         logger.error(
             "Gave up after attempt %d, until the object changes, is triggered or is resynced: %s",
-            request.attempt, report.why, extra=report.log_fields(),
-        )  # fmt: skip
+            request.attempt,
+            report.why,
+            extra=report.log_fields(),
+        )
         again = self._resync(request, now, chance)
         if again is not None:
             again.attempt = request.attempt + 1

@@ -293,9 +293,15 @@ def _subject(run: Run) -> Subject:
 
 def _call_of(handler: Handler, run: Run, uid: str, started: float) -> Call:
     return Call(
-        handler=handler.name, name=metadata(run.raw).get("name"), namespace=run.namespace, uid=uid,
-        attempt=run.attempt, trigger=run.trigger, at=started, controller=run.controller,
-    )  # fmt: skip
+        handler=handler.name,
+        name=metadata(run.raw).get("name"),
+        namespace=run.namespace,
+        uid=uid,
+        attempt=run.attempt,
+        trigger=run.trigger,
+        at=started,
+        controller=run.controller,
+    )
 
 
 def _report_of(returned: Any, handler: Handler) -> Report:

@@ -124,8 +124,10 @@ class Results:
             self._has_told_loss = True
             logger.warning(
                 "The server drops %s of what is written to %s: the kind has no such field.",
-                " and ".join(lost), self._resource.now.kind_name, extra=subject.log_fields(),
-            )  # fmt: skip
+                " and ".join(lost),
+                self._resource.now.kind_name,
+                extra=subject.log_fields(),
+            )
 
     async def _send(self, subject: Subject, patch: dict[str, Any], conditions: Conditions | None) -> list[str]:
         """Send a patch to the version of the kind that it was made for; the fields that are not kept."""
@@ -146,9 +148,14 @@ class Results:
     def _delivery(self, resource: Resource, subject: Subject) -> Delivery:
         meta = subject.body["metadata"]
         return Delivery(
-            self._writer, resource, meta["name"], meta.get("namespace"),
-            origin=(self._controller, identity(subject.body)), manager=self._manager, only=subject.body,
-        )  # fmt: skip
+            self._writer,
+            resource,
+            meta["name"],
+            meta.get("namespace"),
+            origin=(self._controller, identity(subject.body)),
+            manager=self._manager,
+            only=subject.body,
+        )
 
     async def send_last_patch(self, report: Report, *, lives: bool) -> None:
         """Send the patch of a delete handler, if the object lives on and has only left the selector."""
@@ -157,8 +164,12 @@ class Results:
         if lives:
             await self._write(report)
         else:
-            self.warn(report, "The patch of %s is not sent, because the object is gone. To write to an object before "
-                      "it is gone, use a finalizer.", report.handler)  # fmt: skip
+            self.warn(
+                report,
+                "The patch of %s is not sent, because the object is gone. To write to an object before "
+                "it is gone, use a finalizer.",
+                report.handler,
+            )
 
     def delay(self, failures: int) -> float:
         """The retry policy's delay after so many failures."""
@@ -178,22 +189,36 @@ class Results:
     def _log(self, request: Request, report: Report) -> None:
         if report.outcome is Outcome.SUCCESS:
             if report.finalizing and report.requeue_after is not None:
-                logger.info("%s is not finished, and is called again in %g s.", report.handler, report.requeue_after,
-                            extra=report.log_fields())  # fmt: skip
+                logger.info(
+                    "%s is not finished, and is called again in %g s.",
+                    report.handler,
+                    report.requeue_after,
+                    extra=report.log_fields(),
+                )
             elif logger.isEnabledFor(logging.INFO):
                 triggers = ", ".join(sorted(request.triggers))
-                logger.info("%s succeeded in %.3f s (%s).", report.handler, report.duration, triggers,
-                            extra=report.log_fields())  # fmt: skip
+                logger.info(
+                    "%s succeeded in %.3f s (%s).", report.handler, report.duration, triggers, extra=report.log_fields()
+                )
         elif report.outcome is Outcome.FAILURE:
             # What the author raised on purpose, and what the server said, needs no traceback.
-            expected = report.by_runtime or report.error is None or is_temporary(report.error) or isinstance(
-                report.error, ApiError
-            ) or is_permanent(report.error) or (report.is_invalid and report.error.__cause__ is None)  # fmt: skip
+            expected = (
+                report.by_runtime
+                or report.error is None
+                or is_temporary(report.error)
+                or isinstance(report.error, ApiError)
+                or is_permanent(report.error)
+                or (report.is_invalid and report.error.__cause__ is None)
+            )
             logger.log(
                 logging.WARNING if expected else logging.ERROR,
-                "%s failed (attempt %d): %s", report.handler, request.attempt, report.why,
-                exc_info=None if expected else report.error, extra=report.log_fields(),
-            )  # fmt: skip
+                "%s failed (attempt %d): %s",
+                report.handler,
+                request.attempt,
+                report.why,
+                exc_info=None if expected else report.error,
+                extra=report.log_fields(),
+            )
 
 
 def _check_status(patch: dict[str, Any]) -> None:

@@ -63,9 +63,10 @@ class Overlay:
     def merge(self, cached: Iterable[Raw], keys: Iterable[Key]) -> list[Raw]:
         """Return the objects of the primary object with these keys, given its cached ones."""
         found = {
-            name_of(raw): raw for raw in cached
+            name_of(raw): raw
+            for raw in cached
             if (newer := self._get(name_of(raw))) is None or not self.is_ahead(newer)
-        }  # fmt: skip
+        }
         for key in keys:
             found.update((name, raw) for name, raw in self._index.get(key, {}).items() if self.is_ahead(raw))
         return [raw for raw in found.values() if identity(raw) not in self._deleted]

@@ -223,10 +223,14 @@ class Poller:
         for uid in self._standings if key == _ALL else [key]:
             self._standings[uid].note_failure()
         logger.log(
-            logging.ERROR if is_news else logging.DEBUG, "The poll %s%s failed and is called again in %g s: %s",
-            self.name, f" of {reference(raw)}" if raw is not None else "", self._pause(turn), described,
+            logging.ERROR if is_news else logging.DEBUG,
+            "The poll %s%s failed and is called again in %g s: %s",
+            self.name,
+            f" of {reference(raw)}" if raw is not None else "",
+            self._pause(turn),
+            described,
             exc_info=error if is_news else None,
-        )  # fmt: skip
+        )
 
     def _forget(self, uid: str) -> None:
         self._turns.pop(uid, None)

@@ -188,8 +188,9 @@ class SecondaryReader:
             logger.warning(
                 "%s %s is in a namespace that is not watched, so secondary() can miss its changes, and won't find it "
                 "after a restart. Add the namespace with -n, or read it with cluster.get().",
-                self.resource.kind, reference(response),
-            )  # fmt: skip
+                self.resource.kind,
+                reference(response),
+            )
         return True
 
     def _put(self, overlay: Overlay, raw: Raw) -> None:

@@ -87,9 +87,15 @@ class Dependents:
     """The objects of one secondary resource, as one controller's primaries have them."""
 
     def __init__(
-        self, *, resource: ServedAs, store: Store, controller: Controller, relate: Relate, sieve: Sieve,
+        self,
+        *,
+        resource: ServedAs,
+        store: Store,
+        controller: Controller,
+        relate: Relate,
+        sieve: Sieve,
         owner: str | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`owner` is the kind of the primary objects, if `relate` tells them by owner references."""
         self._resource = resource
         self._store = store
@@ -128,9 +134,9 @@ class Dependents:
         others = [key for key in concerned if not self._is_writer(key, change.origin)]
         by = verdict.by if not verdict.accepted else "write-echo" if not others else ""
         if by:
-            self._controller.refuse(Refusal(
-                _WIRE[change.type], by, self._controller.name, self.resource, change.uid, change.body
-            ))  # fmt: skip
+            self._controller.refuse(
+                Refusal(_WIRE[change.type], by, self._controller.name, self.resource, change.uid, change.body)
+            )
             return
         self._ask_for(others, name)
 

@@ -77,9 +77,14 @@ class BackedQueue:
             self._want(now)
         self._running[uid] = hold
         request = entry.request
-        request.body = {"metadata": {
-            "name": entry.name, "namespace": entry.namespace, "uid": uid, "generation": request.generation,
-        }}  # fmt: skip
+        request.body = {
+            "metadata": {
+                "name": entry.name,
+                "namespace": entry.namespace,
+                "uid": uid,
+                "generation": request.generation,
+            }
+        }
         return request
 
     def _next_free(self) -> str | None:

@@ -66,9 +66,18 @@ def moved(entry: Entry, by: float) -> Entry:
     one = entry.request
     retry_due = None if one.retry_due is None else one.retry_due + by
     request = Request(
-        one.key, one.due + by, one.triggers, one.attempt, one.generation, None, retry_due, one.overtaken,
-        one.conflicts, one.afresh, one.listed,
-    )  # fmt: skip
+        one.key,
+        one.due + by,
+        one.triggers,
+        one.attempt,
+        one.generation,
+        None,
+        retry_due,
+        one.overtaken,
+        one.conflicts,
+        one.afresh,
+        one.listed,
+    )
     return Entry(entry.resource, entry.controller, entry.namespace, entry.name, request, entry.returns)
 
 

@@ -367,5 +367,8 @@ class Exchange:
         else:
             logger.warning(
                 "%d workers in a row did not come back from %s %s: it waits %.0f s. Its handler may end its process.",
-                entry.returns, entry.resource, where, entry.request.due,
-            )  # fmt: skip
+                entry.returns,
+                entry.resource,
+                where,
+                entry.request.due,
+            )

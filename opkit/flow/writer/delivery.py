@@ -108,9 +108,13 @@ class Delivery:
             meta = metadata(known)
             # Not with `only`: after a conflict the same patch would be sent again. No other object has this version.
             fenced = Delivery(
-                self._writer, self._resource, meta["name"], meta.get("namespace"),
-                origin=self._origin, manager=self._manager,
-            )  # fmt: skip
+                self._writer,
+                self._resource,
+                meta["name"],
+                meta.get("namespace"),
+                origin=self._origin,
+                manager=self._manager,
+            )
             fence = {"resourceVersion": meta.get("resourceVersion")}
             try:
                 patch = {"status": {**status, "conditions": wanted}}

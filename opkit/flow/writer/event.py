@@ -67,9 +67,16 @@ def event(
         raise ValueError(f"the type of an event must be Normal or Warning, not {type!r}")
     reason, action = _required("a reason", reason), _required("an action", action)
     return Event(
-        reference_to(about), identity(dict(about)), type, reason, action, cut(str(message)),
-        reference_to(related) if related is not None else None, is_ours, on_loss,
-    )  # fmt: skip
+        reference_to(about),
+        identity(dict(about)),
+        type,
+        reason,
+        action,
+        cut(str(message)),
+        reference_to(related) if related is not None else None,
+        is_ours,
+        on_loss,
+    )
 
 
 def reference_to(body: Mapping[str, Any]) -> Raw:

@@ -80,9 +80,16 @@ class EventRecorder:
         self._was_forbidden = False
 
     def post(
-        self, raw: Mapping[str, Any], reason: str, message: str, type: str = "Normal", *, action: str | None = None,
-        is_ours: bool = False, on_loss: Callable[[], None] | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        raw: Mapping[str, Any],
+        reason: str,
+        message: str,
+        type: str = "Normal",
+        *,
+        action: str | None = None,
+        is_ours: bool = False,
+        on_loss: Callable[[], None] | None = None,
+    ) -> None:
         """Post an Event about an object, some time soon. Raises `ValueError` for one that no server would take."""
         self.take(event(raw, reason, message, type, action=action or reason, is_ours=is_ours, on_loss=on_loss))
 

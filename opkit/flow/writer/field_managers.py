@@ -44,9 +44,10 @@ def former_managers(live: Raw, desired: Raw, owner: str, operator: str, current:
     set the reference to the `owner` (UID), and have applied some of the same fields.
     """
     names = {
-        name for name in _managers_of(live, "f:ownerReferences", f'k:{{"uid":"{owner}"}}')
+        name
+        for name in _managers_of(live, "f:ownerReferences", f'k:{{"uid":"{owner}"}}')
         if name not in current and (name == operator or name.startswith(f"{operator}/"))
-    }  # fmt: skip
+    }
     applied = {
         one["manager"]: _significant(one.get("fieldsV1") or {}) for one in _entries(live) if _is_apply(one, names)
     }
@@ -73,9 +74,10 @@ def _is_apply(entry: Raw, names: Collection[str]) -> bool:
 
 def _managers_of(raw: Raw, field: str, item: str) -> set[str]:
     return {
-        entry.get("manager", "") for entry in _entries(raw)
+        entry.get("manager", "")
+        for entry in _entries(raw)
         if item in (entry.get("fieldsV1") or {}).get("f:metadata", {}).get(field, ())
-    }  # fmt: skip
+    }
 
 
 def _significant(fields: Raw) -> Raw:

@@ -112,9 +112,16 @@ class Ownership:
             raise
 
     async def apply(
-        self, resource: Resource, body: Raw, claim: Claim, cached: Sequence[Raw], *, manager: str, force: bool,
+        self,
+        resource: Resource,
+        body: Raw,
+        claim: Claim,
+        cached: Sequence[Raw],
+        *,
+        manager: str,
+        force: bool,
         fence: Callable[[], None],
-    ) -> Raw:  # fmt: skip
+    ) -> Raw:
         """Apply a child. `fence` raises if this process may no longer write. Raises `AlreadyOwned`."""
         self._current.add(manager)
         meta = metadata(body)
@@ -225,8 +232,11 @@ class Ownership:
             logger.warning(
                 "%s %s: the fields of the field manager %s are kept, because it may belong to another operator. If it "
                 "is a former name of %s, remove its obsolete fields with kubectl edit.",
-                live.get("kind"), reference(live), name, manager,
-            )  # fmt: skip
+                live.get("kind"),
+                reference(live),
+                name,
+                manager,
+            )
         if not former:
             return False
         meta, now = metadata(live), asyncio.get_running_loop().time()
@@ -236,8 +246,9 @@ class Ownership:
         if (meta["uid"], manager) in self._taken:
             logger.warning(
                 "%s %s: the field manager %s is still in use. If it belongs to another operator, give each operator "
-                "its own settings.name.", *what,
-            )  # fmt: skip
+                "its own settings.name.",
+                *what,
+            )
             return False
         patch = {"metadata": {**_pinned(live, "resourceVersion"), "managedFields": transferred(live, former, manager)}}
         fence()

@@ -100,9 +100,13 @@ class Writer:
     """The door."""
 
     def __init__(
-        self, cluster: Cluster, observer: Observer, lead: Lead,
-        counts: collections.Counter[tuple[str, str, str]] | None = None, ownership: Ownership | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        cluster: Cluster,
+        observer: Observer,
+        lead: Lead,
+        counts: collections.Counter[tuple[str, str, str]] | None = None,
+        ownership: Ownership | None = None,
+    ) -> None:
         """`counts` are of writes by resource, verb and result: sent, skipped or failed."""
         self._cluster = cluster
         self._observer = observer
@@ -284,9 +288,15 @@ class Writer:
         request = functools.partial(self._cluster.apply, resource, name, namespace, body, manager=manager, force=force)
         if claim is not None:
             request = functools.partial(
-                self._ownership.apply, resource, body, claim, cached, manager=manager, force=force,
+                self._ownership.apply,
+                resource,
+                body,
+                claim,
+                cached,
+                manager=manager,
+                force=force,
                 fence=functools.partial(self._lead.check, self._turn),
-            )  # fmt: skip
+            )
         return await self._send(write, request, watched, origin, created=created)
 
     async def replace(
@@ -305,9 +315,15 @@ class Writer:
         return await self._send(write, request, self._watched(resource), origin)
 
     async def delete(
-        self, resource: Resource, name: str, namespace: str | None, *, uid: str | None = None,
-        propagation: Propagation = "background", origin: Origin | None = None,
-    ) -> Raw:  # fmt: skip
+        self,
+        resource: Resource,
+        name: str,
+        namespace: str | None,
+        *,
+        uid: str | None = None,
+        propagation: Propagation = "background",
+        origin: Origin | None = None,
+    ) -> Raw:
         """Ask for a deletion; with `uid` only of that very object."""
         # No echo is expected: a deletion concerns everybody, the handler that asked for it too.
         self._lead.check(self._turn)

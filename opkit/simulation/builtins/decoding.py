@@ -317,8 +317,15 @@ def _read_schema_or_bool(value: Any, unknown: list[str]) -> Any:
 _PLAIN: dict[str, type] = {"string": str, "bool": bool, "float64": float}
 _LIMITS = {"int32": 1 << 31, "int64": 1 << 63}
 _ZEROS: dict[str, Any] = {
-    "string": "", "bool": False, "int32": 0, "int64": 0, "float64": 0, "bytes": "", "IntOrString": 0, "Quantity": "0",
-}  # fmt: skip
+    "string": "",
+    "bool": False,
+    "int32": 0,
+    "int64": 0,
+    "float64": 0,
+    "bytes": "",
+    "IntOrString": 0,
+    "Quantity": "0",
+}
 _STRUCTS = frozenset({"Time", "MicroTime", "IntOrString", "Quantity", "RawExtension"})
 _OWN_FORMS: dict[str, Reader] = {
     "Quantity": _quantity_reader(is_resource=False),

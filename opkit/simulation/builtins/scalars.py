@@ -17,9 +17,18 @@ import string
 # The parts of a layout, as Go names them in its errors, and what may stand there.
 _Layout = tuple[tuple[str, str], ...]
 _UP_TO_SECONDS: _Layout = (
-    ("2006", r"\d{4}"), ("-", "-"), ("01", r"\d\d"), ("-", "-"), ("02", r"\d\d"), ("T", "T"),
-    ("15", r"\d\d"), (":", ":"), ("04", r"\d\d"), (":", ":"), ("05", r"\d\d"),
-)  # fmt: skip
+    ("2006", r"\d{4}"),
+    ("-", "-"),
+    ("01", r"\d\d"),
+    ("-", "-"),
+    ("02", r"\d\d"),
+    ("T", "T"),
+    ("15", r"\d\d"),
+    (":", ":"),
+    ("04", r"\d\d"),
+    (":", ":"),
+    ("05", r"\d\d"),
+)
 _ZONE = ("Z07:00", r"(?:Z|[+-]\d\d:\d\d)")
 _TIME: _Layout = (*_UP_TO_SECONDS, ("", r"(?:[.,]\d+)?"), _ZONE)
 _MICRO_TIME: _Layout = (*_UP_TO_SECONDS, (".000000", r"\.\d{6}"), _ZONE)

@@ -95,10 +95,11 @@ class Structure:
 
     def complete_items(self, value: list[Any], unknown: Unknown, path: str, *, keeps: bool = False) -> list[Any]:
         return [
-            self.default() if item is None and not self.is_nullable
+            self.default()
+            if item is None and not self.is_nullable
             else self.complete(item, unknown, f"{path}[{index}]", keeps=keeps)
             for index, item in enumerate(value)
-        ]  # fmt: skip
+        ]
 
     def default(self) -> Any:
         """A default of its own, with those below it filled in. None if there is none."""

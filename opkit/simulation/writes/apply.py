@@ -62,9 +62,10 @@ def _check_target(endpoint: Endpoint, name: str, meta: Raw, record: Record | Non
     # An apply with a UID means that very object, and must not create another one with its name.
     if record is None and "uid" in meta:
         raise errors.conflict(
-            endpoint.kind, name,
+            endpoint.kind,
+            name,
             f"uid mismatch: the provided object specified uid {meta['uid']}, and no existing object was found",
-        )  # fmt: skip
+        )
     if record is None and options.subresource:
         raise errors.not_found(endpoint.kind, name)
     if record is None and "name" not in meta:

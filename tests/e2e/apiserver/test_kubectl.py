@@ -197,9 +197,12 @@ def test_edit(kubectl, shop, tmp_path, monkeypatch):
 def test_events_say_what_they_are_about(kubectl, tmp_path):
     """The kind, and the name."""
     event = {
-        "apiVersion": "v1", "kind": "Event", "metadata": {"name": "corner.1", "namespace": "default"},
-        "involvedObject": {"kind": "Shop", "name": "corner", "namespace": "default"}, "reason": "Opened",
-    }  # fmt: skip
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": {"name": "corner.1", "namespace": "default"},
+        "involvedObject": {"kind": "Shop", "name": "corner", "namespace": "default"},
+        "reason": "Opened",
+    }
     (tmp_path / "event.yaml").write_text(yaml.safe_dump(event))
     kubectl("create", "-f", str(tmp_path / "event.yaml"))
     assert "shop/corner" in kubectl("get", "events")

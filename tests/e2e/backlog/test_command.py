@@ -61,8 +61,10 @@ def test_a_controller_that_is_gone_can_be_forgotten(ask):
     """What a worker has stays with it."""
     found = json.loads(ask("--forget", AUDIT, "--json"))
     assert [(one["name"], one["holder"]) for one in found["entries"]] == [
-        ("old", "pod-1_0a"), ("lost", None), ("later", None),
-    ]  # fmt: skip
+        ("old", "pod-1_0a"),
+        ("lost", None),
+        ("later", None),
+    ]
 
 
 def test_only_what_was_chosen_is_forgotten(ask):

@@ -175,8 +175,10 @@ def process(handlers, kubeconfig, *options, log):
     with open(log, "ab") as output:
         started = subprocess.Popen(
             [sys.executable, "-m", "opkit", "run", str(handlers), *options],
-            env=environment, stdout=output, stderr=output,
-        )  # fmt: skip
+            env=environment,
+            stdout=output,
+            stderr=output,
+        )
         try:
             yield started
         finally:

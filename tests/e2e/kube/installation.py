@@ -110,7 +110,10 @@ class Installed:
         used = verbs(self.requests)
         return {
             f"{verb} {resource}"
-            for role in self.objects if role["kind"] in ("Role", "ClusterRole")
-            for rule in role["rules"] for resource in rule["resources"] for verb in rule["verbs"]
+            for role in self.objects
+            if role["kind"] in ("Role", "ClusterRole")
+            for rule in role["rules"]
+            for resource in rule["resources"]
+            for verb in rule["verbs"]
             if verb not in used[rule["apiGroups"][0], resource]
-        }  # fmt: skip
+        }

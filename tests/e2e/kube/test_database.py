@@ -94,9 +94,12 @@ def scenario(own_server, tmp_path):
     site, api = Site(own_server), Api(own_server.url, own_server.token, own_server.certificate)
     site.define("database")  # before the garbage collector starts, which looks for new kinds only every 30 s
     command = [
-        controller_manager(), f"--kubeconfig={own_server.kubeconfig}", "--secure-port=0", "--leader-elect=false",
+        controller_manager(),
+        f"--kubeconfig={own_server.kubeconfig}",
+        "--secure-port=0",
+        "--leader-elect=false",
         "--controllers=garbagecollector,statefulset,job,disruption",
-    ]  # fmt: skip
+    ]
     with (
         contextlib.closing(api),
         LaggingProxy(api) as proxy,

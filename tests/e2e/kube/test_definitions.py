@@ -15,9 +15,12 @@ pytestmark = pytest.mark.smoke
 def version(name, *, served=True, storage=False, status=True):
     loose = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     return {
-        "name": name, "served": served, "storage": storage, "schema": {"openAPIV3Schema": loose},
+        "name": name,
+        "served": served,
+        "storage": storage,
+        "schema": {"openAPIV3Schema": loose},
         **({"subresources": {"status": {}}} if status else {}),
-    }  # fmt: skip
+    }
 
 
 class Definition:
@@ -34,8 +37,12 @@ class Definition:
     def create(self, scope, *versions):
         names = {"plural": self.plural, "singular": self.plural[:-1], "kind": self.kind}
         spec = {"group": GROUP, "scope": scope, "names": names, "versions": [*versions]}
-        body = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-                "metadata": {"name": f"{self.plural}.{GROUP}"}, "spec": spec}  # fmt: skip
+        body = {
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": f"{self.plural}.{GROUP}"},
+            "spec": spec,
+        }
         self.api.post(CRDS, body).ok(201)
         self.until_served(versions[0]["name"])
 

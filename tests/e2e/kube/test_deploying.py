@@ -82,7 +82,11 @@ def test_the_page_works_from_top_to_bottom(kube, environment, tmp_path):
     with Controllers(api):
         done = subprocess.run(
             ["bash", "-euxo", "pipefail", "-c", "".join(BLOCKS)],
-            cwd=tmp_path / "clone", env=environment, capture_output=True, text=True, timeout=400,
-        )  # fmt: skip
+            cwd=tmp_path / "clone",
+            env=environment,
+            capture_output=True,
+            text=True,
+            timeout=400,
+        )
     api.close()
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-4000:]

@@ -63,9 +63,11 @@ class Shop:
     def hold(self, lease, holder, **labels):
         """Write a Lease as replicas do."""
         body = {
-            "apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": lease, "labels": labels},
+            "apiVersion": "coordination.k8s.io/v1",
+            "kind": "Lease",
+            "metadata": {"name": lease, "labels": labels},
             "spec": {"holderIdentity": holder, "leaseDurationSeconds": 15},
-        }  # fmt: skip
+        }
         self.admin.patch(f"{self.leases}/{lease}", body, type=APPLY, fieldManager="test", force="true").ok()
 
     def fence(self, *options):

@@ -27,9 +27,10 @@ def refused(kube, api, namespace):
     rule = {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["patch"]}
     api.post(f"{RBAC}/{namespace}/roles", {"metadata": {"name": "op"}, "rules": [rule]}).ok(201)
     binding = {
-        "metadata": {"name": "op"}, "subjects": [{"kind": "ServiceAccount", "name": "op", "namespace": namespace}],
+        "metadata": {"name": "op"},
+        "subjects": [{"kind": "ServiceAccount", "name": "op", "namespace": namespace}],
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "op"},
-    }  # fmt: skip
+    }
     api.post(f"{RBAC}/{namespace}/rolebindings", binding).ok(201)
 
     def refused(ask):

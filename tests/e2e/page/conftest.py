@@ -19,8 +19,10 @@ def browser(tmp_path_factory):
     with sync_playwright() as driver:
         running = driver.chromium.launch(
             # Root has no right to a sandbox, and in containers most others have none either.
-            executable_path=program, env={**os.environ, **environment}, chromium_sandbox=False
-        )  # fmt: skip
+            executable_path=program,
+            env={**os.environ, **environment},
+            chromium_sandbox=False,
+        )
         yield running
         running.close()
 

@@ -33,11 +33,15 @@ def test_barriers_are_found(page, shop):
     assert {"document-title", "html-has-lang"} <= {rule.partition(":")[0] for rule in barriers(page)}
 
 
-@pytest.mark.parametrize(("event", "script", "complaint"), [
-    ("console", "console.error('no such order')", "console: no such order"),
-    ("weberror", "setTimeout(() => { throw new Error('no such order') })", "error: no such order"),
-    ("request", "fetch('http://shop.invalid/').catch(() => {})", "request: http://shop.invalid/"),
-], ids=["console", "error", "request"])  # fmt: skip
+@pytest.mark.parametrize(
+    ("event", "script", "complaint"),
+    [
+        ("console", "console.error('no such order')", "console: no such order"),
+        ("weberror", "setTimeout(() => { throw new Error('no such order') })", "error: no such order"),
+        ("request", "fetch('http://shop.invalid/').catch(() => {})", "request: http://shop.invalid/"),
+    ],
+    ids=["console", "error", "request"],
+)
 def test_what_goes_wrong_is_noticed(page, complaints, event, script, complaint):
     """An error in the console or in a script, and a request to another host."""
     with page.context.expect_event(event):

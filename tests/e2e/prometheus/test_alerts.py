@@ -57,37 +57,46 @@ HEALTHY = {
 # The alerts that fire, and what is different then. A finalizer that fails is a failure, too.
 TROUBLES = {
     "the pod is gone": (
-        "OperatorDown", dict.fromkeys(HEALTHY, "1x60 stale"),
+        "OperatorDown",
+        dict.fromkeys(HEALTHY, "1x60 stale"),
     ),
     "a quarter of the runs fails": (
-        "OperatorReconcileErrors", {ERRORS: "0+5x120", FAILED: "0+5x120", SUCCEEDED: "0+15x120"},
+        "OperatorReconcileErrors",
+        {ERRORS: "0+5x120", FAILED: "0+5x120", SUCCEEDED: "0+15x120"},
     ),
     "one object fails, and nothing else happens": (
         "OperatorObjectsFailing",
         {ERRORS: "10+0.2x120", FAILED: "10+0.2x120", SUCCEEDED: "50x120", FAILING: "0x60 1x60"},
     ),
     "a finalizer never succeeds": (
-        "OperatorDeletionStuck OperatorObjectsFailing", {TERMINATING: "0+60x120", FAILING: "1x120"},
+        "OperatorDeletionStuck OperatorObjectsFailing",
+        {TERMINATING: "0+60x120", FAILING: "1x120"},
     ),
     "objects wait, and no run ends": (
-        "OperatorQueueStuck", {ERRORS: "5x120", FAILED: "5x120", SUCCEEDED: "0+20x60 1200x60", DEPTH: "0x60 4x60"},
+        "OperatorQueueStuck",
+        {ERRORS: "5x120", FAILED: "5x120", SUCCEEDED: "0+20x60 1200x60", DEPTH: "0x60 4x60"},
     ),
     "one run among others never ends": (
-        "OperatorRunStuck", {LONGEST: "0x60 0+60x60"},
+        "OperatorRunStuck",
+        {LONGEST: "0x60 0+60x60"},
     ),
     "a watch is silent": (
-        "OperatorStreamSilent", {SILENCE: "0x60 0+60x60"},
+        "OperatorStreamSilent",
+        {SILENCE: "0x60 0+60x60"},
     ),
     "all replicas stand by": (
-        "OperatorNoLeader", {LEADS: "1x60 0x60"},
+        "OperatorNoLeader",
+        {LEADS: "1x60 0x60"},
     ),
     "nobody takes a part of the objects": (
-        "OperatorObjectsUnowned", {HELD: "64x60 43x60"},
+        "OperatorObjectsUnowned",
+        {HELD: "64x60 43x60"},
     ),
     "a handler blocks the event loop": (
-        "OperatorLoopLate", {LAG: "0.001x60 5x60"},
+        "OperatorLoopLate",
+        {LAG: "0.001x60 5x60"},
     ),
-}  # fmt: skip
+}
 
 
 def check_firing(folder, series, minute, *names, rules=ALERTS):

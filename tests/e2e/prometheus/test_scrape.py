@@ -152,15 +152,19 @@ KUBEBUILDER = [
 JAVA = [
     *(
         f'sum(rate({name}_total{{service_name="josdk"}}[5m])) by (controller_name)'
-        for name in ("reconciliations_started", "reconciliations_success", "reconciliations_failure",
-                     "reconciliations_retries")
+        for name in (
+            "reconciliations_started",
+            "reconciliations_success",
+            "reconciliations_failure",
+            "reconciliations_retries",
+        )
     ),
     'sum(rate(events_received_total{service_name="josdk"}[5m])) by (event, action)',
     *(f'sum({name}{{service_name="josdk"}})' for name in ("reconciliations_active", "reconciliations_queue")),
     'custom_resources{service_name="josdk"}',
     "histogram_quantile(0.95, sum(rate(reconciliations_execution_duration_milliseconds_bucket"
     '{service_name="josdk"}[5m])) by (le, controller_name))',
-]  # fmt: skip
+]
 
 
 def of_our_dashboard():

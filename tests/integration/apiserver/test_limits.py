@@ -88,9 +88,12 @@ def run(folder, *options):
     command = [sys.executable, "-m", "opkit", "run", "handlers.py", "--embedded", "--until-idle", "--data", "state"]
     return subprocess.run(
         [*command, *options],
-        cwd=folder, capture_output=True, text=True, timeout=120,
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        timeout=120,
         preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_AS, (10**9, 10**9)),
-    )  # fmt: skip
+    )
 
 
 @pytest.mark.parametrize("case", ABOVE)

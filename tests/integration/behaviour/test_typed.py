@@ -57,8 +57,12 @@ class Spec(Model):
     ports: Annotated[list[Port], schema.list_map("name")] = []
     sidecars: Annotated[list[Port], schema.atomic()] = []
     tags: set[str] = set()
-    names: Annotated[list[Annotated[str, Field(max_length=20)]], Field(max_length=10), schema.list_set(),
-                     schema.rule("self.all(name, name.size() > 1)")] = []  # fmt: skip
+    names: Annotated[
+        list[Annotated[str, Field(max_length=20)]],
+        Field(max_length=10),
+        schema.list_set(),
+        schema.rule("self.all(name, name.size() > 1)"),
+    ] = []
     probe: Annotated[Http | Tcp, Field(discriminator="kind")] | None = None
     anything: Any = None
     free: dict[str, Any] = {}
@@ -95,10 +99,14 @@ class Older(opkit.Object):
 
 
 @opkit.resource(
-    GROUP, "v1", "typeds", categories=["all"], registry=REGISTRY,
+    GROUP,
+    "v1",
+    "typeds",
+    categories=["all"],
+    registry=REGISTRY,
     columns=[opkit.column("Ready", ".status.readyReplicas", type="integer")],
     scale=opkit.scale(".spec.replicas", ".status.readyReplicas", ".status.selector"),
-)  # fmt: skip
+)
 class Typed(opkit.Object):
     """Something typed."""
 
@@ -130,10 +138,22 @@ def test_defaults_are_those_of_the_model(api, typeds):
     """An object that says little is completed as its model completes it."""
     stored = judged(api, typeds, GOOD).ok(201)["spec"]
     assert stored == {
-        "title": "shop", "nothing": None, "replicas": 1, "limit": 10, "tier": "silver", "surge": "10%", "labels": {},
-        "ports": [], "sidecars": [], "tags": [], "names": [], "free": {}, "every": "1h30m",
-        "memory": "1Gi", "ratio": 0.5,
-    }  # fmt: skip
+        "title": "shop",
+        "nothing": None,
+        "replicas": 1,
+        "limit": 10,
+        "tier": "silver",
+        "surge": "10%",
+        "labels": {},
+        "ports": [],
+        "sidecars": [],
+        "tags": [],
+        "names": [],
+        "free": {},
+        "every": "1h30m",
+        "memory": "1Gi",
+        "ratio": 0.5,
+    }
     assert Spec(**stored) == Spec(**GOOD)
 
 

@@ -14,9 +14,18 @@ from opkit.state.told import told
 from opkit.state.words import duration, one_line
 
 OPERATOR = {
-    "name": "shop", "version": "1", "pid": 7, "files": ["shop.py"], "ready": True, "phase": "ready",
-    "reason": "everything is listed", "leads": True, "time": "2026-01-01T00:01:00+00:00", "uptime": 4000.0, "lag": 0.0,
-}  # fmt: skip
+    "name": "shop",
+    "version": "1",
+    "pid": 7,
+    "files": ["shop.py"],
+    "ready": True,
+    "phase": "ready",
+    "reason": "everything is listed",
+    "leads": True,
+    "time": "2026-01-01T00:01:00+00:00",
+    "uptime": 4000.0,
+    "lag": 0.0,
+}
 
 CONTROLLER = {
     "controller": "webapps", "resource": "webapps.example.com", "served": True, "objects": 3, "running": 1, "limit": 4,
@@ -24,14 +33,22 @@ CONTROLLER = {
 }  # fmt: skip
 
 ROW = {
-    "controller": "webapps", "resource": "webapps.example.com", "namespace": "default", "name": "a", "uid": "1",
-    "state": "scheduled", "due_in": 90.0, "attempt": 5, "triggers": ["RETRY"], "since": "2026-01-01T00:00:00+00:00",
-    "failing": True, "message": "ValueError: no", "terminating": False,
-}  # fmt: skip
+    "controller": "webapps",
+    "resource": "webapps.example.com",
+    "namespace": "default",
+    "name": "a",
+    "uid": "1",
+    "state": "scheduled",
+    "due_in": 90.0,
+    "attempt": 5,
+    "triggers": ["RETRY"],
+    "since": "2026-01-01T00:00:00+00:00",
+    "failing": True,
+    "message": "ValueError: no",
+    "terminating": False,
+}
 
-FOUND = {
-    "operator": OPERATOR, "controllers": [CONTROLLER], "streams": [], "polls": {}, "running": [], "failing": [ROW]
-}  # fmt: skip
+FOUND = {"operator": OPERATOR, "controllers": [CONTROLLER], "streams": [], "polls": {}, "running": [], "failing": [ROW]}
 
 
 @pytest.fixture(autouse=True)
@@ -79,8 +96,10 @@ def test_what_fails_is_there_once():
 
 def test_what_runs_longest_comes_first():
     """By the operator's own time: clocks differ."""
-    rows = [{**ROW, "name": name, "state": "running", "since": f"2026-01-01T00:00:{at}+00:00"} for name, at in
-            (("b", 30), ("a", 10))]  # fmt: skip
+    rows = [
+        {**ROW, "name": name, "state": "running", "since": f"2026-01-01T00:00:{at}+00:00"}
+        for name, at in (("b", 30), ("a", 10))
+    ]
     text = "\n".join(shown({**FOUND, "running": rows}))
     assert text.index("50 s  webapps     default/a") < text.index("30 s  webapps     default/b")
 
@@ -136,9 +155,16 @@ def decision(what, second, **details):
 
 def run(second, outcome, message="", attempt=1):
     return decision(
-        "run", second, controller="webapps", handler="f", attempt=attempt, trigger=["RETRY"], outcome=outcome,
-        duration=0.5, message=message,
-    )  # fmt: skip
+        "run",
+        second,
+        controller="webapps",
+        handler="f",
+        attempt=attempt,
+        trigger=["RETRY"],
+        outcome=outcome,
+        duration=0.5,
+        message=message,
+    )
 
 
 def planned(second):
@@ -162,8 +188,9 @@ def test_a_plan_is_told_until_something_comes_of_it():
     """With its moment, which is said in the time zone of whoever reads it."""
     (plan,) = told([planned(1), planned(2)])
     assert (plan.text, plan.until) == (
-        "The handler is to run next (attempt 2), because the run before failed, at", "2026-01-01T00:00:07+00:00"
-    )  # fmt: skip
+        "The handler is to run next (attempt 2), because the run before failed, at",
+        "2026-01-01T00:00:07+00:00",
+    )
     assert [line.tone for line in told([planned(1), run(6, "success")])] == ["success"]
 
 

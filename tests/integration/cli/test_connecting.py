@@ -19,9 +19,13 @@ def run(tmp_path):
     def run(*arguments, **environment):
         kept = {key: value for key, value in os.environ.items() if key != "KUBECONFIG"}
         return subprocess.run(
-            [sys.executable, "-m", "opkit", "run", "handlers.py", *arguments], cwd=tmp_path, capture_output=True,
-            env={**kept, "HOME": str(tmp_path / "nobody"), **environment}, text=True, timeout=60,
-        )  # fmt: skip
+            [sys.executable, "-m", "opkit", "run", "handlers.py", *arguments],
+            cwd=tmp_path,
+            capture_output=True,
+            env={**kept, "HOME": str(tmp_path / "nobody"), **environment},
+            text=True,
+            timeout=60,
+        )
 
     return run
 

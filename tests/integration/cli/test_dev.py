@@ -60,8 +60,12 @@ class Developing:
         with self.output.open("wb") as output:
             self.process = subprocess.Popen(
                 [sys.executable, "-m", "opkit", "dev", *arguments],
-                cwd=folder, env={**os.environ, **environment}, stdout=output, stderr=output, start_new_session=True,
-            )  # fmt: skip
+                cwd=folder,
+                env={**os.environ, **environment},
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+            )
 
     def said(self, text, times=1):
         """Wait until it has said this so often; gives all."""

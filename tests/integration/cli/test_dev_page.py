@@ -69,10 +69,15 @@ def test_it_is_opened_once_it_answers(monkeypatch):
 
 @pytest.mark.parametrize(
     ("options", "scheme"),
-    [([], "http"), (["--browser"], "http"), (["--page-tls", "tls"], "https"), (["--no-browser"], None),
-     (["--page", ":8080"], None)],
+    [
+        ([], "http"),
+        (["--browser"], "http"),
+        (["--page-tls", "tls"], "https"),
+        (["--no-browser"], None),
+        (["--page", ":8080"], None),
+    ],
     ids=str,
-)  # fmt: skip
+)
 def test_the_author_decides_what_is_opened(opkit_command, monkeypatch, options, scheme):
     """Whoever names an address knows it. And the operator itself knows nothing of browsers."""
     urls, commands = [], []

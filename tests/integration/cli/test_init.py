@@ -37,9 +37,17 @@ def test_it_has_all_that_an_operator_needs(project):
     """In terms of its own resource, and with nothing left of the one that the templates are about."""
     files = {path.relative_to(project).as_posix() for path in project.rglob("*") if path.is_file()}
     assert files >= {
-        "handlers.py", "test_handlers.py", "sample.yaml", "pyproject.toml", "README.md", "Dockerfile", ".dockerignore",
-        "config/crds/webproxies.proxies.example.org.yaml", "config/operator.yaml", "config/rbac.yaml",
-    }  # fmt: skip
+        "handlers.py",
+        "test_handlers.py",
+        "sample.yaml",
+        "pyproject.toml",
+        "README.md",
+        "Dockerfile",
+        ".dockerignore",
+        "config/crds/webproxies.proxies.example.org.yaml",
+        "config/operator.yaml",
+        "config/rbac.yaml",
+    }
     assert f"_vendor/{wheel_name()}" in files
     texts = "".join((project / file).read_text() for file in files if not file.endswith((".pyc", ".whl")))
     assert "opkit-k8s" not in texts  # pip would look that name up on PyPI

@@ -65,10 +65,16 @@ def test_a_leader_is_named(apply, ask):
     found = json.loads(ask("one", "--json").stdout)
     assert 0 <= found.pop("age") < 600
     assert found == {
-        "lease": "one", "namespace": "default", "mode": "single", "holder": "web-1_0123456789",
-        "since": body["spec"]["acquireTime"], "renewed": body["spec"]["renewTime"], "duration": 600.0, "silent": False,
+        "lease": "one",
+        "namespace": "default",
+        "mode": "single",
+        "holder": "web-1_0123456789",
+        "since": body["spec"]["acquireTime"],
+        "renewed": body["spec"]["renewTime"],
+        "duration": 600.0,
+        "silent": False,
         "transitions": 3,
-    }  # fmt: skip
+    }
 
 
 def test_a_leader_that_is_gone_is_told(apply, ask):

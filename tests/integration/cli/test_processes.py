@@ -48,8 +48,12 @@ class Group:
         with self.output.open("wb") as output:
             self.process = subprocess.Popen(
                 self.command("run", "handlers.py", "--processes", "2", "--lease", "op", *options),
-                env=self.environment, cwd=folder, stdout=output, stderr=output, start_new_session=True,
-            )  # fmt: skip
+                env=self.environment,
+                cwd=folder,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+            )
 
     @staticmethod
     def command(*arguments):

@@ -261,9 +261,16 @@ def test_embedded_state_in_a_file(folder):
 def test_log_formats_name_object_and_controller(folder, log_format, check):
     """Each line of a handler, from any logger, names the object and the controller."""
     result = run(
-        folder, "run", "handlers.py", "--embedded", "--apply", "manifests.yaml", "--until-idle",
-        "--log-format", log_format,
-    )  # fmt: skip
+        folder,
+        "run",
+        "handlers.py",
+        "--embedded",
+        "--apply",
+        "manifests.yaml",
+        "--until-idle",
+        "--log-format",
+        log_format,
+    )
     line = next(line for line in result.stderr.splitlines() if "hello" in line)
     assert check(line)
 
@@ -271,9 +278,18 @@ def test_log_formats_name_object_and_controller(folder, log_format, check):
 def test_json_logs_have_kopfs_keys(folder):
     """One JSON object a line: message, timestamp, severity, and the object's reference."""
     result = run(
-        folder, "run", "handlers.py", "--embedded", "--apply", "manifests.yaml", "--until-idle",
-        "--log-format", "json", "--log-refkey", "k8s",
-    )  # fmt: skip
+        folder,
+        "run",
+        "handlers.py",
+        "--embedded",
+        "--apply",
+        "manifests.yaml",
+        "--until-idle",
+        "--log-format",
+        "json",
+        "--log-refkey",
+        "k8s",
+    )
     records = [json.loads(line) for line in result.stderr.splitlines() if line.startswith("{")]
     record = next(record for record in records if record["message"] == "hello")
     assert record["severity"] == "info"
@@ -421,10 +437,20 @@ def test_liveness_and_triggers(folder):
     (folder / "token").write_text("secret\n")
     health, triggers = free_port(), free_port()
     arguments = [
-        "run", "handlers.py", "--embedded", "--apply", "manifests.yaml", "--log-format", "plain",
-        "--liveness", f"http://127.0.0.1:{health}/healthz",
-        "--trigger", f":{triggers}", "--trigger-token", "token",
-    ]  # fmt: skip
+        "run",
+        "handlers.py",
+        "--embedded",
+        "--apply",
+        "manifests.yaml",
+        "--log-format",
+        "plain",
+        "--liveness",
+        f"http://127.0.0.1:{health}/healthz",
+        "--trigger",
+        f":{triggers}",
+        "--trigger-token",
+        "token",
+    ]
 
     def post(path, token):
         request = urllib.request.Request(
@@ -463,9 +489,18 @@ def test_doors_are_open_until_the_last_run_has_ended(folder):
     (folder / "handlers.py").write_text(slow)
     port = free_port()
     arguments = [
-        "run", "handlers.py", "--embedded", "--apply", "manifests.yaml",
-        "--liveness", f"http://:{port}/live", "--trigger", f":{port}", "--trigger-token", "token",
-    ]  # fmt: skip
+        "run",
+        "handlers.py",
+        "--embedded",
+        "--apply",
+        "manifests.yaml",
+        "--liveness",
+        f"http://:{port}/live",
+        "--trigger",
+        f":{port}",
+        "--trigger-token",
+        "token",
+    ]
 
     def ask(path):
         try:

@@ -18,9 +18,17 @@ async def keep(body):
 """
 
 LIBRARIES = {
-    "asyncpg", "jsonpatch", "kubernetes", "multiprocessing", "prometheus_client", "pydantic", "pykube", "pytest", "re2",
+    "asyncpg",
+    "jsonpatch",
+    "kubernetes",
+    "multiprocessing",
+    "prometheus_client",
+    "pydantic",
+    "pykube",
+    "pytest",
+    "re2",
     "redis",
-}  # fmt: skip
+}
 
 # kopf imports the client libraries if they are installed; `kubernetes` imports the last two.
 IMPORTED_BY_KOPF = {"jsonpatch", "kubernetes", "pykube", "multiprocessing", "pydantic"}

@@ -121,8 +121,14 @@ def text_answer(text, status=200, content_type="text/plain", **headers) -> Answe
 
 def status_answer(status, reason="", message="", **headers) -> Answer:
     """A Kubernetes Status, as servers send it for errors."""
-    body = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": status, "reason": reason,
-            "message": message}  # fmt: skip
+    body = {
+        "kind": "Status",
+        "apiVersion": "v1",
+        "status": "Failure",
+        "code": status,
+        "reason": reason,
+        "message": message,
+    }
     return json_answer(body, status, **headers)
 
 

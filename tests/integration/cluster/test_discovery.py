@@ -86,10 +86,19 @@ def test_what_can_mean_two_things_is_told(resolve):
         resolve(("widgets",), groups)
 
 
-@pytest.mark.parametrize("odd", [
-    resource("odd", "Odd", verbs=None), resource("odd", "Odd", verbs=()), resource("odd", "Odd", singularName=""),
-    resource("odd/status", "Odd"), resource("odd", "Odd", shortNames=None, categories=None), {"kind": "Odd"}, None,
-], ids=["no verbs", "empty verbs", "no singular", "only a subresource", "nulls", "no name", "nothing"])  # fmt: skip
+@pytest.mark.parametrize(
+    "odd",
+    [
+        resource("odd", "Odd", verbs=None),
+        resource("odd", "Odd", verbs=()),
+        resource("odd", "Odd", singularName=""),
+        resource("odd/status", "Odd"),
+        resource("odd", "Odd", shortNames=None, categories=None),
+        {"kind": "Odd"},
+        None,
+    ],
+    ids=["no verbs", "empty verbs", "no singular", "only a subresource", "nulls", "no name", "nothing"],
+)
 def test_odd_entries_do_not_keep_the_others_from_being_found(resolve, odd):
     """Of servers that nobody tests."""
     assert resolve(("widgets",), {"e.io": {"v1": [odd, resource("widgets", "Widget")]}}).plural == "widgets"
@@ -97,8 +106,9 @@ def test_odd_entries_do_not_keep_the_others_from_being_found(resolve, odd):
 
 def test_subresources_are_known(resolve):
     """So that the status goes where it belongs."""
-    found = resolve(("widgets",), {"e.io": {"v1": [resource("widgets", "Widget"),
-                                                  resource("widgets/status", "Widget")]}})  # fmt: skip
+    found = resolve(
+        ("widgets",), {"e.io": {"v1": [resource("widgets", "Widget"), resource("widgets/status", "Widget")]}}
+    )
     assert found.subresources == {"status"}
 
 

@@ -203,24 +203,36 @@ def with_plugin(**fields):
 @pytest.mark.parametrize(
     ("content", "expected"),
     [
-        pytest.param(config(cluster={"insecure-skip-tls-verify": "false"}),
-                     r"clusters\[0\].cluster.insecure-skip-tls-verify has to be true or false, not a text", id="truth"),
-        pytest.param(config(cluster={"server": ["https://x"]}),
-                     r"clusters\[0\].cluster.server has to be a text, not a list",
-                     id="server"),
+        pytest.param(
+            config(cluster={"insecure-skip-tls-verify": "false"}),
+            r"clusters\[0\].cluster.insecure-skip-tls-verify has to be true or false, not a text",
+            id="truth",
+        ),
+        pytest.param(
+            config(cluster={"server": ["https://x"]}),
+            r"clusters\[0\].cluster.server has to be a text, not a list",
+            id="server",
+        ),
         pytest.param(config(cluster={"proxy-url": 1}), "proxy-url has to be a text, not a number", id="proxy"),
-        pytest.param(config(cluster=None) | {"clusters": [{"name": "c", "cluster": "secret"}]},
-                     r"clusters\[0\].cluster has to be a mapping, not a text", id="cluster"),
+        pytest.param(
+            config(cluster=None) | {"clusters": [{"name": "c", "cluster": "secret"}]},
+            r"clusters\[0\].cluster has to be a mapping, not a text",
+            id="cluster",
+        ),
         pytest.param(config({"token": 123}), r"users\[0\].user.token has to be a text, not a number", id="token"),
         pytest.param(config({"token": ["secret"]}), "user.token has to be a text, not a list", id="token-list"),
         pytest.param(config({"token": True}), "user.token has to be a text, not true or false", id="token-true"),
         pytest.param(config({"tokenFile": {"secret": 1}}), "user.tokenFile has to be a text", id="token-file"),
         pytest.param(config({"username": 1, "password": "p"}), "user.username has to be a text", id="user-name"),
         pytest.param(config({"as-groups": "secret"}), "user.as-groups has to be a list, not a text", id="groups"),
-        pytest.param(with_top(contexts={"c": {"cluster": "c"}}), "contexts has to be a list, not a mapping",
-                     id="contexts"),
-        pytest.param(with_top(contexts=[{"name": "c", "context": {"cluster": "c", "namespace": 5}}]),
-                     r"contexts\[0\].context.namespace has to be a text", id="namespace"),
+        pytest.param(
+            with_top(contexts={"c": {"cluster": "c"}}), "contexts has to be a list, not a mapping", id="contexts"
+        ),
+        pytest.param(
+            with_top(contexts=[{"name": "c", "context": {"cluster": "c", "namespace": 5}}]),
+            r"contexts\[0\].context.namespace has to be a text",
+            id="namespace",
+        ),
         pytest.param(with_top(users="secret"), "users has to be a list, not a text", id="users"),
         pytest.param(with_top(users=["secret"]), r"users\[0\] has to be a mapping, not a text", id="user"),
         pytest.param(with_top(users=[{"user": {"token": "secret"}}]), r"users\[0\].name is missing", id="no-name"),
@@ -231,10 +243,11 @@ def with_plugin(**fields):
         pytest.param(with_plugin(args="secret"), "exec.args has to be a list, not a text", id="args"),
         pytest.param(with_plugin(args=[1]), r"exec.args\[0\] has to be a text, not a number", id="argument"),
         pytest.param(with_plugin(env=[{"name": "A", "value": 1}]), r"exec.env\[0\].value has to be a text", id="env"),
-        pytest.param(with_plugin(provideClusterInfo="yes"), "exec.provideClusterInfo has to be true or false",
-                     id="info"),
+        pytest.param(
+            with_plugin(provideClusterInfo="yes"), "exec.provideClusterInfo has to be true or false", id="info"
+        ),
     ],
-)  # fmt: skip
+)
 def test_a_field_of_another_type_is_refused(write, content, expected):
     """Nothing is guessed: `"false"` would be taken for true. The line names file and field."""
     folder = write(a=content)
@@ -247,42 +260,73 @@ def test_a_field_of_another_type_is_refused(write, content, expected):
 @pytest.mark.parametrize(
     ("content", "expected"),
     [
-        pytest.param(config(cluster={"certificate-authority": "/nope"}), "certificate-authority: /nope can't be read",
-                     id="no-authority"),
+        pytest.param(
+            config(cluster={"certificate-authority": "/nope"}),
+            "certificate-authority: /nope can't be read",
+            id="no-authority",
+        ),
         pytest.param(config(cluster={"certificate-authority": "~/nope"}), "a/~/nope can't be read", id="tilde"),
         pytest.param(config(cluster={"certificate-authority": "."}), "can't be read: Is a directory", id="folder"),
         pytest.param(config(cluster={"certificate-authority": "config"}), "no usable certificate", id="no-certificate"),
-        pytest.param(config(cluster={"certificate-authority-data": "%%%"}), "certificate-authority-data is not base64",
-                     id="no-base64"),
-        pytest.param(config(cluster={"certificate-authority-data": "c2VjcmV0"}),
-                     "certificate-authority-data is not PEM",
-                     id="no-pem"),
         pytest.param(
-            config(cluster={"certificate-authority-data":
-                            base64.b64encode(b"-----BEGIN CERTIFICATE-----\nMIIB\n").decode()}),
-            "certificate-authority-data contains no usable certificate", id="broken"),
-        pytest.param(config(cluster={"insecure-skip-tls-verify": True, "certificate-authority-data": IN_BASE64}),
-                     "contradict each other", id="insecure-with-authority"),
-        pytest.param(config({"client-certificate": "/nope", "client-key": "config"}),
-                     "client-certificate: /nope can't be read", id="no-certificate-file"),
-        pytest.param(config({"client-certificate": "config", "client-key": "/nope"}),
-                     "client-key: /nope can't be read", id="no-key-file"),
+            config(cluster={"certificate-authority-data": "%%%"}),
+            "certificate-authority-data is not base64",
+            id="no-base64",
+        ),
+        pytest.param(
+            config(cluster={"certificate-authority-data": "c2VjcmV0"}),
+            "certificate-authority-data is not PEM",
+            id="no-pem",
+        ),
+        pytest.param(
+            config(
+                cluster={
+                    "certificate-authority-data": base64.b64encode(b"-----BEGIN CERTIFICATE-----\nMIIB\n").decode()
+                }
+            ),
+            "certificate-authority-data contains no usable certificate",
+            id="broken",
+        ),
+        pytest.param(
+            config(cluster={"insecure-skip-tls-verify": True, "certificate-authority-data": IN_BASE64}),
+            "contradict each other",
+            id="insecure-with-authority",
+        ),
+        pytest.param(
+            config({"client-certificate": "/nope", "client-key": "config"}),
+            "client-certificate: /nope can't be read",
+            id="no-certificate-file",
+        ),
+        pytest.param(
+            config({"client-certificate": "config", "client-key": "/nope"}),
+            "client-key: /nope can't be read",
+            id="no-key-file",
+        ),
         pytest.param(config({"client-certificate-data": IN_BASE64}), "client-key .* is missing", id="no-key"),
-        pytest.param(config({"client-certificate-data": "%", "client-key-data": IN_BASE64}),
-                     "client-certificate-data is not base64", id="certificate-no-base64"),
-        pytest.param(config({"client-certificate-data": IN_BASE64, "client-key-data": "c2VjcmV0"}),
-                     "client-key-data is not PEM", id="key-no-pem"),
+        pytest.param(
+            config({"client-certificate-data": "%", "client-key-data": IN_BASE64}),
+            "client-certificate-data is not base64",
+            id="certificate-no-base64",
+        ),
+        pytest.param(
+            config({"client-certificate-data": IN_BASE64, "client-key-data": "c2VjcmV0"}),
+            "client-key-data is not PEM",
+            id="key-no-pem",
+        ),
         pytest.param(config({"tokenFile": "/dev/null"}), "token file /dev/null is empty", id="empty-token-file"),
         pytest.param(config({"tokenFile": "."}), "can't be read", id="token-folder"),
         pytest.param(config(cluster={"server": "ftp://x"}), "server is not the address", id="ftp"),
         pytest.param(config(cluster={"server": "https://"}), "server is not the address", id="no-host"),
         pytest.param(config(cluster={"server": "https://x:port"}), "server is not the address", id="no-port"),
         pytest.param(with_top(contexts=[{"name": "c"}]), "names no cluster in its context 'c'", id="empty-context"),
-        pytest.param(with_top(contexts=[{"name": "c", "context": {"cluster": "c", "user": "x"}}]),
-                     "has no user named 'x'", id="unknown-user"),
+        pytest.param(
+            with_top(contexts=[{"name": "c", "context": {"cluster": "c", "user": "x"}}]),
+            "has no user named 'x'",
+            id="unknown-user",
+        ),
         pytest.param("", "has no current-context", id="empty"),
     ],
-)  # fmt: skip
+)
 def test_what_can_not_be_used_is_named(write, content, expected):
     """File, field and, where it is one, path; never what is in it."""
     write(a=content)
@@ -299,12 +343,16 @@ def test_the_file_of_the_entry_is_named(write):
     assert str(folder / "b" / "config") in str(caught.value) and str(folder / "a") not in str(caught.value)
 
 
-@pytest.mark.parametrize("cluster, expected", [
-    ({"server": "api:6443"}, "http://api:6443"),
-    ({"server": "api:6443", "certificate-authority-data": IN_BASE64}, "https://api:6443"),
-    ({"server": "api", "insecure-skip-tls-verify": True}, "https://api"),
-    ({"server": "https://[fd00::1]:6443/path"}, "https://[fd00::1]:6443/path"),
-], ids=["plain", "authority", "insecure", "address"])  # fmt: skip
+@pytest.mark.parametrize(
+    "cluster, expected",
+    [
+        ({"server": "api:6443"}, "http://api:6443"),
+        ({"server": "api:6443", "certificate-authority-data": IN_BASE64}, "https://api:6443"),
+        ({"server": "api", "insecure-skip-tls-verify": True}, "https://api"),
+        ({"server": "https://[fd00::1]:6443/path"}, "https://[fd00::1]:6443/path"),
+    ],
+    ids=["plain", "authority", "insecure", "address"],
+)
 def test_a_server_without_a_scheme(write, cluster, expected):
     """It is HTTPS if anything is said of TLS, as for kubectl."""
     write(a=config(cluster=cluster))
@@ -314,10 +362,17 @@ def test_a_server_without_a_scheme(write, cluster, expected):
 def test_data_wins_over_the_file_of_the_same_thing(write):
     """And that file is not even looked for; line breaks in the data mean nothing."""
     cut = IN_BASE64[:40] + "\n" + IN_BASE64[40:]
-    write(a=config(
-        {"client-certificate": "/nope", "client-certificate-data": cut, "client-key": "/nope", "client-key-data": cut},
-        {"certificate-authority": "/nope", "certificate-authority-data": cut},
-    ))  # fmt: skip
+    write(
+        a=config(
+            {
+                "client-certificate": "/nope",
+                "client-certificate-data": cut,
+                "client-key": "/nope",
+                "client-key-data": cut,
+            },
+            {"certificate-authority": "/nope", "certificate-authority-data": cut},
+        )
+    )
     found = kubeconfig.load()
     assert (found.ca_path, found.certificate_path, found.key_path) == (None, None, None)
     assert (found.ca_data, found.certificate_data, found.key_data) == (cut, cut, cut)
@@ -353,8 +408,10 @@ def test_a_file_and_a_context_that_are_named(write, monkeypatch):
     assert kubeconfig.load(path=folder / "b" / "config", context="c").server == "https://two"
     assert kubeconfig.load(context="c").server == "https://one"
     assert not kubeconfig.needs_another_client(path=str(folder / "b" / "config"), context="c")
-    for path, context, expected in ((folder / "b" / "config", None, "has no context named 'other'"),
-                                    (folder / "none", "c", "none does not exist")):  # fmt: skip
+    for path, context, expected in (
+        (folder / "b" / "config", None, "has no context named 'other'"),
+        (folder / "none", "c", "none does not exist"),
+    ):
         with pytest.raises(CredentialsError, match=expected):
             kubeconfig.load(path=path, context=context)
 
@@ -368,9 +425,11 @@ def test_an_operator_takes_a_file_and_a_context(write, monkeypatch):
     @opkit.reconcile("v1", "pods", registry=registry)
     async def reconcile(): ...
 
-    for named, expected in (({"kubeconfig": folder / "none"}, "none does not exist"),
-                            ({"kubeconfig": folder / "b" / "config"}, "no context named 'other'"),
-                            ({"context": "x"}, "no context named 'x'")):  # fmt: skip
+    for named, expected in (
+        ({"kubeconfig": folder / "none"}, "none does not exist"),
+        ({"kubeconfig": folder / "b" / "config"}, "no context named 'other'"),
+        ({"context": "x"}, "no context named 'x'"),
+    ):
         operator = opkit.Operator(registry=registry, **named)
         with pytest.raises(CredentialsError, match=expected):
             asyncio.run(operator.run())
@@ -402,18 +461,32 @@ def ask(write, tmp_path):
 
 def test_a_plugin_is_told_of_its_cluster_if_it_is_to_be(ask):
     """What it needs for a connection of its own, and the settings that are meant for it."""
-    told, _ = ask(provideClusterInfo=True, cluster={
-        "certificate-authority-data": IN_BASE64, "tls-server-name": "name", "proxy-url": "http://p:1",
-        "extensions": [{"name": "client.authentication.k8s.io/exec", "extension": {"audience": "x"}},
-                       {"name": "other", "extension": {"a": 1}}],
-    })  # fmt: skip
+    told, _ = ask(
+        provideClusterInfo=True,
+        cluster={
+            "certificate-authority-data": IN_BASE64,
+            "tls-server-name": "name",
+            "proxy-url": "http://p:1",
+            "extensions": [
+                {"name": "client.authentication.k8s.io/exec", "extension": {"audience": "x"}},
+                {"name": "other", "extension": {"a": 1}},
+            ],
+        },
+    )
     assert told == {
-        "apiVersion": V1, "kind": "ExecCredential",
-        "spec": {"interactive": False, "cluster": {
-            "server": "https://one", "certificate-authority-data": IN_BASE64, "tls-server-name": "name",
-            "proxy-url": "http://p:1", "config": {"audience": "x"},
-        }},
-    }  # fmt: skip
+        "apiVersion": V1,
+        "kind": "ExecCredential",
+        "spec": {
+            "interactive": False,
+            "cluster": {
+                "server": "https://one",
+                "certificate-authority-data": IN_BASE64,
+                "tls-server-name": "name",
+                "proxy-url": "http://p:1",
+                "config": {"audience": "x"},
+            },
+        },
+    }
 
 
 def test_a_plugin_gets_the_authority_of_a_file_as_data(ask, tmp_path):
@@ -457,20 +530,22 @@ def test_where_a_plugin_is_looked_for(write, monkeypatch, command, found):
 @pytest.mark.parametrize(
     ("fields", "expected"),
     [
-        pytest.param({"apiVersion": "client.authentication.k8s.io/v1alpha1"}, "exec.apiVersion is .*v1alpha1",
-                     id="old"),
+        pytest.param(
+            {"apiVersion": "client.authentication.k8s.io/v1alpha1"}, "exec.apiVersion is .*v1alpha1", id="old"
+        ),
         pytest.param({"apiVersion": "v1"}, "exec.apiVersion is 'v1'", id="other"),
         pytest.param({"interactiveMode": None}, "exec.interactiveMode is missing", id="no-mode"),
         pytest.param({"interactiveMode": "Sometimes"}, "exec.interactiveMode is 'Sometimes'", id="odd-mode"),
         pytest.param({"interactiveMode": "Always"}, "there is no terminal", id="no-terminal"),
         pytest.param({"command": ""}, "exec.command is missing", id="no-command"),
         pytest.param({"env": [{"value": "v"}]}, "exec.env has no name", id="no-name"),
-        pytest.param({"command": "nope", "installHint": "Do this:\n  that"}, "nope can't be run: .*; Do this: that$",
-                     id="hint"),
+        pytest.param(
+            {"command": "nope", "installHint": "Do this:\n  that"}, "nope can't be run: .*; Do this: that$", id="hint"
+        ),
         pytest.param({"command": "./nope"}, "a/nope can't be run", id="no-file"),
         pytest.param({"command": "nul\0"}, "can't be run", id="nul"),
     ],
-)  # fmt: skip
+)
 def test_a_plugin_that_can_not_be_asked_is_told(write, monkeypatch, fields, expected):
     """In one line, with its hint how to install it."""
     monkeypatch.setattr(credential_plugin.sys, "stdin", SimpleNamespace(isatty=lambda: False, closed=False))
@@ -494,10 +569,9 @@ def test_the_older_version_needs_no_word_on_the_terminal(ask):
         pytest.param({"status": {}}, "neither a token nor a certificate", id="nothing"),
         pytest.param({"status": None}, "did not print an ExecCredential", id="null"),
         pytest.param({"status": {"clientKeyData": "secret"}}, "not both", id="key-alone"),
-        pytest.param({"apiVersion": V1BETA1, "status": {"token": "secret"}}, "did not answer in version",
-                     id="version"),
+        pytest.param({"apiVersion": V1BETA1, "status": {"token": "secret"}}, "did not answer in version", id="version"),
     ],
-)  # fmt: skip
+)
 def test_what_a_plugin_may_not_print(ask, answer, expected):
     """It is told, and not shown."""
     with pytest.raises(CredentialsError, match=expected) as caught:

@@ -37,18 +37,21 @@ def delete(resource, namespace="default"):
     return lambda cluster: cluster.delete(resource, "a", namespace)
 
 
-@pytest.mark.parametrize("call, broken, cls, message", [
-    (delete("gadgets.c.io"), None, opkit.NotFound, "CustomResourceDefinition may be missing"),
-    (delete("routes"), None, opkit.ApiError, "is ambiguous"),
-    (delete("widgets.v2.a.io"), None, opkit.ApiError, "use widgets.v1.a.io"),
-    (delete(("v1", "deployments")), None, opkit.ApiError, "check its name and API group"),
-    (delete("widgets"), "/apis/a.io", opkit.ApiError, "discovery failed for a.io"),
-    (delete("widgets.a.io"), "/apis/a.io/v1", opkit.ApiError, "discovery failed for a.io"),
-    (delete("widgets", None), None, opkit.ApiError, "no default namespace"),
-    (delete("widgets"), None, opkit.ApiError, "does not serve the path"),
-    (create("a.io/v1", "Widget"), None, opkit.ApiError, "does not serve the path"),
-    (create("autoscaling/v1", "Scale"), None, opkit.ApiError, "subresource scale"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "call, broken, cls, message",
+    [
+        (delete("gadgets.c.io"), None, opkit.NotFound, "CustomResourceDefinition may be missing"),
+        (delete("routes"), None, opkit.ApiError, "is ambiguous"),
+        (delete("widgets.v2.a.io"), None, opkit.ApiError, "use widgets.v1.a.io"),
+        (delete(("v1", "deployments")), None, opkit.ApiError, "check its name and API group"),
+        (delete("widgets"), "/apis/a.io", opkit.ApiError, "discovery failed for a.io"),
+        (delete("widgets.a.io"), "/apis/a.io/v1", opkit.ApiError, "discovery failed for a.io"),
+        (delete("widgets", None), None, opkit.ApiError, "no default namespace"),
+        (delete("widgets"), None, opkit.ApiError, "does not serve the path"),
+        (create("a.io/v1", "Widget"), None, opkit.ApiError, "does not serve the path"),
+        (create("autoscaling/v1", "Scale"), None, opkit.ApiError, "subresource scale"),
+    ],
+)
 def test_only_a_missing_crd_counts_as_a_missing_object(call, broken, cls, message):
     async def main():
         async with ScriptedServer() as server:

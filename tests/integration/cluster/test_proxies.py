@@ -51,8 +51,11 @@ def test_a_proxy_that_can_not_be_used_is_refused(url, expected):
 def test_the_proxy_of_a_kubeconfig_is_checked_before_anything_is_sent(tmp_path, url):
     """The line names file and field."""
     cluster = {"server": "https://one", "proxy-url": url}
-    config = {"current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c"}}],
-              "clusters": [{"name": "c", "cluster": cluster}]}  # fmt: skip
+    config = {
+        "current-context": "c",
+        "contexts": [{"name": "c", "context": {"cluster": "c"}}],
+        "clusters": [{"name": "c", "cluster": cluster}],
+    }
     (tmp_path / "config").write_text(yaml.safe_dump(config))
     with pytest.raises(CredentialsError, match=r"config: proxy-url names a (socks5 proxy|proxy of an unknown kind)"):
         kubeconfig.load(path=tmp_path / "config")
@@ -94,11 +97,20 @@ def test_the_environments_proxy(server, environment, expected):
     "left_out, is_meant",
     [
         ("*", True),
-        ("api.example.com", True), ("example.com", True), (".example.com", True), ("*.example.com", True),
-        ("other.com, EXAMPLE.com", True), ("api.example.com:6443", True), ("api.example.com:443", False),
-        ("ple.com", False), (".api.example.com", False), ("", False), (" , ", False), ("10.0.0.0/8", False),
+        ("api.example.com", True),
+        ("example.com", True),
+        (".example.com", True),
+        ("*.example.com", True),
+        ("other.com, EXAMPLE.com", True),
+        ("api.example.com:6443", True),
+        ("api.example.com:443", False),
+        ("ple.com", False),
+        (".api.example.com", False),
+        ("", False),
+        (" , ", False),
+        ("10.0.0.0/8", False),
     ],
-)  # fmt: skip
+)
 def test_who_is_reached_without_the_proxy_by_name(left_out, is_meant):
     """A name means what is below it too; with a port only that one."""
     environment = {"HTTPS_PROXY": "http://p:1", "NO_PROXY": left_out}
@@ -108,14 +120,19 @@ def test_who_is_reached_without_the_proxy_by_name(left_out, is_meant):
 @pytest.mark.parametrize(
     "server, left_out, is_meant",
     [
-        ("https://10.1.2.3:6443", "10.0.0.0/8", True), ("https://10.1.2.3:6443", "10.1.2.3", True),
-        ("https://10.1.2.3:6443", "10.1.2.3:6443", True), ("https://10.1.2.3:6443", "10.1.2.3:1", False),
-        ("https://10.1.2.3:6443", "11.0.0.0/8", False), ("https://10.1.2.3:6443", "10.1.2.3/33", False),
-        ("https://[fd00::1]:6443", "fd00::/8", True), ("https://[fd00::1]:6443", "fd00::1", True),
-        ("https://[fd00::1]:6443", "[fd00::1]:6443", True), ("https://[fd00::1]:6443", "10.0.0.0/8", False),
+        ("https://10.1.2.3:6443", "10.0.0.0/8", True),
+        ("https://10.1.2.3:6443", "10.1.2.3", True),
+        ("https://10.1.2.3:6443", "10.1.2.3:6443", True),
+        ("https://10.1.2.3:6443", "10.1.2.3:1", False),
+        ("https://10.1.2.3:6443", "11.0.0.0/8", False),
+        ("https://10.1.2.3:6443", "10.1.2.3/33", False),
+        ("https://[fd00::1]:6443", "fd00::/8", True),
+        ("https://[fd00::1]:6443", "fd00::1", True),
+        ("https://[fd00::1]:6443", "[fd00::1]:6443", True),
+        ("https://[fd00::1]:6443", "10.0.0.0/8", False),
         ("https://api", "443:443", False),
     ],
-)  # fmt: skip
+)
 def test_who_is_reached_without_the_proxy_by_address(server, left_out, is_meant):
     """Addresses and networks."""
     environment = {"HTTPS_PROXY": "http://p:1", "no_proxy": left_out}

@@ -36,7 +36,7 @@ from .scripted import (
     status_answer,
     stream,
     text_answer,
-)  # fmt: skip
+)
 
 PODS = Resource("", "v1", "pods", kind="Pod")
 PATH = "/api/v1/pods"
@@ -201,8 +201,14 @@ def test_a_watch_lists_first_and_goes_on_from_the_version_of_the_list(served):
         return names(taken), server.requests(PATH)[-1].query
 
     taken, query = served(test)
-    assert taken == [Mark.BEGIN_LIST, ("LISTED", "a"), ("LISTED", "z"), Mark.END_LIST, ("BOOKMARK", None),
-                     ("ADDED", "b")]  # fmt: skip
+    assert taken == [
+        Mark.BEGIN_LIST,
+        ("LISTED", "a"),
+        ("LISTED", "z"),
+        Mark.END_LIST,
+        ("BOOKMARK", None),
+        ("ADDED", "b"),
+    ]
     assert (query["resourceVersion"], query["allowWatchBookmarks"]) == ("900", "true")
 
 
@@ -227,8 +233,10 @@ def test_a_path_that_the_server_does_not_know_renews_what_is_known(served):
         for version in ("v1", "v2"):
             resources = {"resources": [{"name": "webs", "kind": "Web", "verbs": ["list", "watch"]}]}
             server.on("GET", f"/apis/e.io/{version}", json_answer(resources))
-        groups = [{"name": "e.io", "versions": [{"version": one}], "preferredVersion": {"version": one}}
-                  for one in ("v1", "v2")]  # fmt: skip
+        groups = [
+            {"name": "e.io", "versions": [{"version": one}], "preferredVersion": {"version": one}}
+            for one in ("v1", "v2")
+        ]
         server.on("GET", "/apis/e.io", *map(json_answer, groups))
         server.on(
             "GET",
@@ -644,8 +652,13 @@ def test_a_short_failure_is_overcome_by_trying_again(served, status):
     """A server that restarts, or a proxy that waits for it."""
 
     async def test(server, cluster):
-        server.on("GET", "/api/v1/namespaces/default/pods/a", status_answer(status), status_answer(status),
-                  json_answer({"metadata": {"name": "a"}}))  # fmt: skip
+        server.on(
+            "GET",
+            "/api/v1/namespaces/default/pods/a",
+            status_answer(status),
+            status_answer(status),
+            json_answer({"metadata": {"name": "a"}}),
+        )
         return await cluster.get(PODS, "a", "default")
 
     assert served(test)["metadata"]["name"] == "a"
@@ -694,8 +707,10 @@ def test_what_is_refused_for_good_is_sent_once(sent, verb, status):
 
 
 @pytest.mark.parametrize("status", [429, 500, 503])
-@pytest.mark.parametrize("verb, times", [("get", 4), ("list", 4), ("replace", 4), ("patch", 4), ("apply", 4),
-                                         ("delete", 4), ("create", 1), ("watch", 1)])  # fmt: skip
+@pytest.mark.parametrize(
+    "verb, times",
+    [("get", 4), ("list", 4), ("replace", 4), ("patch", 4), ("apply", 4), ("delete", 4), ("create", 1), ("watch", 1)],
+)
 def test_what_may_pass_is_sent_again(sent, verb, times, status):
     """But a create, which may have been carried out, and a watch, which its stream begins again."""
     assert sent(verb, status_answer(status)) == (times, status)
@@ -865,10 +880,11 @@ def kubeconfig(tmp_path, monkeypatch):
 
     def write(server, **user):
         config = {
-            "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
+            "current-context": "c",
+            "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
             "clusters": [{"name": "c", "cluster": {"server": server.url}}],
             "users": [{"name": "u", "user": user or {"tokenFile": "token"}}],
-        }  # fmt: skip
+        }
         (tmp_path / "config").write_text(yaml.safe_dump(config))
         return token
 
@@ -932,9 +948,10 @@ def test_whom_to_trust_is_read_again_after_a_connection_has_failed(tmp_path, wri
         async with asyncio.timeout(20), ScriptedServer(tmp_path / "new") as server:
             server.on("GET", "/api/v1/namespaces/default/pods/a", json_answer({"metadata": {"name": "a"}}))
             config = {
-                "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c"}}],
+                "current-context": "c",
+                "contexts": [{"name": "c", "context": {"cluster": "c"}}],
                 "clusters": [{"name": "c", "cluster": {"server": server.url, "certificate-authority": "ca.crt"}}],
-            }  # fmt: skip
+            }
             (tmp_path / "config").write_text(yaml.safe_dump(config))
             cluster = RemoteCluster(kubeconfig=tmp_path / "config", retries=())
             await cluster.open()
@@ -1000,8 +1017,10 @@ def test_a_plugin_whose_token_expires_at_once_is_used(kubeconfig, tmp_path, seco
     good = {"token-1"}
 
     def before(server):
-        kubeconfig(server, exec={"apiVersion": "client.authentication.k8s.io/v1", "command": "./plug",
-                                 "interactiveMode": "Never"})  # fmt: skip
+        kubeconfig(
+            server,
+            exec={"apiVersion": "client.authentication.k8s.io/v1", "command": "./plug", "interactiveMode": "Never"},
+        )
         server.on("GET", "/api/v1/namespaces/default/pods/a", only(good))
 
     async def test(server, cluster):

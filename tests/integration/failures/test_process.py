@@ -38,9 +38,12 @@ def test_what_refuses_to_be_cancelled_is_named_and_left_behind(tmp_path):
     (tmp_path / "stubborn.py").write_text(HANDLERS)
     with open(tmp_path / "said", "wb") as said:
         process = subprocess.Popen(
-            [sys.executable, "-m", "opkit", "run", "stubborn.py", "--embedded"], cwd=tmp_path, stdout=said,
-            stderr=subprocess.STDOUT, env={**os.environ, "HOME": str(tmp_path)},
-        )  # fmt: skip
+            [sys.executable, "-m", "opkit", "run", "stubborn.py", "--embedded"],
+            cwd=tmp_path,
+            stdout=said,
+            stderr=subprocess.STDOUT,
+            env={**os.environ, "HOME": str(tmp_path)},
+        )
         try:
             deadline = time.monotonic() + 30
             while "READY" not in (tmp_path / "said").read_text() and time.monotonic() < deadline:

@@ -115,9 +115,12 @@ def test_metrics_of_the_author_are_served_too(operator, registered):
 
 @pytest.mark.parametrize(
     "kind, name, taken",
-    [("Gauge", "workqueue_depth", "workqueue_depth"), ("Counter", "workqueue_adds", "workqueue_adds_total"),
-     ("Info", "opkit", "opkit_info")],
-)  # fmt: skip
+    [
+        ("Gauge", "workqueue_depth", "workqueue_depth"),
+        ("Counter", "workqueue_adds", "workqueue_adds_total"),
+        ("Info", "opkit", "opkit_info"),
+    ],
+)
 def test_a_metric_of_ours_cannot_be_replaced(operator, registered, caplog, kind, name, taken):
     """Whoever takes its name is told, once; also where the library makes it of another one."""
     registered(getattr(prometheus_client, kind)(name, "Mine.", registry=None))

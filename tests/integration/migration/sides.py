@@ -43,10 +43,15 @@ class Side:
     def scope(self):
         """What a document takes for granted."""
         return {
-            "kopf": kopf, "opkit": opkit, "functools": functools, "kubernetes": kubernetes,
-            "create_dns": self.dns.add, "drop_dns": self.dns.discard, "has_dns": self.dns.__contains__,
+            "kopf": kopf,
+            "opkit": opkit,
+            "functools": functools,
+            "kubernetes": kubernetes,
+            "create_dns": self.dns.add,
+            "drop_dns": self.dns.discard,
+            "has_dns": self.dns.__contains__,
             "tell": self.told.append,
-        }  # fmt: skip
+        }
 
     # What others do.
 

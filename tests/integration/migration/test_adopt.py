@@ -102,9 +102,11 @@ def test_an_object_that_waits_for_kopf_is_gone(side, adopt):
 def test_names_of_an_operators_own(side, adopt):
     """Its annotations are hinted at, and taken only when asked for: others may have the same prefix."""
     side.create(
-        "WebApp", "shop", finalizers=["example.com/kopf"],
+        "WebApp",
+        "shop",
+        finalizers=["example.com/kopf"],
         annotations={"shop.example.com/kopf-managed": "yes", "shop.example.com/create": "{}", "example.com/mine": ""},
-    )  # fmt: skip
+    )
     status, lines, (_, note) = adopt("-n", side.namespace, "--yes")
     assert (status, lines) == (0, []) and note.endswith("add --prefix shop.example.com")
     adopt("-n", side.namespace, "--yes", "--prefix", "shop.example.com", "--finalizer", "example.com/kopf")

@@ -79,8 +79,10 @@ def test_everything_is_there_and_no_body_is():
                 if path != "/api/v1/stream":
                     status, body, headers = await client.ask(path.format(**place))
                     assert (status, headers["Cache-Control"], headers["X-Content-Type-Options"]) == (
-                        200, "no-store", "nosniff",
-                    )  # fmt: skip
+                        200,
+                        "no-store",
+                        "nosniff",
+                    )
                     assert "Access-Control-Allow-Origin" not in headers
                     told.append(json.dumps(body))
             assert "this Secret is not good" in told[1]

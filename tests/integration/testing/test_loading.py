@@ -69,11 +69,21 @@ def passes(tmp_path):
             (tmp_path / path).write_text(textwrap.dedent(text))
         (tmp_path / cwd).mkdir(exist_ok=True)
         done = subprocess.run(
-            [sys.executable, "-c", "import pytest, sys; sys.exit(pytest.main(sys.argv[1:]))", "-q", "-p",
-             "no:cacheprovider", str(tmp_path / name)],
-            cwd=tmp_path / cwd, env={**os.environ, "PYTHONDONTWRITEBYTECODE": "1"}, capture_output=True, text=True,
+            [
+                sys.executable,
+                "-c",
+                "import pytest, sys; sys.exit(pytest.main(sys.argv[1:]))",
+                "-q",
+                "-p",
+                "no:cacheprovider",
+                str(tmp_path / name),
+            ],
+            cwd=tmp_path / cwd,
+            env={**os.environ, "PYTHONDONTWRITEBYTECODE": "1"},
+            capture_output=True,
+            text=True,
             timeout=90,
-        )  # fmt: skip
+        )
         assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-1000:]
 
     return run
@@ -447,8 +457,12 @@ def test_two_operators_of_one_folder(passes):
 def test_a_package_elsewhere_is_loaded_anew(passes):
     """Behind a file that only imports it."""
     passes(
-        {"deploy/handlers.py": "from myop import main\n", "src/myop/__init__.py": "", "src/myop/main.py": HANDLERS,
-         "pytest.ini": "[pytest]\npythonpath = src\n"},
+        {
+            "deploy/handlers.py": "from myop import main\n",
+            "src/myop/__init__.py": "",
+            "src/myop/main.py": HANDLERS,
+            "pytest.ini": "[pytest]\npythonpath = src\n",
+        },
         """
         import pytest
 
@@ -461,7 +475,7 @@ def test_a_package_elsewhere_is_loaded_anew(passes):
             op.drain()
             assert op.get(web).status == {"cached": 0}
         """,
-    )  # fmt: skip
+    )
 
 
 def test_late_imports_are_loaded_anew(passes):
@@ -475,8 +489,11 @@ def test_late_imports_are_loaded_anew(passes):
             patch.status["said"] = late.call()
     """
     passes(
-        {f"{which}/{name}.py": text for which in "ab" for name, text in
-         {"late": late.format(which), "handlers": handlers}.items()},
+        {
+            f"{which}/{name}.py": text
+            for which in "ab"
+            for name, text in {"late": late.format(which), "handlers": handlers}.items()
+        },
         """
         def test_both_at_once(event_injector):
             both = {which: event_injector(f"{which}/handlers.py") for which in "ab"}
@@ -492,7 +509,7 @@ def test_late_imports_are_loaded_anew(passes):
             import sys
             assert "late" not in sys.modules
         """,
-    )  # fmt: skip
+    )
 
 
 def test_neighbours_of_equal_names_in_one_injector_stay_apart_in_restarts(passes):

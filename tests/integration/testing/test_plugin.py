@@ -136,9 +136,11 @@ def test_what_was_used_is_written_down(session, pytester, options):
         rule["resources"][0]: rule["verbs"] for rule in json.loads((pytester.path / "used.json").read_text())["rules"]
     }
     assert used == {
-        "secrets": ["create", "patch"], "shops": ["list", "watch"], "shops/status": ["patch"],
+        "secrets": ["create", "patch"],
+        "shops": ["list", "watch"],
+        "shops/status": ["patch"],
         "webapps": ["list", "watch"],
-    }  # fmt: skip
+    }
 
 
 @pytest.mark.parametrize(

@@ -55,10 +55,15 @@ class Group(FakeEventInjector):
 
     def _make(self, settings, seed, gates):
         return Member(
-            loop=self._loop, cluster=Connection(self.store, faults=self._faults, bookmark_interval=None),
-            registry=self._code.registry, settings=settings, observers=[self._recorder], gates=gates, seed=seed,
+            loop=self._loop,
+            cluster=Connection(self.store, faults=self._faults, bookmark_interval=None),
+            registry=self._code.registry,
+            settings=settings,
+            observers=[self._recorder],
+            gates=gates,
+            seed=seed,
             start=self._start,
-        )  # fmt: skip
+        )
 
     def _new_process(self):
         return self._make(self._settings, self.seed, self._gates)

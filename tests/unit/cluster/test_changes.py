@@ -213,10 +213,16 @@ def test_a_change_between_two_watches_is_seen(scenario):
 @pytest.mark.parametrize(
     "field, value",
     [
-        ("subresources", frozenset({"status"})), ("verbs", VERBS | {"patch"}), ("kind", "Site"), ("singular", "site"),
-        ("shortcuts", frozenset()), ("categories", frozenset({"all"})), ("namespaced", False), ("preferred", False),
+        ("subresources", frozenset({"status"})),
+        ("verbs", VERBS | {"patch"}),
+        ("kind", "Site"),
+        ("singular", "site"),
+        ("shortcuts", frozenset()),
+        ("categories", frozenset({"all"})),
+        ("namespaced", False),
+        ("preferred", False),
     ],
-)  # fmt: skip
+)
 def test_whatever_changes_about_a_resource_is_told(scenario, field, value):
     """Two topologies are equal only if everything is served in the same way."""
     one = scenario.follow(FLOATING)

@@ -31,7 +31,7 @@ USED = {
     "kopf._core.engines.indexing": ["OperatorIndexers"],
     "kopf._core.intents.causes": ["Activity"],
     "kopf._core.intents.registries": ["SmartOperatorRegistry"],
-}  # fmt: skip
+}
 
 
 def changed(what):
@@ -61,9 +61,11 @@ def test_this_contract_names_all_that_is_imported():
     used = {
         (aliases[node.value.id], node.attr)
         for node in ast.walk(tree)
-        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id in aliases
+        if isinstance(node, ast.Attribute)
+        and isinstance(node.value, ast.Name)
+        and node.value.id in aliases
         and node.value.id not in direct
-    }  # fmt: skip
+    }
     used |= {tuple(aliases[name].rsplit(".", 1)) for name in direct}
     named = {(module, name) for module, names in USED.items() for name in names}
     assert used <= named, f"add to the contract: {sorted(used - named)}"
@@ -73,12 +75,16 @@ def test_this_contract_names_all_that_is_imported():
     "path, wanted",
     [
         ("kopf._cogs.clients.api.request", {"method", "url", "settings", "context", "logger"}),
-        ("kopf._cogs.clients.watching.watch_objs",
-         {"settings", "resource", "namespace", "since", "operator_pause_waiter"}),
-        ("kopf._core.engines.activities.run_activity",
-         {"lifecycle", "registry", "settings", "activity", "indices", "memo"}),
+        (
+            "kopf._cogs.clients.watching.watch_objs",
+            {"settings", "resource", "namespace", "since", "operator_pause_waiter"},
+        ),
+        (
+            "kopf._core.engines.activities.run_activity",
+            {"lifecycle", "registry", "settings", "activity", "indices", "memo"},
+        ),
     ],
-)  # fmt: skip
+)
 def test_kopfs_function_takes(path, wanted):
     """What opkit gives it by name."""
     module, _, name = path.rpartition(".")

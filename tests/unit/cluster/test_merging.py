@@ -133,15 +133,21 @@ OLD = {"metadata": {"resourceVersion": "1"}, "spec": {"n": 1}, "status": {"phase
         ({"status": None}, {"status": None}, True),
         ({"data": {"x": {}}}, {"data": {"x": {}}}, True),
         ([{"op": "replace", "path": "/spec/n", "value": 2}], {"spec": {"n": 2}}, True),
-        ([{"op": "add", "path": "/metadata/finalizers/-", "value": "f"}],
-         {"metadata": {"resourceVersion": "2", "finalizers": ["f"]}}, True),
+        (
+            [{"op": "add", "path": "/metadata/finalizers/-", "value": "f"}],
+            {"metadata": {"resourceVersion": "2", "finalizers": ["f"]}},
+            True,
+        ),
         ([{"op": "test", "path": "/spec/n", "value": 1}], {"spec": {"n": 2}}, False),
         ([{"op": "move", "from": "/spec/n", "path": "/data/n"}], {"spec": {}, "data": {"n": 1}}, True),
-        ([{"op": "add", "path": "/metadata/annotations/e.io~1a~0b", "value": "v"}],
-         {"metadata": {"annotations": {"e.io/a~b": "v"}}}, True),
+        (
+            [{"op": "add", "path": "/metadata/annotations/e.io~1a~0b", "value": "v"}],
+            {"metadata": {"annotations": {"e.io/a~b": "v"}}},
+            True,
+        ),
     ],
     ids=str,
-)  # fmt: skip
+)
 def test_a_write_explains_what_it_names(write, new, expected):
     """Differences within the named fields can be its doing; any other is somebody else's."""
     assert explains(write, OLD, {**OLD, **new}) is expected
@@ -206,14 +212,16 @@ def test_what_is_skipped_as_equal_hides_no_difference(old, write, others, is_twi
         pytest.param([], False, id="empty"),
         pytest.param(
             [{"op": "add", "path": "/status/n", "value": 1}, {"op": "add", "path": "/status/new", "value": 1}],
-            False, id="a-part-is-there",
+            False,
+            id="a-part-is-there",
         ),
         pytest.param(
             [{"op": "add", "path": "/status/new", "value": 1}, {"op": "add", "path": "/status/list/-", "value": "c"}],
-            False, id="a-part-would-append-again",
+            False,
+            id="a-part-would-append-again",
         ),
     ],
-)  # fmt: skip
+)
 def test_a_json_patch_that_was_dropped(operations, is_in_vain):
     """Only what surely was, and can be sent again, counts as such."""
     body = {"status": {"n": 1, "list": ["a", "b"], "a/b": 3}}

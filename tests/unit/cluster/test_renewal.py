@@ -66,8 +66,9 @@ def test_what_has_expired_when_it_comes_is_used_until_it_is_refused(login, lives
 
 def test_a_stamp_without_a_zone_is_utc(login):
     """As kopf has it."""
-    login.keeper = Keeper(lambda: Reading("t", expiration=datetime.datetime(2030, 1, 1, 0, 1)), now=lambda: login.time,
-                          wall=login.wall)  # fmt: skip
+    login.keeper = Keeper(
+        lambda: Reading("t", expiration=datetime.datetime(2030, 1, 1, 0, 1)), now=lambda: login.time, wall=login.wall
+    )
     login.keeper.start()
     assert not login.keeper.is_due()
     login.time = 60

@@ -11,9 +11,13 @@ from opkit.errors import ApiError, Forbidden, NotFound, Unreachable
 
 VERBS = frozenset({"list", "watch", "get"})
 CRDS = Resource(
-    "apiextensions.k8s.io", "v1", "customresourcedefinitions", kind="CustomResourceDefinition", namespaced=False,
+    "apiextensions.k8s.io",
+    "v1",
+    "customresourcedefinitions",
+    kind="CustomResourceDefinition",
+    namespaced=False,
     verbs=VERBS,
-)  # fmt: skip
+)
 WEBS = Resource("example.com", "v1", "webs", kind="Web", singular="web", verbs=VERBS)
 SELECTORS = frozenset({ResourceSelector.parse("example.com", "v1", "webs")})
 

@@ -37,7 +37,9 @@ def test_only_what_changes_in_files_is_applied(store, tmp_path):
 
 def test_the_definition_of_a_class_counts_more_than_its_file(store, tmp_path):
     """That was generated from an older class."""
-    (tmp_path / "old.json").write_text('{"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", '
-                                       '"metadata": {"name": "cakes.example.com"}, "spec": {}}')  # fmt: skip
+    (tmp_path / "old.json").write_text(
+        '{"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", '
+        '"metadata": {"name": "cakes.example.com"}, "spec": {}}'
+    )
     asyncio.run(Contents(store, [tmp_path]).renew([permissive("cakes", "Cake", "example.com")]))
     assert store.endpoint("example.com", "v1", "cakes")

@@ -22,9 +22,12 @@ def version(name, *, served=True, storage=False, status=True, scale=False):
     if scale:
         subresources["scale"] = {"specReplicasPath": ".spec.n", "statusReplicasPath": ".status.n"}
     return {
-        "name": name, "served": served, "storage": storage, "subresources": subresources or None,
+        "name": name,
+        "served": served,
+        "storage": storage,
+        "subresources": subresources or None,
         "schema": {"openAPIV3Schema": open_},
-    }  # fmt: skip
+    }
 
 
 def offer(op, *versions):
@@ -42,13 +45,16 @@ def move(op, old_stays, **options):
 
 
 DEFINITION = {
-    "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": CRD[1]},
+    "apiVersion": "apiextensions.k8s.io/v1",
+    "kind": "CustomResourceDefinition",
+    "metadata": {"name": CRD[1]},
     "spec": {
-        "group": GROUP, "scope": "Namespaced",
+        "group": GROUP,
+        "scope": "Namespaced",
         "names": {"plural": "widgets", "singular": "widget", "kind": "Widget", "shortNames": ["wd"]},
         "versions": [version("v1", storage=True)],
     },
-}  # fmt: skip
+}
 
 HANDLERS = """
 import opkit
@@ -422,9 +428,15 @@ def test_a_status_that_the_server_changes_is_written_once(registry, event_inject
         "spec": {"type": "object", "x-kubernetes-preserve-unknown-fields": True},
         "status": {"type": "object", "properties": {"log": {"type": "array", "items": ITEM}}},
     }
-    served = {**version("v1", storage=True, status=False), "schema": {"openAPIV3Schema": {
-        "type": "object", "properties": properties,
-    }}}  # fmt: skip
+    served = {
+        **version("v1", storage=True, status=False),
+        "schema": {
+            "openAPIV3Schema": {
+                "type": "object",
+                "properties": properties,
+            }
+        },
+    }
     if not loses:
         offer(op, served)
     op.settle()

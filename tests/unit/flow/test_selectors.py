@@ -139,14 +139,17 @@ def test_shared_uses_one_watch_and_per_controller_one_for_each_selector(event_in
     assert counts == {WatchStrategy.PER_CONTROLLER: 2, WatchStrategy.SHARED: 1}
 
 
-@pytest.mark.parametrize("strategy, controllers, policy, cleans, narrowed", [
-    (WatchStrategy.PER_CONTROLLER, 1, OnLeave.DETACH, True, True),
-    (WatchStrategy.PER_CONTROLLER, 2, OnLeave.DETACH, True, True),
-    (WatchStrategy.PER_CONTROLLER, 1, OnLeave.KEEP, True, False),
-    (WatchStrategy.PER_CONTROLLER, 1, OnLeave.KEEP, False, True),
-    (WatchStrategy.SHARED, 1, OnLeave.DETACH, True, True),
-    (WatchStrategy.SHARED, 2, OnLeave.DETACH, True, False),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "strategy, controllers, policy, cleans, narrowed",
+    [
+        (WatchStrategy.PER_CONTROLLER, 1, OnLeave.DETACH, True, True),
+        (WatchStrategy.PER_CONTROLLER, 2, OnLeave.DETACH, True, True),
+        (WatchStrategy.PER_CONTROLLER, 1, OnLeave.KEEP, True, False),
+        (WatchStrategy.PER_CONTROLLER, 1, OnLeave.KEEP, False, True),
+        (WatchStrategy.SHARED, 1, OnLeave.DETACH, True, True),
+        (WatchStrategy.SHARED, 2, OnLeave.DETACH, True, False),
+    ],
+)
 def test_the_server_narrows_a_watch_unless_others_or_the_finalizers_need_more(
     event_injector, registry, strategy, controllers, policy, cleans, narrowed
 ):

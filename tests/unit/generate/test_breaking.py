@@ -34,10 +34,13 @@ def field(**schema):
         (field(maximum=5), field(maximum=5, exclusiveMaximum=True), "spec.a has exclusiveMaximum now"),
         (field(nullable=True), field(), "spec.a can't be null any more"),
         (field(items=field(type="string")), field(items=field(type="object")), "spec.a[].a is object, and was string"),
-        (field(additionalProperties=field(maxLength=2)), field(additionalProperties=field(maxLength=1)),
-         "spec.a.*.a has the maxLength 1 now, and had 2"),
+        (
+            field(additionalProperties=field(maxLength=2)),
+            field(additionalProperties=field(maxLength=1)),
+            "spec.a.*.a has the maxLength 1 now, and had 2",
+        ),
     ],
-)  # fmt: skip
+)
 def test_what_is_narrower_is_told(old, new, told):
     assert list(breaking_changes(definition(old), definition(new))) == [f"v1: {told}"]
 

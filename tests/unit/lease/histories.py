@@ -28,9 +28,15 @@ def members(times, slots=SLOTS):
     def make(chance):
         pod = f"pod-{chance.getrandbits(24):06x}"
         return Ring(
-            "op", "default", pod, lambda: f"{pod}_{chance.getrandbits(40):010x}",
-            times=times, random=chance, layout=Layout(slots=slots), place=pod,
-        )  # fmt: skip
+            "op",
+            "default",
+            pod,
+            lambda: f"{pod}_{chance.getrandbits(40):010x}",
+            times=times,
+            random=chance,
+            layout=Layout(slots=slots),
+            place=pod,
+        )
 
     return make
 

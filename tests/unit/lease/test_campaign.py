@@ -67,11 +67,15 @@ class Field:
         async def make():
             keeper = Keeper("op", "default", identity, times=TIMES, random=random.Random(identity))
             return Campaign(
-                keeper, Office(self.server, "default", field_selector="metadata.name=op"), times=TIMES,
-                clock=self.clock, random=random.Random(identity),
+                keeper,
+                Office(self.server, "default", field_selector="metadata.name=op"),
+                times=TIMES,
+                clock=self.clock,
+                random=random.Random(identity),
                 announce=lambda standing: told.append((self.loop.time(), standing)),
-                last_call=lambda: self.last_calls.append(self.loop.time()), **options,
-            )  # fmt: skip
+                last_call=lambda: self.last_calls.append(self.loop.time()),
+                **options,
+            )
 
         made = self.loop.create_task(make())
         self.loop.run_now()

@@ -100,9 +100,10 @@ def test_if_all_leave_all_keep_their_parts():
 
 def test_a_slot_whose_owner_does_not_serve_a_resource_goes_to_one_who_does():
     members = {
-        "old": Member("old_1", frozenset({WEB})), "new": Member("new_1", frozenset({WEB, DB})),
+        "old": Member("old_1", frozenset({WEB})),
+        "new": Member("new_1", frozenset({WEB, DB})),
         "newer": Member("newer_1", frozenset({WEB, DB})),
-    }  # fmt: skip
+    }
     map = balanced(members, Layout(slots=16))
     for resource, names in ((WEB, members), (DB, ("new", "newer"))):
         shares = {name: map.share(name, resource) for name in members}

@@ -7,10 +7,14 @@ from opkit.lease.record import Record, empty_lease, stamp, version_of
 LEASE = {
     "metadata": {"name": "op", "resourceVersion": "7", "labels": {"team": "a"}},
     "spec": {
-        "holderIdentity": "pod-a", "renewTime": "2030-01-01T00:00:01.000000Z", "acquireTime": None,
-        "leaseTransitions": 3, "leaseDurationSeconds": 15, "strategy": "OldestEmulationVersion",
+        "holderIdentity": "pod-a",
+        "renewTime": "2030-01-01T00:00:01.000000Z",
+        "acquireTime": None,
+        "leaseTransitions": 3,
+        "leaseDurationSeconds": 15,
+        "strategy": "OldestEmulationVersion",
     },
-}  # fmt: skip
+}
 
 
 def test_a_record_is_what_was_written_and_nothing_that_others_add():

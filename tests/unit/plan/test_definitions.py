@@ -83,16 +83,26 @@ def test_a_definition(registry):
 def test_what_the_decorator_adds(registry):
     """Names, columns with the age at their end, scaling, selectable fields, and what kubectl warns of."""
     declared(
-        "example.com/v1", "webapps", kind="App", short_names=["wa"], categories=["all"], namespaced=False,
+        "example.com/v1",
+        "webapps",
+        kind="App",
+        short_names=["wa"],
+        categories=["all"],
+        namespaced=False,
         columns=[opkit.column("Image", ".spec.image", description="What runs.", priority=1)],
-        scale=opkit.scale(".spec.replicas", ".status.ready", ".status.selector"), deprecated="use v2",
+        scale=opkit.scale(".spec.replicas", ".status.ready", ".status.selector"),
+        deprecated="use v2",
         selectable=[".spec.image"],
-    )  # fmt: skip
+    )
     (body,) = registry.compile().definitions
     assert body["spec"]["names"] == {
-        "kind": "App", "listKind": "AppList", "plural": "webapps", "singular": "app", "shortNames": ["wa"],
+        "kind": "App",
+        "listKind": "AppList",
+        "plural": "webapps",
+        "singular": "app",
+        "shortNames": ["wa"],
         "categories": ["all"],
-    }  # fmt: skip
+    }
     assert body["spec"]["scope"] == "Cluster"
     (version,) = body["spec"]["versions"]
     assert version["additionalPrinterColumns"] == [
@@ -100,9 +110,10 @@ def test_what_the_decorator_adds(registry):
         {"jsonPath": ".metadata.creationTimestamp", "name": "Age", "type": "date"},
     ]
     assert version["subresources"]["scale"] == {
-        "labelSelectorPath": ".status.selector", "specReplicasPath": ".spec.replicas",
+        "labelSelectorPath": ".status.selector",
+        "specReplicasPath": ".spec.replicas",
         "statusReplicasPath": ".status.ready",
-    }  # fmt: skip
+    }
     assert (version["deprecated"], version["deprecationWarning"]) == (True, "use v2")
     assert version["selectableFields"] == [{"jsonPath": ".spec.image"}]
 
@@ -242,25 +253,29 @@ def test_notes_for_the_author(registry):
 @pytest.mark.parametrize(
     ("declare", "problem"),
     [
-        (lambda: declared("webapps"), 'WebApp needs the group, the version and the plural of its resource, as in'),
+        (lambda: declared("webapps"), "WebApp needs the group, the version and the plural of its resource, as in"),
         (lambda: declared(columns="Ready"), "columns must be a list of opkit.column(...), not 'Ready'"),
         (lambda: declared(short_names="wa"), "short_names must be a list of texts, not 'wa'"),
         (lambda: declared(scale=".spec"), "scale must be an opkit.scale(...), not '.spec'"),
-        (lambda: [declared(), declared("example.com", "v1", "apps", kind="WebApp")],
-         "webapps of example.com are of the kind WebApp already: give another one by kind="),
+        (
+            lambda: [declared(), declared("example.com", "v1", "apps", kind="WebApp")],
+            "webapps of example.com are of the kind WebApp already: give another one by kind=",
+        ),
         (lambda: declared(served="yes"), "served must be True or False, not 'yes'"),
         (lambda: declared(of=int | bool), "WebApp.spec: a union of such types can't be in a definition"),
         (lambda: declared(of="Nowhere"), "WebApp.spec: spec is annotated with Nowhere, which is not defined"),
         (lambda: declared(shortnames=["wa"]), "@opkit.resource has no option 'shortnames'; did you mean"),
         (lambda: [declared(), declared()], "webapps v1 is WebApp already"),
         (lambda: [declared(), declared("example.com", "v2", "webapps")], "exactly one version of webapps"),
-        (lambda: [declared(), declared("example.com", "v2", "webapps", storage=False, kind="App")],
-         "versions of webapps differ in kind: give kind= as at"),
+        (
+            lambda: [declared(), declared("example.com", "v2", "webapps", storage=False, kind="App")],
+            "versions of webapps differ in kind: give kind= as at",
+        ),
         (lambda: opkit.resource(*V1)(Spec), "@opkit.resource stands above classes of opkit.Object"),
         (lambda: opkit.reconcile(opkit.Object)(lambda: None), "Object names no resource: put @opkit.resource"),
         (lambda: opkit.resource(type("WebApp", (opkit.Object,), {})), "@opkit.resource needs parentheses"),
     ],
-)  # fmt: skip
+)
 def test_what_is_wrong_with_a_class(registry, declare, problem):
     """All of it is told where the class stands, without a cluster."""
     declare()

@@ -33,9 +33,16 @@ SHOPS, OTHERS, PODS = ("example.com", "v1", "shops"), ("other.io", "v1", "shops"
         ([(SHOPS, "run", "main"), (PODS, "run", "main")], ["shops/main", "pods/main"]),
         ([(SHOPS, "run", None), (PODS, "run", "shops")], ["shops.example.com", "pods/shops"]),
     ],
-    ids=["the resource", "the author's own", "several of a resource", "one of them is named", "two groups",
-         "the same name twice", "a name that is a resource"],
-)  # fmt: skip
+    ids=[
+        "the resource",
+        "the author's own",
+        "several of a resource",
+        "one of them is named",
+        "two groups",
+        "the same name twice",
+        "a name that is a resource",
+    ],
+)
 def test_no_two_controllers_have_one_name(controllers, expected):
     """The shortest one that means only this controller."""
     assert names(*controllers) == expected

@@ -101,8 +101,12 @@ def test_data(plan):
     (resource,) = data["resources"]
     web, dns = resource["controllers"]
     assert web["reconcile"] == {
-        "handler": "web", "file": "handlers.py", "line": 10, "async": True, "object": "webapp",
-    }  # fmt: skip
+        "handler": "web",
+        "file": "handlers.py",
+        "line": 10,
+        "async": True,
+        "object": "webapp",
+    }
     assert resource["finalizers"][0]["object"] is None
     assert web["filters"] == {"update": "image_changed & ~paused"}
     assert (web["retry"]["attempts"], web["resync"], web["timeout"], web["strategy"]) == (3, "off", 4.5, None)

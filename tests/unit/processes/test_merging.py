@@ -53,16 +53,38 @@ def part(number, **more):
     """The overview of one process."""
     leadership = {"mode": "scoped", "identity": f"me-{number}", "term": 3, "slots": 64, "taking": None}
     operator = {
-        **READY, "name": "shop", "pid": number, "leads": True, "leadership": leadership, "time": f"2026-01-0{number}",
-        "uptime": 10.0 * number, "lag": 0.1 * number,
-    }  # fmt: skip
+        **READY,
+        "name": "shop",
+        "pid": number,
+        "leads": True,
+        "leadership": leadership,
+        "time": f"2026-01-0{number}",
+        "uptime": 10.0 * number,
+        "lag": 0.1 * number,
+    }
     controller = {
-        "controller": "a", "served": True, "objects": 9, "running": number, "limit": 4, "due": 1, "scheduled": 2,
-        "failing": 1, "runs_per_minute": 2.0, "failures_per_minute": 0.5, "p50": None, "p99": 0.1 * number,
+        "controller": "a",
+        "served": True,
+        "objects": 9,
+        "running": number,
+        "limit": 4,
+        "due": 1,
+        "scheduled": 2,
+        "failing": 1,
+        "runs_per_minute": 2.0,
+        "failures_per_minute": 0.5,
+        "p50": None,
+        "p99": 0.1 * number,
         "history": [5] * number,
-    }  # fmt: skip
-    stream = {"stream": "s", "listed": True, "silent_for": float(number), "silent": number == 2, "failures": 0,
-              "problem": "refused" if number == 2 else None}  # fmt: skip
+    }
+    stream = {
+        "stream": "s",
+        "listed": True,
+        "silent_for": float(number),
+        "silent": number == 2,
+        "failures": 0,
+        "problem": "refused" if number == 2 else None,
+    }
     return {"operator": operator, "controllers": [controller], "streams": [stream], "polls": {}, **more}
 
 
@@ -75,10 +97,17 @@ def test_an_overview_adds_up_what_is_shared():
     assert [one["silence"] for one in operator["processes"]] == [None, None, "is to be started"]
     assert [one.get("pid") for one in operator["processes"]] == [1, 2, None]
     assert controller == {
-        **part(1)["controllers"][0], "running": 3, "limit": 8, "due": 2, "scheduled": 4, "failing": 2,
-        "runs_per_minute": 4.0, "failures_per_minute": 1.0, "p99": 0.2,
+        **part(1)["controllers"][0],
+        "running": 3,
+        "limit": 8,
+        "due": 2,
+        "scheduled": 4,
+        "failing": 2,
+        "runs_per_minute": 4.0,
+        "failures_per_minute": 1.0,
+        "p99": 0.2,
         "history": [5, 10],
-    }  # fmt: skip
+    }
     assert stream == {
         "stream": "s",
         "listed": True,

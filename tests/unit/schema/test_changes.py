@@ -76,8 +76,14 @@ def test_a_stored_part_that_does_not_fit():
     stored = {"replicas": "many", "foreign": 1, "labels": {"old": 1}, "names": ["a"]}
     after = merge(stored, changes(stored, Status(replicas=3, labels={"new": "1"}, names=["a"])))
     assert after == {
-        "replicas": 3, "foreign": 1, "labels": {"new": "1"}, "names": ["a"], "tags": [], "limits": {}, "ports": [],
-    }  # fmt: skip
+        "replicas": 3,
+        "foreign": 1,
+        "labels": {"new": "1"},
+        "names": ["a"],
+        "tags": [],
+        "limits": {},
+        "ports": [],
+    }
 
 
 def test_conditions_are_left_to_those_who_set_them():

@@ -130,31 +130,46 @@ def field(type_, default=...):
         (ipaddress.IPv4Address, {"type": "string", "format": "ipv4"}),
         (ipaddress.IPv4Network, {"type": "string", "format": "cidr"}),
         (pydantic.SecretStr, {"type": "string", "format": "password"}),
-        (Annotated[int, Field(gt=0, lt=9)],
-         {**INTEGER, "minimum": 0, "exclusiveMinimum": True, "maximum": 9, "exclusiveMaximum": True}),
+        (
+            Annotated[int, Field(gt=0, lt=9)],
+            {**INTEGER, "minimum": 0, "exclusiveMinimum": True, "maximum": 9, "exclusiveMaximum": True},
+        ),
         (Annotated[int, Field(gt=0, ge=1)], {**INTEGER, "minimum": 1}),
         (Annotated[int, Field(multiple_of=5)], {**INTEGER, "multipleOf": 5}),
-        (Annotated[str, Field(min_length=1, max_length=5, pattern="^a+$")],
-         {"type": "string", "minLength": 1, "maxLength": 5, "pattern": "^a+$"}),
+        (
+            Annotated[str, Field(min_length=1, max_length=5, pattern="^a+$")],
+            {"type": "string", "minLength": 1, "maxLength": 5, "pattern": "^a+$"},
+        ),
         (Annotated[str, Field(description="What it is.")], {"type": "string", "description": "What it is."}),
         (Port, PORT),
         (Annotated[Http | Tcp, Field(discriminator="kind")], PROBE),
         (Free, {"type": "object", "properties": {"known": {**INTEGER, "default": 1}}, **ANYTHING}),
-        (Ruled, {"type": "object", "properties": {"port": INTEGER}, "required": ["port"],
-                 "x-kubernetes-validations": [{"rule": "self.port > 1", "message": "too small"}]}),
+        (
+            Ruled,
+            {
+                "type": "object",
+                "properties": {"port": INTEGER},
+                "required": ["port"],
+                "x-kubernetes-validations": [{"rule": "self.port > 1", "message": "too small"}],
+            },
+        ),
         (schema.Duration, {"type": "string", "format": "duration"}),
-        (Annotated[list[Port], schema.list_map("name")],
-         {"type": "array", "items": PORT, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]}),
+        (
+            Annotated[list[Port], schema.list_map("name")],
+            {"type": "array", "items": PORT, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]},
+        ),
         (Annotated[list[str], schema.list_set()], {"type": "array", "items": TEXT, "x-kubernetes-list-type": "set"}),
         (Annotated[list[Port], schema.atomic()], {"type": "array", "items": PORT, "x-kubernetes-list-type": "atomic"}),
         (Annotated[Port, schema.atomic()], {**PORT, "x-kubernetes-map-type": "atomic"}),
         (Annotated[list[Node], schema.anything()], ANYTHING),
         (Annotated[dict, schema.embedded()], {"type": "object", "x-kubernetes-embedded-resource": True, **ANYTHING}),
-        (Annotated[str, schema.int_or_string()],
-         {"anyOf": [{"type": "integer"}, TEXT], "x-kubernetes-int-or-string": True}),
+        (
+            Annotated[str, schema.int_or_string()],
+            {"anyOf": [{"type": "integer"}, TEXT], "x-kubernetes-int-or-string": True},
+        ),
         (Annotated[str, schema.rule("self != ''")], {**TEXT, "x-kubernetes-validations": [{"rule": "self != ''"}]}),
     ],
-)  # fmt: skip
+)
 def test_types(type_, expected):
     """Each type as the API server's dialect has it, without a word to the author."""
     found = field(type_)

@@ -40,9 +40,11 @@ def test_a_page_is_made_in_slices(seen, turns):
         look.op.add("widgets", f"w{number}")
     look.op.drain()
     for query, rows in (
-        ({"limit": "1000"}, 1000), ({"q": "w10"}, 111), ({"q": "no", "state": "scheduled"}, 0),
+        ({"limit": "1000"}, 1000),
+        ({"q": "w10"}, 111),
+        ({"q": "no", "state": "scheduled"}, 0),
         ({"state": "terminating"}, 0),
-    ):  # fmt: skip
+    ):
         turns[:] = [{"bodies": 0, "rows": 0}]
         assert len(look.ask("objects", Query.parse(query))["objects"]) == rows
         assert sum(turn["bodies"] for turn in turns) >= 1000

@@ -23,10 +23,17 @@ def signed_in(guard, now=0.0, token="secret", host="localhost:8080"):
 
 
 HOSTS = [
-    ("localhost", None), ("127.0.0.1:8080", None), ("127.9.9.9", None), ("[::1]:8080", None),
+    ("localhost", None),
+    ("127.0.0.1:8080", None),
+    ("127.9.9.9", None),
+    ("[::1]:8080", None),
     ("Shop.example", None),
-    ("evil.example:8080", 421), ("10.0.0.7", 421), ("localhost.evil.example", 421), ("", 421), ("[::1", None),
-]  # fmt: skip
+    ("evil.example:8080", 421),
+    ("10.0.0.7", 421),
+    ("localhost.evil.example", 421),
+    ("", 421),
+    ("[::1", None),
+]
 
 
 @pytest.mark.parametrize(("host", "status"), HOSTS)

@@ -49,11 +49,14 @@ def test_the_server_says_who_may_see_it():
         (
             "subjectaccessreviews",
             {
-                "user": "ann", "uid": "u", "groups": ["g"], "extra": {"scopes": ["s"]},
+                "user": "ann",
+                "uid": "u",
+                "groups": ["g"],
+                "extra": {"scopes": ["s"]},
                 "nonResourceAttributes": {"path": "/opkit", "verb": "get"},
             },
         ),
-    ]  # fmt: skip
+    ]
 
 
 def test_who_is_refused_reads_what_is_missing():

@@ -250,8 +250,12 @@ def test_calls_tell_all_of_a_run(event_injector):
     first, second = op.calls("works", web)
     assert (first.handler, first.name, first.namespace, first.uid) == ("works", "shop", "default", web.uid)
     assert (first.attempt, first.trigger, first.at, first.duration, first.outcome) == (
-        1, {Trigger.ADDED}, 0, 2, "failure",
-    )  # fmt: skip
+        1,
+        {Trigger.ADDED},
+        0,
+        2,
+        "failure",
+    )
     assert isinstance(first.error, ValueError) and second.result.requeue_after == 1000
     assert (second.attempt, second.trigger, second.at) == (2, {Trigger.RETRY}, 7)
 
@@ -479,10 +483,11 @@ def test_the_history_does_not_depend_on_the_process(seed):
             print(op.timeline())
     """)
     told = {
-        subprocess.run([sys.executable, "-c", code], env={"PYTHONHASHSEED": hashing}, text=True, check=True,
-                       capture_output=True).stdout
+        subprocess.run(
+            [sys.executable, "-c", code], env={"PYTHONHASHSEED": hashing}, text=True, check=True, capture_output=True
+        ).stdout
         for hashing in ("1", "2")
-    }  # fmt: skip
+    }
     assert len(told) == 1 and "call reconcile" in told.pop()
 
 

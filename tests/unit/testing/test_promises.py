@@ -71,13 +71,24 @@ def history(op, chance, steps=25):
             op.modify(("webapps", name), {"spec": {"n": n}})
 
     def refuse():
-        verb, resource = chance.choice([("patch", "webapps"), ("patch_status", "webapps"), ("patch", "configmaps"),
-                                        ("delete", "configmaps"), ("get", "webapps")])  # fmt: skip
+        verb, resource = chance.choice(
+            [
+                ("patch", "webapps"),
+                ("patch_status", "webapps"),
+                ("patch", "configmaps"),
+                ("delete", "configmaps"),
+                ("get", "webapps"),
+            ]
+        )
         fault = op.fail(verb, resource)
-        chance.choice([
-            lambda: fault.times(2, status=chance.choice([409, 422, 429, 500, 503])), fault.unreachable,
-            fault.reply_lost, lambda: fault.delay(chance.choice([0.1, 2.0])),
-        ])()  # fmt: skip
+        chance.choice(
+            [
+                lambda: fault.times(2, status=chance.choice([409, 422, 429, 500, 503])),
+                fault.unreachable,
+                fault.reply_lost,
+                lambda: fault.delay(chance.choice([0.1, 2.0])),
+            ]
+        )()
 
     def disturb():
         stream = op.watch("webapps")
@@ -85,10 +96,17 @@ def history(op, chance, steps=25):
 
     for _ in range(steps):
         chance.choices(
-            [write, refuse, disturb, lambda: op.restart(), lambda: op.restart(kill=True), op.lose_leadership,
-             op.gain_leadership],
+            [
+                write,
+                refuse,
+                disturb,
+                lambda: op.restart(),
+                lambda: op.restart(kill=True),
+                op.lose_leadership,
+                op.gain_leadership,
+            ],
             [10, 2, 2, 0.5, 1, 0.4, 1],
-        )[0]()  # fmt: skip
+        )[0]()
         op.advance(chance.choice([0, 0, 0.2, 1, 5]))
     op.gain_leadership()
 

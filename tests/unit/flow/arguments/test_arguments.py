@@ -174,7 +174,9 @@ def test_an_event_can_be_about_another_object(event_injector, registry, is_async
     op.settle()
     seen, killed = sorted(op.list("events"), key=lambda event: event.namespace)
     assert (seen["action"], seen["involvedObject"]["uid"], seen.namespace) == (
-        "asynchronous" if is_async else "plain", web.uid, "default",
-    )  # fmt: skip
+        "asynchronous" if is_async else "plain",
+        web.uid,
+        "default",
+    )
     assert (killed["action"], killed["involvedObject"]["uid"], killed.namespace) == ("Kill", "u9", "other")
     assert killed["related"]["uid"] == web.uid

@@ -84,15 +84,19 @@ def test_get_gives_the_object_as_it_is_on_the_server(within):
     assert isinstance(got, Body) and got.spec == {"n": 1}
 
 
-@pytest.mark.parametrize("call, error", [
-    (lambda cluster: cluster.get(("v1", "configmaps"), "nobody"), opkit.NotFound),
-    (lambda cluster: cluster.get("nonsense", "nobody"), opkit.NotFound),
-    (lambda cluster: cluster.create({**CONFIG, "metadata": {"name": "there"}}), opkit.AlreadyExists),
-    (lambda cluster: cluster.delete(("v1", "configmaps"), "there", uid="another"), opkit.Conflict),
-    (lambda cluster: cluster.delete("webapps", "shop", uid="another"), opkit.Conflict),
-    (lambda cluster: cluster.create(CONFIG), opkit.Invalid),
-    (lambda cluster: cluster.patch(("v1", "configmaps"), "nobody", None, {"data": {"a": "b"}}), opkit.NotFound),
-], ids=["no object", "no resource", "exists", "another uid", "not the handled", "no name", "patch nobody"])  # fmt: skip
+@pytest.mark.parametrize(
+    "call, error",
+    [
+        (lambda cluster: cluster.get(("v1", "configmaps"), "nobody"), opkit.NotFound),
+        (lambda cluster: cluster.get("nonsense", "nobody"), opkit.NotFound),
+        (lambda cluster: cluster.create({**CONFIG, "metadata": {"name": "there"}}), opkit.AlreadyExists),
+        (lambda cluster: cluster.delete(("v1", "configmaps"), "there", uid="another"), opkit.Conflict),
+        (lambda cluster: cluster.delete("webapps", "shop", uid="another"), opkit.Conflict),
+        (lambda cluster: cluster.create(CONFIG), opkit.Invalid),
+        (lambda cluster: cluster.patch(("v1", "configmaps"), "nobody", None, {"data": {"a": "b"}}), opkit.NotFound),
+    ],
+    ids=["no object", "no resource", "exists", "another uid", "not the handled", "no name", "patch nobody"],
+)
 def test_errors_are_of_a_class_of_their_own(within, call, error):
     """Each with status, reason and message."""
 
@@ -210,9 +214,11 @@ def test_other_objects_of_the_same_kind_and_others_of_the_same_name_may_be_writt
 
     op = webapps(reconcile, label_selector="handled=yes")
     other, elsewhere, config, old = (
-        op.add("webapps", "other"), op.add("webapps", "shop", "elsewhere"), op.add("configmaps", "shop"),
+        op.add("webapps", "other"),
+        op.add("webapps", "shop", "elsewhere"),
+        op.add("configmaps", "shop"),
         op.add("webapps", "old"),
-    )  # fmt: skip
+    )
     op.add("webapps", "shop", labels={"handled": "yes"})
     op.settle()
     assert outcomes(op) == ["success"] and op.get(other).spec == {"n": 2} and op.get(elsewhere).spec == {"n": 3}

@@ -138,8 +138,11 @@ def test_an_event_is_posted_about_the_object(webapps):
     op.settle()
     (posted,) = op.list(("v1", "events"))
     assert (posted["reason"], posted["message"], posted["type"], posted.namespace) == (
-        "Scaled", "to 3 replicas", "Warning", "default",
-    )  # fmt: skip
+        "Scaled",
+        "to 3 replicas",
+        "Warning",
+        "default",
+    )
     assert posted["involvedObject"]["uid"] == web.uid and posted["source"]["component"] == "opkit"
 
 

@@ -60,14 +60,18 @@ def discovery(monkeypatch):
     return story
 
 
-@pytest.mark.parametrize("story, told", [
-    ([], []),
-    ([(False, DOWN)], ["WARNING", "INFO"]),
-    ([(False, DOWN)] * 4, ["WARNING", "INFO"]),
-    ([(True, DOWN)], []),
-    ([(True, DOWN), (False, DOWN)], ["WARNING", "INFO"]),
-    ([(True, DOWN), (False, DOWN), (False, DOWN)], ["WARNING", "INFO"]),
-], ids=["never", "at the start", "long at the start", "short", "longer", "long"])  # fmt: skip
+@pytest.mark.parametrize(
+    "story, told",
+    [
+        ([], []),
+        ([(False, DOWN)], ["WARNING", "INFO"]),
+        ([(False, DOWN)] * 4, ["WARNING", "INFO"]),
+        ([(True, DOWN)], []),
+        ([(True, DOWN), (False, DOWN)], ["WARNING", "INFO"]),
+        ([(True, DOWN), (False, DOWN), (False, DOWN)], ["WARNING", "INFO"]),
+    ],
+    ids=["never", "at the start", "long at the start", "short", "longer", "long"],
+)
 def test_a_server_that_does_not_say_what_it_serves_is_told_of_once(op, discovery, caplog, story, told):
     """And its return, too. An interruption that the next try ends is not worth a word."""
     discovery += story

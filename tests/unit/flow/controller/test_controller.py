@@ -151,11 +151,14 @@ def test_nothing_is_left_of_an_object_that_is_gone(webapps):
     (served,) = op._process.operator._watches
     (controller,) = served.controllers
     left = {
-        "waiting": served.coordinator.statistics().waiting, "memos": len(served.kind.memos),
-        "decisions": len(served.kind.journal), "failing": len(served.failing()),
+        "waiting": served.coordinator.statistics().waiting,
+        "memos": len(served.kind.memos),
+        "decisions": len(served.kind.journal),
+        "failing": len(served.failing()),
         "runs": len(controller.results.last_run),
-        "objects": controller.store.statistics().objects, "writes": len(served._writing),
-    }  # fmt: skip
+        "objects": controller.store.statistics().objects,
+        "writes": len(served._writing),
+    }
     assert left == dict.fromkeys(left, 0)
 
 
@@ -227,9 +230,15 @@ def test_requeue_and_a_results_requeue_after_go_through_the_same_door(webapps):
     assert [call.at for call in op.calls()] == [0, 10]
 
 
-@pytest.mark.parametrize("name, namespace, accepted", [
-    ("other", None, True), ("other", "default", True), ("nobody", None, False), ("other", "elsewhere", False),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "name, namespace, accepted",
+    [
+        ("other", None, True),
+        ("other", "default", True),
+        ("nobody", None, False),
+        ("other", "elsewhere", False),
+    ],
+)
 def test_requeue_can_name_another_object(webapps, name, namespace, accepted):
     """In the same namespace, or in a given one; `False` where there is no such object."""
     answers = []

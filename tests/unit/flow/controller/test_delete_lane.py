@@ -361,9 +361,13 @@ class Farewell:
             types.SimpleNamespace(
                 name="web", meter=ControllerMeter("web", "web"), note_run=lambda *_: None, note_told=self.over.append
             ),
-            resource=ServedAs(None), runtime=types.SimpleNamespace(clock=clock, lead=Lead()),
-            coordinator=self.coordinator, reconciler=self, results=self, asks=False,
-        )  # fmt: skip
+            resource=ServedAs(None),
+            runtime=types.SimpleNamespace(clock=clock, lead=Lead()),
+            coordinator=self.coordinator,
+            reconciler=self,
+            results=self,
+            asks=False,
+        )
 
     async def run_delete(self, request, reason):
         self.told.append((self.loop.time(), request.attempt))

@@ -25,12 +25,54 @@ def test_all_arguments_are_given_by_name(webapps, is_async):
     def take(**arguments):
         given.update(arguments)
 
-    def plain(body, spec, meta, status, name, namespace, uid, labels, annotations, resource, logger, memo, patch,
-              settings, attempt, retry, trigger, requeue, cluster, event, stopping):  # fmt: skip
+    def plain(
+        body,
+        spec,
+        meta,
+        status,
+        name,
+        namespace,
+        uid,
+        labels,
+        annotations,
+        resource,
+        logger,
+        memo,
+        patch,
+        settings,
+        attempt,
+        retry,
+        trigger,
+        requeue,
+        cluster,
+        event,
+        stopping,
+    ):
         take(**locals())
 
-    async def asynchronous(body, spec, meta, status, name, namespace, uid, labels, annotations, resource, logger, memo,
-                           patch, settings, attempt, retry, trigger, requeue, cluster, event, stopping):  # fmt: skip
+    async def asynchronous(
+        body,
+        spec,
+        meta,
+        status,
+        name,
+        namespace,
+        uid,
+        labels,
+        annotations,
+        resource,
+        logger,
+        memo,
+        patch,
+        settings,
+        attempt,
+        retry,
+        trigger,
+        requeue,
+        cluster,
+        event,
+        stopping,
+    ):
         take(**locals())
 
     op = webapps(asynchronous if is_async else plain)
@@ -54,8 +96,15 @@ def test_absent_and_null_fields_read_as_empty(webapps):
 
     op = webapps(handler, finalizers=[], generic=opkit.filter.generic(lambda body: not body.labels.get("x")))
     op.drain()
-    meta = {"name": "a", "namespace": "default", "uid": "1", "resourceVersion": "1", "labels": None,
-            "annotations": None, "finalizers": None}  # fmt: skip
+    meta = {
+        "name": "a",
+        "namespace": "default",
+        "uid": "1",
+        "resourceVersion": "1",
+        "labels": None,
+        "annotations": None,
+        "finalizers": None,
+    }
     op.inject("ADDED", {"apiVersion": "example.com/v1", "kind": "Webapp", "metadata": meta, "spec": None})
     op.drain()
     assert given == [({}, {}, {}, {}, {})]
@@ -330,8 +379,9 @@ def test_where_there_is_no_server_there_is_no_client_of_another_library():
 
 def test_a_run_has_nothing_but_what_a_handler_may_ask_for():
     """As with any object, who asks for something else learns that by an AttributeError."""
-    run = Run(raw={}, resource=None, controller="c", settings=None, number=1, attempt=3, trigger=frozenset(),
-              tools=None)  # fmt: skip
+    run = Run(
+        raw={}, resource=None, controller="c", settings=None, number=1, attempt=3, trigger=frozenset(), tools=None
+    )
     assert run.retry == 2 and not hasattr(run, "nonsense")
 
 

@@ -194,12 +194,15 @@ class NestedStatus(WebAppStatus):
 
 
 @pytest.mark.parametrize("first", [1, 2], ids=["unchanged", "changed"])
-@pytest.mark.parametrize("edit, expected", [
-    (lambda patch: patch.status.update(counts={"b": 1}), {"ready": 5, "counts": {"a": 1, "b": 1}}),
-    (lambda patch: patch.status.update(ready=6), {"ready": 6, "counts": {"a": 1}}),
-    (lambda patch: patch.update(status={"ready": 7}), {"ready": 7, "counts": {}}),
-    (lambda patch: patch.clear(), {"ready": 1, "counts": {}}),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "edit, expected",
+    [
+        (lambda patch: patch.status.update(counts={"b": 1}), {"ready": 5, "counts": {"a": 1, "b": 1}}),
+        (lambda patch: patch.status.update(ready=6), {"ready": 6, "counts": {"a": 1}}),
+        (lambda patch: patch.update(status={"ready": 7}), {"ready": 7, "counts": {}}),
+        (lambda patch: patch.clear(), {"ready": 1, "counts": {}}),
+    ],
+)
 def test_direct_edits_of_the_patch_take_precedence_over_its_model(typed, first, edit, expected):
     def reconcile(patch):
         patch.status = status = NestedStatus(ready=first)

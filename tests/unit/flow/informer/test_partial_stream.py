@@ -32,9 +32,16 @@ def start(loop):
         portion = Portion(16, lambda raw: int(raw["metadata"]["name"].partition("-")[2]), by_uid=False)
         portion.has_primaries, portion.wanted = True, frozenset(wanted)
         stream = PartialStream(
-            SCOPE, portion=portion, store=store, let_go=store.let_go, cluster=cluster, clock=LoopClock(loop),
-            random=random.Random(1), settings=WatchSettings(), sink=lambda batch: store.apply(None, batch),
-        )  # fmt: skip
+            SCOPE,
+            portion=portion,
+            store=store,
+            let_go=store.let_go,
+            cluster=cluster,
+            clock=LoopClock(loop),
+            random=random.Random(1),
+            settings=WatchSettings(),
+            sink=lambda batch: store.apply(None, batch),
+        )
         cluster.task = loop.create_task(stream.run())
         loop.run_until(1)
         return cluster, stream, store

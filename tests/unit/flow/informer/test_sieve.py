@@ -25,11 +25,16 @@ CHANGES = {
 @pytest.mark.parametrize(
     "strategy, change, runs",
     [
-        (BY_GENERATION, "spec", 1), (BY_GENERATION, "label", 0), (BY_GENERATION, "annotation", 0),
-        (BY_GENERATION, "status", 0), (BY_VERSION, "spec", 1), (BY_VERSION, "label", 1),
-        (BY_VERSION, "annotation", 1), (BY_VERSION, "status", 1),
+        (BY_GENERATION, "spec", 1),
+        (BY_GENERATION, "label", 0),
+        (BY_GENERATION, "annotation", 0),
+        (BY_GENERATION, "status", 0),
+        (BY_VERSION, "spec", 1),
+        (BY_VERSION, "label", 1),
+        (BY_VERSION, "annotation", 1),
+        (BY_VERSION, "status", 1),
     ],
-)  # fmt: skip
+)
 def test_what_the_strategies_accept(webapps, strategy, change, runs):
     """By generation only the spec counts; by resource version every real change does, once."""
     op = webapps(strategy=strategy)
@@ -615,10 +620,14 @@ def test_what_no_queue_took_is_measured_from_the_body_that_was_accepted_last(sie
 @pytest.mark.parametrize(
     "origin, is_echo",
     [
-        (None, False), (EVERYONE, True), (("c", "u"), True), (("c", "other"), False), (("other", "u"), False),
+        (None, False),
+        (EVERYONE, True),
+        (("c", "u"), True),
+        (("c", "other"), False),
+        (("other", "u"), False),
         (("other", "other"), False),
     ],
-)  # fmt: skip
+)
 def test_only_what_the_run_of_this_object_wrote_is_an_echo(origin, is_echo):
     """Of the same controller and the same object; or of opkit itself, which is nobody's business (semantics: 7.6)."""
     sieve = Sieve(controller="c", filters=Filters(), strategy=BY_GENERATION, now=float)
@@ -640,9 +649,13 @@ def test_a_conditional_finalizer_counts_as_missing_only_where_it_is_wanted(regis
     async def reconcile(name): ...
 
     @opkit.finalizer(
-        "example.com", "v1", "webapps", name="example.com/f",
-        when=lambda body: "x" in body["metadata"].get("labels", {}), registry=registry,
-    )  # fmt: skip
+        "example.com",
+        "v1",
+        "webapps",
+        name="example.com/f",
+        when=lambda body: "x" in body["metadata"].get("labels", {}),
+        registry=registry,
+    )
     async def cleanup(name): ...
 
     op = event_injector(registry)

@@ -228,12 +228,16 @@ class StreamedStoreMachine(StoreMachine):
         # Events of one name come in order; those of another may pass while they are held back.
         told = [
             (change.body["metadata"]["resourceVersion"], change.origin)
-            for name in "abc" for change in self.changes if change.body["metadata"]["name"] == name
-        ]  # fmt: skip
+            for name in "abc"
+            for change in self.changes
+            if change.body["metadata"]["name"] == name
+        ]
         happened = [
             (entry.raw["metadata"]["resourceVersion"], entry.by)
-            for name in "abc" for entry in self.server.log if entry.raw["metadata"]["name"] == name
-        ]  # fmt: skip
+            for name in "abc"
+            for entry in self.server.log
+            if entry.raw["metadata"]["name"] == name
+        ]
         assert [version for version, _ in told] == [version for version, _ in happened]
         for (version, origin), (_, by) in zip(told, happened, strict=True):
             assert origin == by or version in self.unknowable
@@ -348,8 +352,9 @@ def test_objects_without_uid_are_told_apart_by_their_creation(store):
     listed(store, made("t1", "1"))
     assert [change.type for change in store.apply(None, [("MODIFIED", made("t1", "2"))])] == [ChangeType.UPDATED]
     assert [change.type for change in store.apply(None, [("ADDED", made("t2", "3"))])] == [
-        ChangeType.DELETED, ChangeType.ADDED,
-    ]  # fmt: skip
+        ChangeType.DELETED,
+        ChangeType.ADDED,
+    ]
 
 
 @pytest.mark.parametrize("keep", [True, False])
@@ -628,8 +633,10 @@ def test_a_list_that_shows_a_later_change_ends_the_wait_for_own_writes(store):
         store.begin_write("a", "default")
         store.end_write("a", "default", body(version=version), origin="me")
     changes = listed(store, body(version="4"))
-    versions = [(change.old["metadata"]["resourceVersion"], change.body["metadata"]["resourceVersion"], change.origin)
-                for change in changes]  # fmt: skip
+    versions = [
+        (change.old["metadata"]["resourceVersion"], change.body["metadata"]["resourceVersion"], change.origin)
+        for change in changes
+    ]
     assert versions == [("1", "3", "me"), ("3", "4", None)]
     assert store.get("u1")["metadata"]["resourceVersion"] == "4" and store.statistics().expected_echoes == 0
 

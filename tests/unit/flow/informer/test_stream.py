@@ -78,9 +78,13 @@ def play(loop):
 
         async def main():
             cluster.stream = Stream(
-                SCOPE, cluster=cluster, clock=LoopClock(), random=random.Random(seed),
-                settings=settings or WatchSettings(), sink=sink or cluster.taken.append,
-            )  # fmt: skip
+                SCOPE,
+                cluster=cluster,
+                clock=LoopClock(),
+                random=random.Random(seed),
+                settings=settings or WatchSettings(),
+                sink=sink or cluster.taken.append,
+            )
             await cluster.stream.run()
 
         cluster.task = loop.create_task(main())
@@ -118,8 +122,9 @@ def test_a_first_list_of_the_newest_state_can_be_asked_for(play):
 
 def test_the_version_to_go_on_from_is_that_of_the_last_event(play):
     """Of events and bookmarks, in the order in which they came: never a maximum."""
-    cluster = play([*listing("900", "a"), happening("MODIFIED", "905"), happening("BOOKMARK", "17"), Lasts(60)],
-                   [FOR_EVER])  # fmt: skip
+    cluster = play(
+        [*listing("900", "a"), happening("MODIFIED", "905"), happening("BOOKMARK", "17"), Lasts(60)], [FOR_EVER]
+    )
     assert cluster.versions() == [None, "17"]
 
 
@@ -254,9 +259,10 @@ def test_the_first_list_is_tried_for_as_long_as_it_fails(play):
 def test_a_list_that_is_cut_starts_over(play):
     """There is no version to go on from, although one was known before."""
     cluster = play(
-        [*listing("5"), ApiError.of(410)], [Mark.BEGIN_LIST, listing("6", "a")[1], REFUSED],
+        [*listing("5"), ApiError.of(410)],
+        [Mark.BEGIN_LIST, listing("6", "a")[1], REFUSED],
         [*listing("6", "a"), FOR_EVER],
-    )  # fmt: skip
+    )
     assert cluster.versions() == [None, None, None]
 
 

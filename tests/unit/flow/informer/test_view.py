@@ -28,13 +28,22 @@ def view():
     return View(ON, by_server=False, keeps=lambda raw: "finalizers" in raw["metadata"])
 
 
-@pytest.mark.parametrize("type_, old, new, seen", [
-    (ADDED, None, IN, ADDED), (ADDED, None, OUT, None),
-    (UPDATED, IN, IN, UPDATED), (UPDATED, OUT, IN, ADDED), (UPDATED, IN, OUT, DELETED), (UPDATED, OUT, OUT, None),
-    (DELETED, IN, IN, DELETED), (DELETED, OUT, OUT, None),
-    (DELETED, IN, OUT, DELETED), (DELETED, OUT, IN, None),  # the last labels came with the deletion itself
-    (DELETED, None, IN, None),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "type_, old, new, seen",
+    [
+        (ADDED, None, IN, ADDED),
+        (ADDED, None, OUT, None),
+        (UPDATED, IN, IN, UPDATED),
+        (UPDATED, OUT, IN, ADDED),
+        (UPDATED, IN, OUT, DELETED),
+        (UPDATED, OUT, OUT, None),
+        (DELETED, IN, IN, DELETED),
+        (DELETED, OUT, OUT, None),
+        (DELETED, IN, OUT, DELETED),
+        (DELETED, OUT, IN, None),  # the last labels came with the deletion itself
+        (DELETED, None, IN, None),
+    ],
+)
 def test_entering_is_an_addition_and_leaving_a_deletion(view, type_, old, new, seen):
     """Only what was seen before can be deleted, and nothing else is seen at all."""
     given = Change(type_, "u1", new, old, origin=("me", "u1"))
@@ -53,9 +62,15 @@ def test_who_enters_or_leaves_by_a_controllers_own_write_is_seen_by_it(view):
     assert view.of(Change(UPDATED, "u1", IN, IN, origin=("me", "u1"))).origin == ("me", "u1")
 
 
-@pytest.mark.parametrize("ours, deleting, matches", [
-    (True, True, True), (True, False, False), (False, True, False), (False, False, False),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "ours, deleting, matches",
+    [
+        (True, True, True),
+        (True, False, False),
+        (False, True, False),
+        (False, False, False),
+    ],
+)
 def test_what_has_left_is_seen_again_for_a_deletion_that_waits_for_us(view, ours, deleting, matches):
     """And for nothing else."""
     raw = body(False, ours=ours, deleting=deleting)
@@ -73,10 +88,17 @@ def test_a_view_of_all_that_the_store_shows_takes_every_change_as_it_is(selector
         assert view.of(change) is change
 
 
-@pytest.mark.parametrize("selector, by_server, fields, may", [
-    (ON, True, False, True), (None, True, True, True), (ON, False, True, True),
-    (ON, False, False, False), (None, True, False, False), (None, False, False, False),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "selector, by_server, fields, may",
+    [
+        (ON, True, False, True),
+        (None, True, True, True),
+        (ON, False, True, True),
+        (ON, False, False, False),
+        (None, True, False, False),
+        (None, False, False, False),
+    ],
+)
 def test_only_a_watch_that_the_server_narrows_shows_a_leaving_as_a_deletion(selector, by_server, fields, may):
     """By labels, or by fields; a watch of everything does not."""
     assert View(selector, by_server=by_server, fields=fields).may_leave_unseen is may

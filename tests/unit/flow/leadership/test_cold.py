@@ -268,8 +268,9 @@ def test_the_server_is_asked_for_no_more_than_is_kept(ring, request, caplog):
     assert {stream.shards for stream in streams} == {does}
     found = {family.name: samples for family, samples in read(town[0].operator).items()}
     assert dict(found["opkit_stream_shards"]) == {
-        ("server",): int(does == "server"), ("client",): int(does == "client")
-    }  # fmt: skip
+        ("server",): int(does == "server"),
+        ("client",): int(does == "client"),
+    }
     word = "this replica's part only" if does == "server" else "drops what others have"
     assert len([one for one in caplog.messages if word in one]) == 3
 

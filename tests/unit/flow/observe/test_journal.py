@@ -88,10 +88,23 @@ def test_decisions_are_plain_data(journal):
     webs = Resource("example.com", "v1", "webs")
     journal.on_settled_write("u", Write("patch", webs, "a", "default", None, {}), True, "status")
     event, due, write = journal.explain("u")
-    assert event == {"at": 1.0, "what": "event", "type": "ADDED", "controller": "controller", "accepted": True,
-                     "by": "every filter", "changed": []}  # fmt: skip
-    assert due == {"at": 1.0, "what": "next", "controller": "controller", "due_in": 2.5, "attempt": 1,
-                   "trigger": sorted(str(trigger) for trigger in triggers)}  # fmt: skip
+    assert event == {
+        "at": 1.0,
+        "what": "event",
+        "type": "ADDED",
+        "controller": "controller",
+        "accepted": True,
+        "by": "every filter",
+        "changed": [],
+    }
+    assert due == {
+        "at": 1.0,
+        "what": "next",
+        "controller": "controller",
+        "due_in": 2.5,
+        "attempt": 1,
+        "trigger": sorted(str(trigger) for trigger in triggers),
+    }
     assert write["subresource"] is None and write["sent"] is True and "webs" in write["resource"]
     assert json.loads(json.dumps([event, due, write])) == [event, due, write]
 

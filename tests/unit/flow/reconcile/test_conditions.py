@@ -45,10 +45,16 @@ def test_they_are_sent_with_the_status(webapps, is_async):
     assert op.get(web).status == {
         "n": 2,
         "conditions": [
-            {"type": "Ready", "status": "True", "reason": "Up", "message": "2 are up", "observedGeneration": 1,
-             "lastTransitionTime": "2030-01-01T00:00:00Z"}
+            {
+                "type": "Ready",
+                "status": "True",
+                "reason": "Up",
+                "message": "2 are up",
+                "observedGeneration": 1,
+                "lastTransitionTime": "2030-01-01T00:00:00Z",
+            }
         ],
-    }  # fmt: skip
+    }
     op.check_idempotent(web)
 
 
@@ -129,8 +135,9 @@ def test_where_the_status_has_a_generation_conditions_have_none(event_injector, 
     web = op.add("plains", "shop")
     op.settle()
     assert {one["type"]: one.get("observedGeneration") for one in op.get(web).status["conditions"]} == {
-        "One": None, "Two": None
-    }  # fmt: skip
+        "One": None,
+        "Two": None,
+    }
     assert len(op.calls()) <= 4
     op.check_idempotent(web)
 
@@ -263,9 +270,15 @@ def test_two_operators_never_lose_a_condition_of_each_other(webapps):
     web = op.add("webapps", "shop", spec={"n": 0})
     op.drain()
     other = Process(
-        loop=op._loop, cluster=Connection(op.store), registry=others, settings=opkit.Settings(name="other"),
-        observers=[recorder], gates=Gates(), seed=1, start=op._start,
-    )  # fmt: skip
+        loop=op._loop,
+        cluster=Connection(op.store),
+        registry=others,
+        settings=opkit.Settings(name="other"),
+        observers=[recorder],
+        gates=Gates(),
+        seed=1,
+        start=op._start,
+    )
     op.drain()
     for n in range(1, ROUNDS + 1):
         op.modify(web, {"spec": {"n": n}})

@@ -43,9 +43,13 @@ def test_an_object_that_fails_for_ever_is_told_of_once(failing):
 def test_another_failure_is_news(failing):
     """Another text, another type, and another status of the server."""
     errors = [
-        ValueError("a"), ValueError("a"), ValueError("b"), KeyError("b"),
-        ApiError.of(403, message="c"), ApiError.of(422, "Forbidden", "c"),
-    ]  # fmt: skip
+        ValueError("a"),
+        ValueError("a"),
+        ValueError("b"),
+        KeyError("b"),
+        ApiError.of(403, message="c"),
+        ApiError.of(422, "Forbidden", "c"),
+    ]
     op = failing(*errors)
     op.settle()
     assert len(told(op)) == 5

@@ -75,8 +75,14 @@ def test_without_declared_finalizers_none_is_written(webapps):
 
 def test_only_objects_that_its_condition_accepts_get_one(webapps, registry):
     """A deletion of the others is nobody's business."""
-    opkit.finalizer("example.com", "v1", "webapps", name="example.com/dns", registry=registry,
-                    when=lambda body: body.labels.get("dns") == "yes")(cleanup)  # fmt: skip
+    opkit.finalizer(
+        "example.com",
+        "v1",
+        "webapps",
+        name="example.com/dns",
+        registry=registry,
+        when=lambda body: body.labels.get("dns") == "yes",
+    )(cleanup)
     op = webapps()
     yes, no = op.add("webapps", "yes", labels={"dns": "yes"}), op.add("webapps", "no")
     op.settle()
@@ -255,9 +261,17 @@ def test_they_run_in_declared_order_whatever_stands_in_the_list(webapps):
     """Among foreign ones, and in another order on the object; each is taken off right after it succeeded."""
     order = []
     op = webapps(finalizers=recording(order, "one", "two", "three"))
-    web = op.add("webapps", "shop", finalizers=[
-        "other.io/a", "example.com/three", "other.io/b", "example.com/one", "example.com/two",
-    ])  # fmt: skip
+    web = op.add(
+        "webapps",
+        "shop",
+        finalizers=[
+            "other.io/a",
+            "example.com/three",
+            "other.io/b",
+            "example.com/one",
+            "example.com/two",
+        ],
+    )
     op.settle()
     op.delete(web)
     op.settle()
@@ -397,10 +411,14 @@ def test_a_removal_whose_answer_was_lost_is_over(webapps):
     assert not op.scheduled()
 
 
-@pytest.mark.parametrize("listed, other", [
-    (["other.io/x", OURS], "other.io/x"), (["other.io/x", OURS, "other.io/y"], "other.io/x"),
-    ([OURS, "other.io/y"], "other.io/y"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "listed, other",
+    [
+        (["other.io/x", OURS], "other.io/x"),
+        (["other.io/x", OURS, "other.io/y"], "other.io/x"),
+        ([OURS, "other.io/y"], "other.io/y"),
+    ],
+)
 def test_a_list_that_shrinks_at_the_same_time_loses_only_ours(webapps, listed, other):
     """The position is tested: no foreign entry is removed, none comes back."""
     op = webapps(finalizers=[cleanup])

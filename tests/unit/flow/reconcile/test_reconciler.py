@@ -38,16 +38,24 @@ def reconcile(loop):
         async def main():
             one = types.SimpleNamespace
             reconciler = Reconciler(
-                one(secondaries=one(is_used=False), make_run=lambda raw, request, reason: one(
-                    raw=raw, resource=None, controller="c", number=1, attempt=1
-                )),
+                one(
+                    secondaries=one(is_used=False),
+                    make_run=lambda raw, request, reason: one(
+                        raw=raw, resource=None, controller="c", number=1, attempt=1
+                    ),
+                ),
                 steps=Steps(one(name="handler", typed=()), None, None, "manager", auto_attach=False),
                 store=one(get=lambda uid: raw, outdated={}),
                 view=one(matches_all=False, matches=lambda raw: matches),
-                sieve=None, finalizers=None, results=None, interrupts=one(is_cancelling=lambda uid: interrupted),
-                invoker=one(call=lambda *_: call()), observer=Observer(),
-                meter=ControllerMeter("c", "handler"), clock=LoopClock(),
-            )  # fmt: skip
+                sieve=None,
+                finalizers=None,
+                results=None,
+                interrupts=one(is_cancelling=lambda uid: interrupted),
+                invoker=one(call=lambda *_: call()),
+                observer=Observer(),
+                meter=ControllerMeter("c", "handler"),
+                clock=LoopClock(),
+            )
             return await reconciler.run(Request("1", 0.0, frozenset())), asyncio.current_task().cancelling()
 
         task = loop.create_task(main())
@@ -293,9 +301,10 @@ def test_failures_are_named_in_the_decisions(webapps):
 
 
 @pytest.mark.parametrize(
-    "given, outcome", [({}, "failure"), ({"timeout": None}, "success"), ({"timeout": 10}, "success")],
+    "given, outcome",
+    [({}, "failure"), ({"timeout": None}, "success"), ({"timeout": 10}, "success")],
     ids=["from-the-settings", "off", "its-own"],
-)  # fmt: skip
+)
 def test_a_timeout_can_be_turned_off_for_one_controller(event_injector, given, outcome):
     """Not given means from the settings; `None` means off, as for the resync."""
     registry = opkit.Registry()

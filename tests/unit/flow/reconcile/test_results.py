@@ -269,8 +269,14 @@ def test_the_resync_revives_what_was_given_up(scripted):
 
 def test_an_unrelated_event_does_not_spend_the_budget_of_a_retry(scripted):
     """It runs the object early once, keeps the attempt, and the retry comes when it was due."""
-    op = scripted(FAILED, FAILED, FAILED, None, strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION,
-                  settings=settings(Retry(initial=100, jitter=0)))  # fmt: skip
+    op = scripted(
+        FAILED,
+        FAILED,
+        FAILED,
+        None,
+        strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION,
+        settings=settings(Retry(initial=100, jitter=0)),
+    )
     op.advance(10)
     op.modify(op.web, {"metadata": {"labels": {"a": "1"}}})
     op.advance(10)
@@ -283,8 +289,12 @@ def test_an_unrelated_event_does_not_spend_the_budget_of_a_retry(scripted):
 
 def test_an_early_run_that_succeeds_ends_the_backoff(scripted):
     """Nothing is left of the retry."""
-    op = scripted(FAILED, None, strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION,
-                  settings=settings(Retry(initial=100, jitter=0)))  # fmt: skip
+    op = scripted(
+        FAILED,
+        None,
+        strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION,
+        settings=settings(Retry(initial=100, jitter=0)),
+    )
     op.advance(10)
     op.modify(op.web, {"metadata": {"labels": {"a": "1"}}})
     op.settle()
@@ -301,9 +311,14 @@ def test_a_new_generation_during_a_backoff_starts_afresh(scripted):
     assert op.script.times() == [0, 100, 150, 250] and op.script.attempts() == [1, 2, 1, 2]
 
 
-@pytest.mark.parametrize("conflicts, times, attempts", [
-    (1, 2, [1, 1]), (2, 3, [1, 1, 1]), (3, 4, [1, 1, 1, 2]),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "conflicts, times, attempts",
+    [
+        (1, 2, [1, 1]),
+        (2, 3, [1, 1, 1]),
+        (3, 4, [1, 1, 1, 2]),
+    ],
+)
 def test_a_conflict_is_free_until_the_third_in_a_row(webapps, conflicts, times, attempts):
     """Retried within a second; only from then on it counts as an attempt."""
     seen = []
@@ -564,8 +579,10 @@ def test_a_status_of_none_removes_it(event_injector, registry, subresource):
     op = event_injector(registry)
     if not subresource:
         versions = op.get("customresourcedefinitions", "webapps.example.com").spec["versions"]
-        op.modify(("customresourcedefinitions", "webapps.example.com"),
-                  {"spec": {"versions": [{**versions[0], "subresources": None}]}})  # fmt: skip
+        op.modify(
+            ("customresourcedefinitions", "webapps.example.com"),
+            {"spec": {"versions": [{**versions[0], "subresources": None}]}},
+        )
     web = op.add("webapps", "shop", spec={})
     op.settle()
     assert op.get(web).get("status") == {"phase": "Ready"}
@@ -682,8 +699,11 @@ def test_an_authors_own_delay_is_no_new_right_to_come_forward(event_injector, re
 
 def test_what_was_given_up_is_run_once_for_an_event_and_given_up_again(scripted):
     """The attempts are spent: an event that is nothing new brings no retries of its own."""
-    op = scripted(FAILED, strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION,
-                  settings=settings(Retry(jitter=0, attempts=2), resync=10_000))  # fmt: skip
+    op = scripted(
+        FAILED,
+        strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION,
+        settings=settings(Retry(jitter=0, attempts=2), resync=10_000),
+    )
     op.settle()
     op.modify(op.web, {"metadata": {"labels": {"a": "1"}}})
     op.advance(1000)

@@ -117,9 +117,11 @@ def test_any_owner_reference_counts(event_injector, registry, owning, is_control
     before = len(op.calls())
     reference = {"apiVersion": "example.com/v1", "kind": "Web", "name": "a", "uid": web.uid}
     op.add(
-        "deployments", "extra", spec=deployment("extra")["spec"],
+        "deployments",
+        "extra",
+        spec=deployment("extra")["spec"],
         metadata={"ownerReferences": [{**reference, "controller": is_controller}]},
-    )  # fmt: skip
+    )
     op.settle()
     assert len(op.calls()) == before + 1
 
@@ -399,11 +401,18 @@ def widgets(store, asked):
     controller = types.SimpleNamespace(full_name="c", name="c", refuse=asked.append, store=Store())
     controller.schedule_for_secondary = lambda uid, *source: asked.append((uid, 0.0, "SECONDARY"))
     return Dependents(
-        resource=ServedAs(Resource("example.com", "v1", "widgets", kind="Widget")), store=store, controller=controller,
+        resource=ServedAs(Resource("example.com", "v1", "widgets", kind="Widget")),
+        store=store,
+        controller=controller,
         relate=lambda raw: [raw["owner"]] if raw["owner"] else [],
-        sieve=Sieve(controller="c", filters=Filters(), strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION,
-                    default_filters=False, now=float),
-    )  # fmt: skip
+        sieve=Sieve(
+            controller="c",
+            filters=Filters(),
+            strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION,
+            default_filters=False,
+            now=float,
+        ),
+    )
 
 
 def widget(uid, version="1", owner="u", namespace="default"):

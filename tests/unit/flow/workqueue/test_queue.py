@@ -129,8 +129,10 @@ class QueueMachine(RuleBasedStateMachine):
     def statistics_tell_the_same(self):
         statistics = self.queue.statistics()
         assert (statistics.waiting, statistics.held, statistics.closed) == (
-            len(self.waiting), len(self.held), self.closed,
-        )  # fmt: skip
+            len(self.waiting),
+            len(self.held),
+            self.closed,
+        )
 
 
 TestQueueAgainstModel = QueueMachine.TestCase

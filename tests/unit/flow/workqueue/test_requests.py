@@ -8,8 +8,13 @@ from opkit.flow.workqueue.requests import CHANGES, Request, merge
 from opkit.triggers import Trigger
 
 ADDED, MODIFIED, RESYNC, REQUEUE, RETRY, MANUAL = (
-    Trigger.ADDED, Trigger.MODIFIED, Trigger.RESYNC, Trigger.REQUEUE, Trigger.RETRY, Trigger.MANUAL,
-)  # fmt: skip
+    Trigger.ADDED,
+    Trigger.MODIFIED,
+    Trigger.RESYNC,
+    Trigger.REQUEUE,
+    Trigger.RETRY,
+    Trigger.MANUAL,
+)
 
 
 def request(due, *triggers, **fields):
@@ -130,9 +135,7 @@ def test_a_change_revives_what_was_given_up_of_a_kind_without_generations(trigge
 
 def test_an_event_does_not_revive_what_was_given_up():
     """It runs, but it has no attempts left."""
-    left = merged(
-        request(36_000, RESYNC, attempt=6, generation=1), request(0, MODIFIED, generation=1)
-    )[0]  # fmt: skip
+    left = merged(request(36_000, RESYNC, attempt=6, generation=1), request(0, MODIFIED, generation=1))[0]
     assert (left.attempt, left.due) == (6, 0)
 
 

@@ -67,11 +67,15 @@ def test_any_name_makes_an_action(name, word):
 @pytest.mark.parametrize(
     "other",
     [
-        {"uid": "u2"}, {"type": "Warning"}, {"reason": "B"}, {"action": "Rest"}, {"message": "other"},
+        {"uid": "u2"},
+        {"type": "Warning"},
+        {"reason": "B"},
+        {"action": "Rest"},
+        {"message": "other"},
         {"related": web("u3")},
     ],
     ids=lambda other: next(iter(other)),
-)  # fmt: skip
+)
 def test_events_are_equal_if_all_that_they_say_is(other):
     """Who they are about, and what they name besides."""
     book = SeriesBook()

@@ -130,13 +130,16 @@ def test_a_forced_apply_takes_over_although_all_common_fields_change(event_injec
     assert {call.error for call in op.calls()} == {None}
 
 
-@pytest.mark.parametrize("manager, is_owner, data", [
-    ("opkit/sibling", True, {"size": "1", "theirs": "1"}),
-    ("opkit-other/reconcile", True, {"size": "1", "theirs": "1"}),
-    ("opkit/other", False, {"size": "1", "theirs": "1"}),
-    ("opkit", False, {"size": "1", "theirs": "1"}),
-    ("opkit/other", True, {"theirs": "1"}),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "manager, is_owner, data",
+    [
+        ("opkit/sibling", True, {"size": "1", "theirs": "1"}),
+        ("opkit-other/reconcile", True, {"size": "1", "theirs": "1"}),
+        ("opkit/other", False, {"size": "1", "theirs": "1"}),
+        ("opkit", False, {"size": "1", "theirs": "1"}),
+        ("opkit/other", True, {"theirs": "1"}),
+    ],
+)
 def test_current_controllers_and_other_operators_keep_their_fields(
     event_injector, registry, manager, is_owner, data, caplog
 ):

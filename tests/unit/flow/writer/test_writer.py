@@ -38,15 +38,21 @@ def test_own_writes_in_any_way_wake_nobody_up(webapps, strategy, way):
         elif way == "status":
             await cluster.patch_status("webapps", name, None, {"phase": "Ready"})
         elif way == "json":
-            await cluster.patch("webapps", name, None, [{"op": "add", "path": "/metadata/labels", "value": {"a": "b"}}],
-                                type="json")  # fmt: skip
+            await cluster.patch(
+                "webapps", name, None, [{"op": "add", "path": "/metadata/labels", "value": {"a": "b"}}], type="json"
+            )
         elif way == "replace":
             fresh = await cluster.get("webapps", name)
             fresh["metadata"]["labels"] = {"a": "b"}
             await cluster.replace(fresh)
         else:
-            await cluster.apply({"apiVersion": body["apiVersion"], "kind": body["kind"],
-                                 "metadata": {"name": name, "labels": {"a": "b"}}})  # fmt: skip
+            await cluster.apply(
+                {
+                    "apiVersion": body["apiVersion"],
+                    "kind": body["kind"],
+                    "metadata": {"name": name, "labels": {"a": "b"}},
+                }
+            )
 
     op = webapps(reconcile, strategy=strategy)
     op.add("webapps", "shop", spec={"n": 1})
@@ -276,8 +282,9 @@ def test_an_apply_that_changes_nothing_claims_no_foreign_event(webapps):
 
     async def reconcile(cluster, name, body, meta):
         seen.append(meta.annotations.get("by"))
-        await cluster.apply({"apiVersion": body["apiVersion"], "kind": body["kind"],
-                             "metadata": {"name": name, "labels": {"a": "b"}}})  # fmt: skip
+        await cluster.apply(
+            {"apiVersion": body["apiVersion"], "kind": body["kind"], "metadata": {"name": name, "labels": {"a": "b"}}}
+        )
 
     op = webapps(reconcile, strategy=ReconcileStrategy.BY_RESOURCE_VERSION)
     web = op.add("webapps", "shop")
