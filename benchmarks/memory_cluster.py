@@ -9,8 +9,8 @@ from typing import Any
 
 import opkit
 from benchmarks.server import widget
-from opkit.cluster.protocol import Batch, Mark, Topology, WatchScope
-from opkit.cluster.resource import Resource
+from opkit._core.api.protocol import Batch, Mark, Topology, WatchScope
+from opkit._core.api.resource import Resource
 from opkit.settings import Settings
 
 

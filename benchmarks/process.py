@@ -43,7 +43,7 @@ _COMMANDS = {
 PEERS = tuple(_COMMANDS)
 
 # What the commands of opkit load, also what they load late.
-_IMPORTED = "opkit.cli.run, opkit.cli.check, opkit.cluster.remote, opkit.cluster.clients"
+_IMPORTED = "opkit._cli.run, opkit._cli.check, opkit._client.remote, opkit._client.injected.clients"
 
 
 @functools.cache

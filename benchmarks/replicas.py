@@ -26,11 +26,11 @@ from pathlib import Path
 
 import yaml
 
-from opkit.cluster.remote import RemoteCluster
-from opkit.cluster.resource import Resource
+from opkit._client.remote import RemoteCluster
+from opkit._core.api.resource import Resource
 from opkit.errors import NotFound
-from opkit.testing.kube import KubeServer
-from tests.support.road import Road
+from opkit.testing._kube import KubeServer
+from tests.support.fault_proxy import Road
 
 CONFIGMAPS = Resource("", "v1", "configmaps", kind="ConfigMap")
 LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")

@@ -18,9 +18,9 @@ from typing import Any
 
 import aiohttp
 
-from opkit.testing.definitions import permissive
-from opkit.testing.embedded import EmbeddedCluster
-from opkit.testing.kube import KubeServer, assets_from_environment
+from opkit.testing._crds import permissive
+from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing._kube import KubeServer, assets_from_environment
 
 # Writes under way at once: enough to keep the server busy on two cores.
 _CONCURRENT = 16

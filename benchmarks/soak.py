@@ -34,13 +34,13 @@ import yaml
 
 import opkit
 from benchmarks.proxy import Proxy
-from opkit.cluster.remote import RemoteCluster
-from opkit.cluster.resource import ResourceSelector
+from opkit._client.remote import RemoteCluster
+from opkit._core.api.resource import ResourceSelector
+from opkit._core.reconcile.triggers import Trigger
+from opkit._runtime.observers.observer import Observer
 from opkit.errors import ApiError
-from opkit.flow.observe.observer import Observer
-from opkit.testing.definitions import permissive
-from opkit.testing.kube import KubeServer
-from opkit.triggers import Trigger
+from opkit.testing._crds import permissive
+from opkit.testing._kube import KubeServer
 
 GROUP = "soak.opkit.dev"
 NAMES = 60

@@ -25,8 +25,8 @@ from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 from benchmarks.replicas import CONFIGMAPS, together
-from opkit.cluster.remote import RemoteCluster
-from opkit.testing.kube import KubeServer
+from opkit._client.remote import RemoteCluster
+from opkit.testing._kube import KubeServer
 
 # Seconds after which a killed worker's objects are another one's.
 HOLD = 5.0

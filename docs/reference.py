@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import Any
 
 import opkit
-from opkit.declaration.arguments import ARGUMENTS
-from opkit.declaration.declarations import FromSettings
-from opkit.declaration.signature import Role
-from opkit.metrics.families import ALL
-from opkit.schema import texts
+from opkit._core.crd import string_types
+from opkit._endpoints.metrics.families import ALL
+from opkit._registry.declarations.arguments import ARGUMENTS
+from opkit._registry.declarations.declarations import FromSettings
+from opkit._registry.declarations.signature import Role
 
 DECORATORS = (
     "reconcile",
@@ -151,7 +151,7 @@ Markers stand in annotations, as in `Annotated[list[Port], opkit.schema.list_map
         ],
     )
     yield "And two types:"
-    types = [("`Duration`", _texts_in(ast.parse(inspect.getsource(texts)))["Duration"])]
+    types = [("`Duration`", _texts_in(ast.parse(inspect.getsource(string_types)))["Duration"])]
     yield _table(("type", "meaning"), [*types, ("`Quantity`", _doc(opkit.schema, "Quantity"))])
 
 

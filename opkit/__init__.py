@@ -1,62 +1,12 @@
 """
-opkit: Kubernetes operators as plain, decorated Python functions, reconciled level-triggered.
+Write Kubernetes operators as plain, decorated Python functions.
 
-The way of an object through the house, one line per room:
+    @opkit.reconcile("example.com", "v1", "websites")
+    def website(spec, patch):
+        patch.status["title"] = spec["title"]
 
-    schema         typed resources, and the definitions that they become
-    declaration    what an author's module says, as values
-    filters        event filters as values, and the default ones
-    plan           declarations compiled to a plan, or every problem at once     <- what `opkit check` prints
-    decorators     what authors write above their functions
-    flow           from the API server to the author's function and back
-    operator       the operator, for programs
-    connections    what it is connected to, and who decides whether it works
-    lease          who works, if there are several replicas
-    cluster        what all of them see of an API server
-    simulation     the same, in memory and without time
-    apiserver      the simulation behind HTTP
-    loading        handlers from files, folders and modules
-    testing        the fake event injector and pytest's fixtures
-    generate       the manifests of an operator, from its plan
-    project        the files of a new operator
-    cli            `opkit run`, `status`, `explain`, `lease`, `check`, `generate` and the others
-
-The doors of a running operator to the outside, and who looks after its loop:
-
-    doors          addresses, shared ports, TLS, opening and closing
-    health         whether it does its work, for probes
-    state          all that it does, for `opkit status` and `opkit explain`
-    page           the same for people with a browser
-    metrics        its numbers, for Prometheus
-    trigger_server runs that are asked for over HTTP
-    watchdog       who blocks the event loop
-    development    one version of an operator after the other, while its author writes
-    processes      several processes of an operator on one machine, shown as one
-
-What authors import from here, and all others use:
-
-    filter         `@opkit.filter.update` and the rest
-    results        what a handler may return
-    retry          how long to wait before a failed object is tried again
-    conditions     how an object is, in its status
-    triggers       why a run happens
-    errors         what opkit raises, and what handlers raise to steer it
-    settings       what startup handlers may change
-    settings_group a branch of them
-    choices        the words that they take
-    operator_name  valid Lease and Event names, derived from `settings.name`
-    queue          what an author needs for a queue of their own
-    backlog        the same, for one that several processes share
-    observer       and for one who looks on
-    user_files     the reader of users' files
-    json_yaml      JSON and YAML as kubectl parses them
-    crd_files      the CRD files beside the handlers
-    limits         limits on size, nesting and YAML aliases
-    clock          time, as the rooms see it
-    slotted        dataclasses that cost little at the start
-
-Where to start reading: docs/architecture.md has the picture; then `plan.parts` for what an operator is, and `flow`.
-Importing this package loads no event loop, no API client and no server.
+Start the operator with `opkit run handlers.py`, and test it with `opkit.testing`. Modules whose names start with an
+underscore are private. Importing this package loads no event loop, API client or server.
 """
 
 from __future__ import annotations
@@ -64,8 +14,11 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
-from opkit import filter, schema
-from opkit.choices import (
+from opkit import _aliases, filter, schema
+from opkit._core.api.body import Body, Meta
+from opkit._core.api.conditions import Condition, Conditions
+from opkit._core.api.resource import Resource
+from opkit._core.config.choices import (
     ConflictStrategy,
     LeaderElectionMode,
     OnLeave,
@@ -75,11 +28,13 @@ from opkit.choices import (
     Role,
     WatchStrategy,
 )
-from opkit.cluster.body import Body, Meta
-from opkit.cluster.resource import Resource
-from opkit.conditions import Condition, Conditions
-from opkit.decorators.classes import resource
-from opkit.decorators.decorators import (
+from opkit._core.config.settings import Settings
+from opkit._core.crd.objects import Object
+from opkit._core.reconcile.results import Result, failure, success
+from opkit._core.reconcile.retry import Retry
+from opkit._core.reconcile.triggers import DeleteReason, Trigger
+from opkit._registry.classes import resource
+from opkit._registry.decorators import (
     delete,
     finalizer,
     login,
@@ -91,7 +46,8 @@ from opkit.decorators.decorators import (
     shutdown,
     startup,
 )
-from opkit.decorators.registry import Registry
+from opkit._registry.plan.plan import Plan
+from opkit._registry.registry import Registry
 from opkit.errors import (
     AlreadyExists,
     AlreadyOwned,
@@ -113,22 +69,16 @@ from opkit.errors import (
     TooManyRequests,
     Unreachable,
 )
-from opkit.plan.plan import Plan
-from opkit.results import Result, failure, success
-from opkit.retry import Retry
-from opkit.schema.objects import Object
-from opkit.settings import Settings
-from opkit.triggers import DeleteReason, Trigger
 
 if TYPE_CHECKING:
-    from opkit.flow.arguments.blocking_cluster import BlockingCluster
-    from opkit.flow.arguments.cluster import Cluster
-    from opkit.flow.handlers.values import Event, Memo, Patch, Requeue, Stopping
-    from opkit.flow.leadership.custom import CustomLead, Elector
-    from opkit.flow.leadership.leadership import Leadership
-    from opkit.flow.leadership.shares import Scope, Shards
-    from opkit.operator import Operator
-    from opkit.schema.columns import column, scale
+    from opkit._core.crd.columns import column, scale
+    from opkit._leaderelection.custom import CustomLead, Elector
+    from opkit._leaderelection.leadership import Leadership
+    from opkit._leaderelection.shard_ownership import Scope, Shards
+    from opkit._runtime.handlers.blocking_cluster import BlockingCluster
+    from opkit._runtime.handlers.cluster import Cluster
+    from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Stopping
+    from opkit._runtime.operator import Operator
 
 __all__ = [
     "AlreadyExists",
@@ -206,20 +156,23 @@ __all__ = [
 
 # What most handler modules have no use for. Some of it brings the event loop.
 _ON_DEMAND = {
-    "BlockingCluster": "opkit.flow.arguments.blocking_cluster",
-    "Cluster": "opkit.flow.arguments.cluster",
-    "CustomLead": "opkit.flow.leadership.custom",
-    "Elector": "opkit.flow.leadership.custom",
-    "Leadership": "opkit.flow.leadership.leadership",
-    "Operator": "opkit.operator",
-    **dict.fromkeys(("column", "scale"), "opkit.schema.columns"),
-    **dict.fromkeys(("Scope", "Shards"), "opkit.flow.leadership.shares"),
-    **dict.fromkeys(("Event", "Memo", "Patch", "Requeue", "Stopping"), "opkit.flow.handlers.values"),
+    "BlockingCluster": "opkit._runtime.handlers.blocking_cluster",
+    "Cluster": "opkit._runtime.handlers.cluster",
+    "CustomLead": "opkit._leaderelection.custom",
+    "Elector": "opkit._leaderelection.custom",
+    "Leadership": "opkit._leaderelection.leadership",
+    "Operator": "opkit._runtime.operator",
+    **dict.fromkeys(("column", "scale"), "opkit._core.crd.columns"),
+    **dict.fromkeys(("Scope", "Shards"), "opkit._leaderelection.shard_ownership"),
+    **dict.fromkeys(("Event", "Memo", "Patch", "Requeue", "Stopping"), "opkit._runtime.handlers.values"),
 }
+_SUBMODULES = ("backlog", "metrics", "observer", "queue", "settings")
+
+_aliases.install()
 
 
 def __getattr__(name: str) -> Any:
-    if name in ("backlog", "metrics"):
+    if name in _SUBMODULES or f"opkit.{name}" in _aliases.ALIASES:
         return importlib.import_module(f"opkit.{name}")
     if name in _ON_DEMAND:
         return getattr(importlib.import_module(_ON_DEMAND[name]), name)

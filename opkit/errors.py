@@ -20,17 +20,16 @@ The errors that opkit raises, and the two that handlers raise to steer it.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Mapping
 from typing import Any
-
-from opkit.slotted import slotted
 
 
 class OpkitError(Exception):
     """The base of all errors that opkit itself raises."""
 
 
-@slotted(frozen=True, order=True)
+@dataclasses.dataclass(frozen=True, slots=True, order=True)
 class Problem:
     """One thing that is wrong with the declarations, and where it is written (no file: nowhere in particular)."""
 

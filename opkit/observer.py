@@ -8,7 +8,7 @@ any more.
 
 from __future__ import annotations
 
-from opkit.flow.observe.observer import Observer, Refusal, Write
-from opkit.flow.observe.report import Call, Outcome, Report, Subject
+from opkit._core.reconcile.report import Call, Outcome, Report, Subject
+from opkit._runtime.observers.observer import Observer, Refusal, Write
 
 __all__ = ["Call", "Observer", "Outcome", "Refusal", "Report", "Subject", "Write"]

@@ -7,7 +7,7 @@ each object at most: `merge` is the rule by which two become one.
 
 from __future__ import annotations
 
-from opkit.flow.workqueue.queue import Added, InMemoryQueue, Queue, QueueStatistics
-from opkit.flow.workqueue.requests import Request, merge
+from opkit._workqueue.queue import Added, InMemoryQueue, Queue, QueueStatistics
+from opkit._workqueue.requests import Request, merge
 
 __all__ = ["Added", "InMemoryQueue", "Queue", "QueueStatistics", "Request", "merge"]

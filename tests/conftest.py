@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from opkit.cluster.body import clone
-from opkit.flow.informer import bodies
+from opkit._core.api.body import clone
+from opkit._runtime.cache import bodies
 
 # `benchmarks` is no part of the package that is installed, but found beside it. At the end, so that the installed opkit
 # stays the one that is tested.

@@ -18,7 +18,7 @@ from kopf._cogs.clients import auth, watching
 from kopf._cogs.structs import credentials, references
 
 from benchmarks.peers.observing import observe
-from opkit.cluster.remote import RemoteCluster
+from opkit._client.remote import RemoteCluster
 
 _WIDGETS = references.Resource(group="example.com", version="v1", plural="widgets", namespaced=True)
 

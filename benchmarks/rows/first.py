@@ -17,9 +17,9 @@ from pathlib import Path
 from benchmarks.measures import Goal, Row
 from benchmarks.options import Options
 from benchmarks.process import environment, running
-from opkit.apiserver.embedded import embedded_server
-from opkit.simulation.faults import Fault, FaultPlan
-from opkit.testing.definitions import permissive
+from opkit._apiserver.faults import Fault, FaultPlan
+from opkit._apiserver.http.embedded import embedded_server
+from opkit.testing._crds import permissive
 
 _GOALS = (Goal("check", 0.25),)
 

@@ -16,8 +16,8 @@ from typing import Any
 from benchmarks.measures import Row
 from benchmarks.options import Options
 from benchmarks.server import widget
-from opkit.cluster.protocol import EventType, Mark
-from opkit.flow.informer.store import Store
+from opkit._core.api.protocol import EventType, Mark
+from opkit._runtime.cache.store import Store
 
 _PAGE = 500
 

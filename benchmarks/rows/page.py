@@ -13,14 +13,14 @@ import opkit
 from benchmarks.measures import Goal, Row
 from benchmarks.memory_cluster import MemoryCluster, operating
 from benchmarks.options import Options
-from opkit.cli import collect_rarely
-from opkit.doors.address import LOOPBACK, Address
-from opkit.doors.face import Door
-from opkit.doors.listeners import arrange, opened
-from opkit.page.face import face
+from opkit._cli import collect_rarely
+from opkit._endpoints.dashboard.routes import face
+from opkit._endpoints.server.address import LOOPBACK, Address
+from opkit._endpoints.server.listeners import arrange, opened
+from opkit._endpoints.server.routes import Door
+from opkit._endpoints.status.authentication import Guard
+from opkit._endpoints.status.state import State
 from opkit.settings import Settings
-from opkit.state.guard import Guard
-from opkit.state.state import State
 
 _SLOWEST = "the slowest answer"
 

@@ -11,10 +11,10 @@ from collections.abc import Callable
 
 from benchmarks.measures import Goal, Row
 from benchmarks.options import Options
-from opkit.cli import collect_rarely
-from opkit.flow.workqueue.queue import InMemoryQueue
-from opkit.flow.workqueue.requests import Request
-from opkit.triggers import Trigger
+from opkit._cli import collect_rarely
+from opkit._core.reconcile.triggers import Trigger
+from opkit._workqueue.queue import InMemoryQueue
+from opkit._workqueue.requests import Request
 
 _GOALS = (
     Goal("add", 200_000, at_least=True),

@@ -15,8 +15,8 @@ import opkit
 from benchmarks.measures import Row
 from benchmarks.memory_cluster import MemoryCluster, operating
 from benchmarks.options import Options
-from opkit.cli import collect_rarely
-from opkit.metrics.readings import read
+from opkit._cli import collect_rarely
+from opkit._endpoints.metrics.samples import read
 from opkit.settings import Settings
 
 # Seconds in which nothing happens.

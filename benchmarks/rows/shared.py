@@ -14,7 +14,7 @@ import opkit
 from benchmarks.measures import Goal, Row
 from benchmarks.memory_cluster import MemoryCluster, operating
 from benchmarks.options import Options
-from opkit.cli import collect_rarely
+from opkit._cli import collect_rarely
 from opkit.settings import Settings
 from tests.e2e.backlog.postgres_server import postgres_server
 from tests.e2e.backlog.redis_server import redis_server

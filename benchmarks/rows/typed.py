@@ -13,7 +13,7 @@ import opkit
 from benchmarks.measures import Goal, Row
 from benchmarks.memory_cluster import MemoryCluster, operating
 from benchmarks.options import Options
-from opkit.cli import collect_rarely
+from opkit._cli import collect_rarely
 from opkit.settings import Settings
 
 

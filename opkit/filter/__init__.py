@@ -19,7 +19,7 @@ the function unchanged:
     def is_public(body):
         return body.spec.get("public", False)
 
-The values that they make are those of `opkit.filters.expressions`.
+The values that they make are those of `opkit._registry.predicates.expressions`.
 """
 
 # This must stay a package: the former distribution `opkit` installed one here, which pip leaves in place and which
@@ -30,10 +30,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar, overload
 
-from opkit.cluster.body import Body
-from opkit.decorators.decorators import event_filter
-from opkit.decorators.registry import Registry
-from opkit.filters.expressions import Filter, FilterDecision, FilterKind, FunctionFilter
+from opkit._core.api.body import Body
+from opkit._registry.decorators import event_filter
+from opkit._registry.predicates.expressions import Filter, FilterDecision, FilterKind, FunctionFilter
+from opkit._registry.registry import Registry
 
 F = TypeVar("F", bound="Callable[..., Any] | Filter")
 

@@ -54,22 +54,22 @@ import importlib
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from opkit.testing.backlogs import BacklogConformance
-    from opkit.testing.histories import disturb
-    from opkit.testing.injector import FakeEventInjector
-    from opkit.testing.kube import KubeServer
-    from opkit.testing.queues import QueueConformance
-    from opkit.testing.town import Town
+    from opkit.testing._conformance.backlogs import BacklogConformance
+    from opkit.testing._conformance.queues import QueueConformance
+    from opkit.testing._injector import FakeEventInjector
+    from opkit.testing._kube import KubeServer
+    from opkit.testing._replicas.group import Town
+    from opkit.testing._replicas.random_faults import disturb
 
 __all__ = ["BacklogConformance", "FakeEventInjector", "KubeServer", "QueueConformance", "Town", "disturb"]
 
 _MODULES = {
-    "BacklogConformance": "backlogs",
-    "FakeEventInjector": "injector",
-    "KubeServer": "kube",
-    "QueueConformance": "queues",
-    "Town": "town",
-    "disturb": "histories",
+    "BacklogConformance": "_conformance.backlogs",
+    "FakeEventInjector": "_injector",
+    "KubeServer": "_kube",
+    "QueueConformance": "_conformance.queues",
+    "Town": "_replicas.group",
+    "disturb": "_replicas.random_faults",
 }
 
 

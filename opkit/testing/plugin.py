@@ -21,10 +21,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import pytest
 
 if TYPE_CHECKING:
-    from opkit.testing.embedded import EmbeddedCluster
-    from opkit.testing.injector import FakeEventInjector
-    from opkit.testing.kube import KubeServer
-    from opkit.testing.town import Town
+    from opkit.testing._embedded import EmbeddedCluster
+    from opkit.testing._injector import FakeEventInjector
+    from opkit.testing._kube import KubeServer
+    from opkit.testing._replicas.group import Town
 
 T = TypeVar("T")
 
@@ -56,7 +56,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "opkit_interleavings(n): run this test with the seeds 0 to n-1")
     if config.getoption("--opkit-rbac"):
-        from opkit.testing.usage import REQUESTS
+        from opkit.testing._usage import REQUESTS
 
         _check_file(config.invocation_params.dir / config.getoption("--opkit-rbac"))
         REQUESTS.is_on = True
@@ -64,7 +64,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def _check_file(file: Path) -> None:
     """Refuse to write over what is somebody else's: a test, if the file was forgotten after the option."""
-    from opkit.generate.usage import UnusableUsage, Usage
+    from opkit._cli.manifests.usage import UnusableUsage, Usage
 
     if not file.parent.is_dir():
         raise pytest.UsageError(f"--opkit-rbac: there is no folder {file.parent}")
@@ -79,8 +79,8 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     file = session.config.getoption("--opkit-rbac")
     if not file:
         return
-    from opkit.generate.usage import as_file
-    from opkit.testing.usage import REQUESTS
+    from opkit._cli.manifests.usage import as_file
+    from opkit.testing._usage import REQUESTS
 
     # A worker of pytest-xdist hands over what it has seen; the main process ends after all of them, and writes it.
     output = getattr(session.config, "workeroutput", None)
@@ -94,7 +94,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
 def pytest_testnodedown(node: Any) -> None:
     """A worker of pytest-xdist has ended."""
     if seen := getattr(node, "workeroutput", {}).get("opkit_rbac"):
-        from opkit.testing.usage import REQUESTS
+        from opkit.testing._usage import REQUESTS
 
         REQUESTS.merge(seen)
 
@@ -122,7 +122,7 @@ def _seeds(metafunc: pytest.Metafunc) -> list[int] | None:
 @pytest.fixture
 def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., FakeEventInjector]]:
     """Makes fake event injectors, and ends them with the test. Prints their timelines when it fails."""
-    from opkit.testing.injector import FakeEventInjector
+    from opkit.testing._injector import FakeEventInjector
 
     with _maker(request, FakeEventInjector) as make:
         yield make
@@ -131,7 +131,7 @@ def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., Fak
 @pytest.fixture
 def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., Town]]:
     """Makes towns of several replicas, and ends them with the test. Prints their timelines when it fails."""
-    from opkit.testing.town import Town
+    from opkit.testing._replicas.group import Town
 
     with _maker(request, Town) as make:
         yield make
@@ -140,7 +140,7 @@ def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., Town]]:
 @contextlib.contextmanager
 def _maker(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
     """What makes these from handlers beside the test, with its seed."""
-    from opkit.testing.sources import Code
+    from opkit.testing._sources import Code
 
     callspec = getattr(request.node, "callspec", None)
     seed = callspec.params.get(_SEED, 0) if callspec is not None else 0
@@ -178,7 +178,7 @@ def pytest_runtest_makereport(
 @pytest.fixture
 def embedded_cluster() -> Iterator[EmbeddedCluster]:
     """An embedded API server on loopback, in a thread of its own: `.url`, `.token`, `.kubeconfig`, `.store`."""
-    from opkit.testing.embedded import EmbeddedCluster
+    from opkit.testing._embedded import EmbeddedCluster
 
     with EmbeddedCluster() as cluster:
         yield cluster
@@ -187,7 +187,7 @@ def embedded_cluster() -> Iterator[EmbeddedCluster]:
 @pytest.fixture(scope="session")
 def kube_cluster() -> Iterator[KubeServer]:
     """A real kube-apiserver with etcd, shared by the session: `.url`, `.token`, `.kubeconfig`."""
-    from opkit.testing.kube import KubeServer, assets_from_environment
+    from opkit.testing._kube import KubeServer, assets_from_environment
 
     assets = assets_from_environment()
     if assets is None:

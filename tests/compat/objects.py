@@ -6,7 +6,8 @@ import json
 from unittest import mock
 
 import opkit
-from opkit.testing import FakeEventInjector, Town, town
+from opkit.testing import FakeEventInjector, Town
+from opkit.testing._replicas import group as town
 
 WIDGETS = ("example.com", "v1", "widgets")
 

@@ -10,7 +10,7 @@ import zipfile
 
 import pytest
 
-from opkit.generate.wheel import wheel_name
+from opkit._cli.manifests.wheel import wheel_name
 from tests.e2e.requirements import missing
 from tests.support import ROOT
 from tests.support.dockerfile import build

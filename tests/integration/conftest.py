@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit.testing.embedded import EmbeddedCluster
+from opkit.testing._embedded import EmbeddedCluster
 
 
 @pytest.fixture(scope="session")

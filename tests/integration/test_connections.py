@@ -7,7 +7,7 @@ import kopf
 import pytest
 
 import opkit
-from opkit.apiserver.embedded import embedded_server
+from opkit._apiserver.http.embedded import embedded_server
 
 
 def login(settings, logger, **_):

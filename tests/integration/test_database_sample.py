@@ -8,7 +8,7 @@ import pytest
 
 import opkit
 from opkit.testing import FakeEventInjector
-from opkit.testing.process import Connection
+from opkit.testing._process import Connection
 from tests.support import ROOT
 
 FAULTS = ["error", "lost response", "kill before", "kill after"]

@@ -6,8 +6,8 @@ import kopf
 import pytest
 
 import opkit
-from opkit.apiserver.embedded import embedded_server
-from opkit.simulation.faults import FaultPlan
+from opkit._apiserver.faults import FaultPlan
+from opkit._apiserver.http.embedded import embedded_server
 
 OWNER = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "owner", "uid": "1"}}
 

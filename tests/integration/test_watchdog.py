@@ -10,9 +10,9 @@ import pytest
 
 import opkit
 from opkit import filter
-from opkit.simulation.cluster import SimulatedCluster
+from opkit._apiserver.cluster import SimulatedCluster
+from opkit._runtime.watchdog import Watchdog
 from opkit.testing import FakeEventInjector
-from opkit.watchdog import Watchdog
 
 
 class Told(logging.Handler):

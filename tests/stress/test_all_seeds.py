@@ -3,12 +3,12 @@
 import pytest
 
 from tests.integration import test_database_sample as database
-from tests.unit.backlog import test_histories as shared_queue
-from tests.unit.flow.leadership import test_cold as partial_cache
-from tests.unit.flow.leadership import test_histories as election
-from tests.unit.lease import test_histories as leases
-from tests.unit.testing import test_histories as one_replica
+from tests.unit.leaderelection import test_randomized as leases
+from tests.unit.leaderelection.operators import test_cold as partial_cache
+from tests.unit.leaderelection.operators import test_randomized as election
 from tests.unit.testing import test_promises as runtime
+from tests.unit.testing import test_random_faults as one_replica
+from tests.unit.workqueue.backends import test_randomized as shared_queue
 
 
 @pytest.mark.opkit_interleavings(200)

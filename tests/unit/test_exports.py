@@ -27,7 +27,7 @@ def test_unknown_name():
         _ = opkit.reconcil
 
 
-@pytest.mark.parametrize("module", ["opkit", "opkit.plan.compiler", "opkit.plan.printing"])
+@pytest.mark.parametrize("module", ["opkit", "opkit._registry.plan.compiler", "opkit._registry.plan.printing"])
 def test_importing_is_light(module):
     """Importing opkit, and compiling a plan, loads no event loop, no client, no server and no test tool."""
     heavy = ["asyncio", "aiohttp", "kopf", "click", "pytest", "yaml", "kubernetes", "pykube", "re2", "cel"]

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import opkit
 from opkit.metrics import Collector
-from opkit.testing.ports import free_port
+from opkit.testing._ports import free_port
 from tests.compat import ENVIRONMENT
 
 from .python_api import RESOURCE

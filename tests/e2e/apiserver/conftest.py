@@ -2,9 +2,9 @@
 
 import pytest
 
-from opkit.testing.embedded import EmbeddedCluster
+from opkit.testing._embedded import EmbeddedCluster
 from tests.integration.behaviour.conftest import prepared
-from tests.unit.apiserver.conftest import files, server
+from tests.unit.apiserver.http.conftest import files, server
 
 __all__ = ["files", "server"]
 

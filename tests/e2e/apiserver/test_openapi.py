@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from opkit.apiserver.documents import openapi
+from opkit._apiserver.http.documents import openapi
 from tests.support.client import Api
-from tests.unit.apiserver.conftest import new_store
+from tests.unit.apiserver.http.conftest import new_store
 
 IGNORED = ("description", "default", "enum", "x-kubernetes-unions", "x-kubernetes-group-version-kind")
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from opkit.apiserver.protobuf import decoding
+from opkit._apiserver.http.protobuf import decoding
 from tests.support.client import Api
 
 DEPLOYMENT = {

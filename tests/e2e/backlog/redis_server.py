@@ -12,7 +12,7 @@ import subprocess
 
 import redis
 
-from opkit.testing.ports import free_port
+from opkit.testing._ports import free_port
 from tests.e2e.requirements import unpacked
 from tests.support.client import eventually
 

@@ -10,9 +10,11 @@ from unittest.mock import patch
 import asyncpg
 import pytest
 
-from opkit.backlog import BacklogError, BacklogUnavailable, End, postgres, postgres_connections, postgres_statements
+from opkit._workqueue.backends.postgres import connections as postgres_connections
+from opkit._workqueue.backends.postgres import statements
+from opkit.backlog import BacklogError, BacklogUnavailable, End, postgres
 from opkit.testing import BacklogConformance
-from opkit.testing.backlog_tools import (
+from opkit.testing._conformance.backlog_tools import (
     AUDIT,
     HOUR,
     KIND,
@@ -137,7 +139,7 @@ class TestFailures(PostgresSuite):
     @two_clients
     async def test_a_frozen_server_is_away(self, one, other):
         """For all who ask, and for those who only listen; until it goes on."""
-        with patch.object(postgres_connections, "PATIENCE", 0.3), patch.object(postgres_statements, "SILENCE", 0.1):
+        with patch.object(postgres_connections, "PATIENCE", 0.3), patch.object(statements, "SILENCE", 0.1):
             with self.server.frozen():
                 for call in (one.put([entry("a")]), one.identity(), one.wait(KIND, WEB, HOUR), take(other)):
                     with pytest.raises(BacklogUnavailable, match=r"does not answer for 0\.3 s"):
@@ -208,11 +210,11 @@ class TestPlans(PostgresSuite):
     @two_clients
     async def test_many_entries_cost_nothing(self, one, other):
         """Though a plan was made when there were none, and is kept."""
-        settings = {**postgres_statements.SETTINGS, "search_path": self.name}
+        settings = {**statements.SETTINGS, "search_path": self.name}
         connection = await asyncpg.connect(self.server.url(), server_settings=settings)
         await connection.execute("ANALYZE entries; ANALYZE holds")
         for name, arguments in CALLS.items():
-            await connection.execute(f'PREPARE "{name}" AS {getattr(postgres_statements, name)}')
+            await connection.execute(f'PREPARE "{name}" AS {getattr(statements, name)}')
             await connection.execute(f'EXECUTE "{name}" ({arguments})')
         rows = f"SELECT '{{}}' || n, '{KIND}', '{WEB}', {{}} now() + n * interval '1 hour', '{{{{}}}}'"
         numbers = " FROM generate_series(1, 20000) AS n ON CONFLICT DO NOTHING"
@@ -303,6 +305,6 @@ class TestOpening(PostgresSuite):
 def test_the_driver_is_an_extra(monkeypatch):
     """Who has not installed it is told how."""
     monkeypatch.setitem(sys.modules, "asyncpg", None)
-    monkeypatch.delitem(sys.modules, "opkit.backlog.postgres_connections")
+    monkeypatch.delitem(sys.modules, "opkit._workqueue.backends.postgres.connections")
     with pytest.raises(BacklogError, match=r"needs asyncpg: pip install asyncpg"):
         postgres("postgresql://localhost")

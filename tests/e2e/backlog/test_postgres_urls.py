@@ -7,9 +7,11 @@ from urllib.parse import quote
 
 import pytest
 
-from opkit.backlog import BacklogError, End, from_url, postgres_session, postgres_url
-from opkit.testing.backlog_tools import entry, take, uids_of
-from opkit.testing.ports import free_port
+from opkit._workqueue.backends.postgres import session
+from opkit._workqueue.backends.postgres import url as postgres_url
+from opkit.backlog import BacklogError, End, from_url
+from opkit.testing._conformance.backlog_tools import entry, take, uids_of
+from opkit.testing._ports import free_port
 from tests.e2e.backlog.postgres_server import PASSWORD, postgres_server
 
 
@@ -57,7 +59,7 @@ def test_parameters_take_effect(server):
     query = "application_name=a+b%20c&options=-c%20work_mem%3D7MB&timezone=Asia/Tokyo&keepalives_idle=77"
 
     async def check():
-        connection = await postgres_session.connect(postgres_url.parse(f"{server.url()}?{query}"), 10, {})
+        connection = await session.connect(postgres_url.parse(f"{server.url()}?{query}"), 10, {})
         shown = [await connection.fetchval(f"SHOW {name}") for name in ("application_name", "work_mem", "timezone")]
         sock = connection._transport.get_extra_info("socket")
         assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)

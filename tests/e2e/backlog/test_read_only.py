@@ -9,7 +9,7 @@ import urllib.request
 
 import pytest
 
-from opkit.testing.ports import free_port
+from opkit.testing._ports import free_port
 from tests.e2e.backlog.postgres_server import postgres_server
 from tests.e2e.backlog.redis_server import redis_server
 from tests.support.client import eventually

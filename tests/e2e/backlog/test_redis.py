@@ -10,10 +10,11 @@ import time
 import pytest
 
 import opkit.backlog
-from opkit.backlog import BacklogError, BacklogUnavailable, Counts, End, redis_connections
-from opkit.backlog.redis_engine import RedisBacklog
+from opkit._workqueue.backends.redis import connections
+from opkit._workqueue.backends.redis.backend import RedisBacklog
+from opkit.backlog import BacklogError, BacklogUnavailable, Counts, End
 from opkit.testing import BacklogConformance
-from opkit.testing.backlog_tools import AUDIT, KIND, LONG, WEB, entry, take, uids_of
+from opkit.testing._conformance.backlog_tools import AUDIT, KIND, LONG, WEB, entry, take, uids_of
 from tests.e2e.backlog.redis_server import redis_server
 from tests.support.client import eventually
 
@@ -125,7 +126,7 @@ def test_an_emptied_server(server):
 
 def test_a_frozen_server_is_away(server, monkeypatch):
     """Calls end, though it keeps the connections open; nobody waits for news from it."""
-    monkeypatch.setattr(redis_connections, "TIMEOUT", 0.5)
+    monkeypatch.setattr(connections, "TIMEOUT", 0.5)
 
     async def check():
         async with opened(server.url) as backlog:
@@ -367,7 +368,7 @@ def test_settings_that_lose_entries_are_told(server, caplog):
 
 def test_without_the_driver(monkeypatch):
     """The error says what to install."""
-    monkeypatch.delitem(sys.modules, "opkit.backlog.redis_connections")
+    monkeypatch.delitem(sys.modules, "opkit._workqueue.backends.redis.connections")
     monkeypatch.delattr(opkit.backlog, "redis_connections")
     monkeypatch.setitem(sys.modules, "redis.asyncio", None)
     with pytest.raises(BacklogError, match=r"pip install redis"):

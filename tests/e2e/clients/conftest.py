@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from opkit.testing.embedded import EmbeddedCluster
+from opkit.testing._embedded import EmbeddedCluster
 from tests.support.client import Api
-from tests.unit.apiserver.conftest import DEFINITION
+from tests.unit.apiserver.http.conftest import DEFINITION
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import subprocess
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from opkit.generate.text import as_yaml
-from tests.unit.generate.test_text import TEXTS, config_map
+from opkit._cli.manifests.serialization import as_yaml
+from tests.unit.cli.manifests.test_serialization import TEXTS, config_map
 
 
 # No shrinking: each example starts a process.

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from opkit.apiserver import transports
+from opkit._apiserver.http import transports
 from tests.support.client import eventually
 
 from . import programs

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from opkit.testing.ports import free_port
+from opkit.testing._ports import free_port
 from tests.e2e.requirements import missing
 from tests.support import ROOT
 from tests.support.client import eventually

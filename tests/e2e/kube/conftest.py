@@ -12,10 +12,10 @@ from unittest import mock
 import pytest
 
 import opkit
-from opkit.flow.observe.observer import Observer
-from opkit.flow.observe.report import Outcome
-from opkit.testing.definitions import permissive
-from opkit.testing.kube import KubeServer
+from opkit._core.reconcile.report import Outcome
+from opkit._runtime.observers.observer import Observer
+from opkit.testing._crds import permissive
+from opkit.testing._kube import KubeServer
 from tests.support.client import MERGE, Api, eventually, unique
 
 GROUP = "kube.opkit.dev"

@@ -9,9 +9,9 @@ import sys
 import click.testing
 import yaml
 
-from opkit.cli import main
-from opkit.generate.workload import HEALTH_PORT, METRICS_PORT, PAGE_PORT
-from opkit.testing.ports import free_port
+from opkit._cli import main
+from opkit._cli.manifests.workload import HEALTH_PORT, METRICS_PORT, PAGE_PORT
+from opkit.testing._ports import free_port
 from tests.support import ROOT
 
 from .audit import verbs

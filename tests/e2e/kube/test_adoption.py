@@ -3,7 +3,7 @@
 import click.testing
 import pytest
 
-from opkit.cli import main
+from opkit._cli import main
 
 FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 

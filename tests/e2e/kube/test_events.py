@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 import opkit
-from opkit.flow.writer import event_recorder
+from opkit._runtime.recorder import recorder
 from tests.support.client import Api, eventually, unique
 
 from .conftest import CRDS, GROUP, Running, Things, definition
@@ -102,7 +102,7 @@ def test_a_failure_and_an_event_about_another_object_are_found(kube, things, reg
 
 def test_a_restarted_operator_goes_on_counting(kube, things, registry, monkeypatch):
     """And counts that have to wait are written while it runs, too."""
-    monkeypatch.setattr(event_recorder, "_PAUSE", 0.5)
+    monkeypatch.setattr(recorder, "_PAUSE", 0.5)
 
     @opkit.reconcile(*TALES, registry=registry)
     async def reconcile(event):

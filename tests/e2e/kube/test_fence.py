@@ -8,11 +8,11 @@ import kopf
 import pytest
 import yaml
 
-from opkit.cli import main
-from opkit.cluster.remote import RemoteCluster
+from opkit._cli import main
+from opkit._client.remote import RemoteCluster
+from opkit._leaderelection.fence_check import refusal
+from opkit._leaderelection.fence_policy import is_refused
 from opkit.errors import ApiError
-from opkit.lease.admission import is_refused
-from opkit.lease.trial import refusal
 from tests.support.client import APPLY, Api, eventually, unique
 
 needs_policies = pytest.mark.kube_version(">=1.30")  # ValidatingAdmissionPolicy

@@ -7,9 +7,9 @@ import click.testing
 import pytest
 import yaml
 
-from opkit.cli import main
-from opkit.generate.kinds import Kinds
-from opkit.testing.kube import KubeServer
+from opkit._cli import main
+from opkit._cli.manifests.kinds import Kinds
+from opkit.testing._kube import KubeServer
 from tests.support.client import eventually
 
 from .audit import Audit, refused, verbs

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from opkit.testing.kube import KubeServer, KubeServerError
+from opkit.testing._kube import KubeServer, KubeServerError
 
 
 def kubectl(server, *args):
@@ -40,7 +40,7 @@ def test_restart_keeps_the_objects(kube_assets):
 
 FOREVER = """
 import sys
-from opkit.testing.kube import KubeServer
+from opkit.testing._kube import KubeServer
 server = KubeServer()
 server.start()
 print(server.port, flush=True)

@@ -6,8 +6,8 @@ import pytest
 import yaml
 
 from tests.support.client import Api, eventually
+from tests.support.fault_proxy import Road
 from tests.support.replica_processes import DURATION, Promises, opened
-from tests.support.road import Road
 
 
 @pytest.fixture

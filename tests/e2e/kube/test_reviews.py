@@ -5,9 +5,9 @@ import asyncio
 import kopf
 import pytest
 
-from opkit.cluster.remote import RemoteCluster
+from opkit._client.remote import RemoteCluster
+from opkit._endpoints.status.token_review import Reviewer
 from opkit.errors import not_leading
-from opkit.state.reviews import Reviewer
 
 pytestmark = pytest.mark.smoke
 

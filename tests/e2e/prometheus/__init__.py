@@ -11,14 +11,14 @@ from pathlib import Path
 
 import yaml
 
-import opkit.generate
-from opkit.testing.ports import free_port
+import opkit._cli.manifests
+from opkit.testing._ports import free_port
 from tests.e2e.requirements import unpacked
 from tests.support import ROOT
 from tests.support.client import eventually
 
 DOCS = ROOT / "docs"
-ALERTS = Path(opkit.generate.__file__).with_name("alerts.yaml")
+ALERTS = Path(opkit._cli.manifests.__file__).with_name("alerts.yaml")
 JOSDK = DOCS / "dashboards/josdk-rules.yaml"
 
 

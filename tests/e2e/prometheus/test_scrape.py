@@ -12,8 +12,8 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from opkit.metrics.families import FAMILIES
-from opkit.testing.definitions import permissive
+from opkit._endpoints.metrics.families import FAMILIES
+from opkit.testing._crds import permissive
 from tests.e2e.kube.conftest import CRDS, GROUP, Things, process
 from tests.e2e.prometheus import ALERTS, DOCS, JOSDK, program, prometheus, promtool
 from tests.support import ROOT
@@ -99,7 +99,7 @@ def test_promtool_finds_no_fault(text):
 
 def test_metrics_are_as_in_controller_runtime(text):
     """Each that both have: its type, its labels and the spelling of its buckets."""
-    manager = yaml.safe_load((ROOT / "tests/unit/metrics/controller_runtime.yaml").read_text())
+    manager = yaml.safe_load((ROOT / "tests/unit/endpoints/metrics/controller_runtime.yaml").read_text())
     compared = set()
     for metric in text_string_to_metric_families(text):
         name = metric.name + ("_total" if metric.type == "counter" else "")

@@ -1,5 +1,5 @@
 """Reuse the fixtures of the unit tier."""
 
-from tests.unit.apiserver.conftest import files, server
+from tests.unit.apiserver.http.conftest import files, server
 
 __all__ = ["files", "server"]

@@ -5,8 +5,8 @@ import asyncio
 import aiohttp
 import pytest
 
-from opkit.apiserver.server import ApiServer
-from tests.unit.apiserver.conftest import new_store
+from opkit._apiserver.http.server import ApiServer
+from tests.unit.apiserver.http.conftest import new_store
 
 from .test_server import MAPS, Client
 

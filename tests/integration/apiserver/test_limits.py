@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from opkit import limits
-from opkit.testing.embedded import EmbeddedCluster
+from opkit._core.files import limits
+from opkit.testing._embedded import EmbeddedCluster
 from tests.support.client import APPLY, JSON, JSON_PATCH, MERGE, Api
 
 SCHEMA = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}

@@ -7,7 +7,7 @@ import urllib.parse
 
 import pytest
 
-from opkit.testing.embedded import EmbeddedCluster
+from opkit.testing._embedded import EmbeddedCluster
 
 WHERE = "/api/v1/namespaces/default/configmaps"
 

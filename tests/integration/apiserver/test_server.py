@@ -8,9 +8,9 @@ import aiohttp
 import pytest
 import yaml
 
-from opkit.apiserver.server import ApiServer
-from opkit.simulation.faults import FaultPlan
-from tests.unit.apiserver.conftest import new_store
+from opkit._apiserver.faults import FaultPlan
+from opkit._apiserver.http.server import ApiServer
+from tests.unit.apiserver.http.conftest import new_store
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 

@@ -2,7 +2,7 @@
 
 import copy
 
-from opkit.simulation.kinds.builtin_kinds import builtin_kinds
+from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 
 RBAC = "rbac.authorization.k8s.io"
 POD = {"containers": [{"name": "c", "image": "i"}]}

@@ -8,9 +8,9 @@ import pykube
 import pytest
 from kubernetes.client import ApiException, CoreV1Api
 
-from opkit.cluster.clients import make_client
-from opkit.cluster.credentials.connection_info import ConnectionInfo
-from opkit.cluster.secret_errors import redacted_response
+from opkit._client.auth.connection_info import ConnectionInfo
+from opkit._client.injected.clients import make_client
+from opkit._core.api.secret_errors import redacted_response
 
 ENCODED = "c3dvcmRmaXNo"
 SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "data": {"a": ENCODED}}

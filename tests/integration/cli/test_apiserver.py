@@ -9,10 +9,10 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from opkit.cli.apiserver import apiserver
+from opkit._cli.apiserver import apiserver
 from tests.support.client import Api
 
-RUN = "from opkit.cli.apiserver import apiserver; apiserver()"
+RUN = "from opkit._cli.apiserver import apiserver; apiserver()"
 CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: first}\ndata: {a: b}\n"
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from opkit.testing.embedded import EmbeddedCluster
+from opkit.testing._embedded import EmbeddedCluster
 from tests.support.client import Api, eventually
 
 HANDLERS = """

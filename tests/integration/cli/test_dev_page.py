@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from opkit.cli import dev_page
-from opkit.doors.address import Address
+from opkit._cli import dev_page
+from opkit._endpoints.server.address import Address
 
 
 def test_the_port_is_one_to_remember(monkeypatch):
@@ -90,9 +90,9 @@ def test_the_author_decides_what_is_opened(opkit_command, monkeypatch, options, 
         commands.append(command)
         return 0
 
-    monkeypatch.setattr("opkit.cli.dev.has_viewer", lambda: True)
-    monkeypatch.setattr("opkit.cli.dev.opened", opened)
-    monkeypatch.setattr("opkit.cli.dev._embedded", embedded)
+    monkeypatch.setattr("opkit._cli.dev.has_viewer", lambda: True)
+    monkeypatch.setattr("opkit._cli.dev.opened", opened)
+    monkeypatch.setattr("opkit._cli.dev._embedded", embedded)
     assert opkit_command("dev", *options).exit_code == 0
     assert [url.partition("://127.0.0.1:")[0] for url in urls] == ([scheme] if scheme else [])
     assert "--page" in commands[0] and not {"--browser", "--no-browser"} & set(commands[0])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit.cli.election import ElectionOptions
+from opkit._cli.election import ElectionOptions
 from opkit.settings import Settings
 
 HANDLERS = """

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from opkit.apiserver.server import write_kubeconfig
+from opkit._apiserver.http.server import write_kubeconfig
 from tests.support.client import eventually
 
 HANDLERS = """
@@ -34,7 +34,7 @@ def login():
     return kopf.ConnectionInfo(server=os.environ["OTHER"])
 """,
     "service-account": """
-from opkit.cluster.credentials import logins
+from opkit._client.auth import logins
 logins.SERVICE_ACCOUNT, logins._SERVICE = pathlib.Path.cwd(), os.environ["OTHER"]
 """,
     "own-client": """

@@ -10,8 +10,8 @@ import urllib.request
 
 import pytest
 
-from opkit.testing.embedded import EmbeddedCluster
-from opkit.testing.ports import free_port
+from opkit.testing._embedded import EmbeddedCluster
+from opkit.testing._ports import free_port
 from tests.support.client import eventually
 
 HANDLERS = """

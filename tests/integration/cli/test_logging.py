@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 import opkit
-from opkit.cli import logs
+from opkit._cli import logs
 
 CONFIG = """{"version": 1, "handlers": {"c": {"class": "logging.StreamHandler"}},
              "root": {"handlers": ["c"], "level": "%s"}}"""

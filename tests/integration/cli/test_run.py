@@ -13,7 +13,7 @@ import time
 import pytest
 import yaml
 
-from opkit.testing.ports import free_port
+from opkit.testing._ports import free_port
 
 HANDLERS = """
 import logging
@@ -387,12 +387,12 @@ def test_a_startup_handler_that_fails_ends_it(folder):
 # Does something when the client is loaded, which takes long from a cold disk.
 LOADING = """
 import os, signal, sys
-from opkit.cli import main
-from opkit.doors.lag import meter
+from opkit._cli import main
+from opkit._endpoints.server.lag import meter
 
 class Loading:
     def find_spec(self, name, path=None, target=None):
-        if name == "opkit.cluster.remote":
+        if name == "opkit._client.remote":
             {does}
 
 sys.meta_path.insert(0, Loading())

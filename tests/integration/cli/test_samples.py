@@ -6,7 +6,7 @@ import sys
 import pytest
 import yaml
 
-from opkit.loading import load
+from opkit._registry.loader import load
 from tests.support import ROOT
 
 SAMPLES = ROOT / "samples"

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from opkit.testing.embedded import EmbeddedCluster
+from opkit.testing._embedded import EmbeddedCluster
 
 HANDLERS = """
 import opkit
@@ -34,15 +34,37 @@ LIBRARIES = {
 IMPORTED_BY_KOPF = {"jsonpatch", "kubernetes", "pykube", "multiprocessing", "pydantic"}
 
 # Each stands for all that is below it.
-ROOMS = {
-    "opkit.apiserver", "opkit.backlog", "opkit.cli.summary", "opkit.cli.until_idle", "opkit.flow.assembly.portions",
-    "opkit.flow.assembly.sharing", "opkit.flow.leadership.custom", "opkit.flow.leadership.election",
-    "opkit.flow.leadership.shares", "opkit.flow.workqueue.backed_queue", "opkit.flow.workqueue.backlog",
-    "opkit.flow.workqueue.exchange", "opkit.generate", "opkit.health", "opkit.lease.campaign", "opkit.lease.elector",
-    "opkit.lease.keeper", "opkit.lease.map", "opkit.lease.ring", "opkit.metrics", "opkit.page",
-    "opkit.processes.member", "opkit.project", "opkit.schema.columns", "opkit.schema.definition",
-    "opkit.schema.models", "opkit.simulation", "opkit.state.state", "opkit.testing", "opkit.trigger_server",
-}  # fmt: skip
+OPTIONAL_MODULES = {
+    "opkit._apiserver",
+    "opkit.backlog",
+    "opkit._cli.summary",
+    "opkit._cli.until_idle",
+    "opkit._runtime.manager.cached_shards",
+    "opkit._runtime.manager.handover",
+    "opkit._leaderelection.custom",
+    "opkit._leaderelection.election",
+    "opkit._leaderelection.shard_ownership",
+    "opkit._workqueue.shared_queue",
+    "opkit._workqueue.backlog",
+    "opkit._workqueue.queue_client",
+    "opkit._cli.manifests",
+    "opkit._endpoints.health",
+    "opkit._leaderelection.election_loop",
+    "opkit._leaderelection.elector",
+    "opkit._leaderelection.lease_lock",
+    "opkit._core.sharding",
+    "opkit._leaderelection.ring",
+    "opkit._endpoints.metrics",
+    "opkit._endpoints.dashboard",
+    "opkit._cli.supervisor.worker",
+    "opkit._cli.scaffold",
+    "opkit._core.crd.columns",
+    "opkit._core.crd.builder",
+    "opkit._core.crd.models",
+    "opkit._endpoints.status.state",
+    "opkit.testing",
+    "opkit._endpoints.trigger_server",
+}
 
 
 @pytest.fixture(scope="module")
@@ -61,7 +83,7 @@ def command(*arguments):
 def loaded(told):
     """The modules that it has told of, with the packages that they are in."""
     names = {line.rpartition("|")[2].strip() for line in told.splitlines() if line.startswith("import time:")}
-    assert "opkit.plan.compiler" in names
+    assert "opkit._registry.plan.compiler" in names
     return names | {name[:at] for name in names for at, sign in enumerate(name) if sign == "."}
 
 
@@ -91,7 +113,7 @@ def loaded_by_run(handlers):
 def test_check_loads_the_plan_alone(handlers):
     """It needs neither an event loop nor a client."""
     result = subprocess.run(command("check", "handlers.py"), cwd=handlers, check=True, capture_output=True, text=True)
-    unwanted = LIBRARIES | ROOMS | {"aiohttp", "asyncio", "kopf", "opkit.flow", "yaml"}
+    unwanted = LIBRARIES | OPTIONAL_MODULES | {"aiohttp", "asyncio", "kopf", "opkit._runtime", "yaml"}
     assert sorted(loaded(result.stderr) & unwanted) == []
 
 
@@ -121,8 +143,8 @@ def test_importing_kopf_does_not_run_files_beside_the_handlers(tmp_path):
 
 def test_run_loads_no_room_that_it_does_not_use(loaded_by_run):
     """What is for elections, shared queues, doors or typed resources waits until it is asked for."""
-    assert "opkit.flow.informer.stream" in loaded_by_run
-    assert sorted(loaded_by_run & ROOMS) == []
+    assert "opkit._runtime.cache.reflector" in loaded_by_run
+    assert sorted(loaded_by_run & OPTIONAL_MODULES) == []
 
 
 @pytest.mark.parametrize("library", sorted(LIBRARIES - IMPORTED_BY_KOPF))

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from opkit.testing.embedded import EmbeddedCluster
+from opkit.testing._embedded import EmbeddedCluster
 from tests.integration.cli.test_run import DEFINITION
 
 HANDLER = """

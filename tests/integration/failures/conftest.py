@@ -1,5 +1,5 @@
 """Reuse the fixtures of the unit tier."""
 
-from tests.unit.failures.conftest import registry, webapps
+from tests.unit.runtime.failures.conftest import registry, webapps
 
 __all__ = ["registry", "webapps"]

@@ -10,7 +10,7 @@ import pytest
 
 import opkit
 from opkit import Settings
-from opkit.cli.logs import configure
+from opkit._cli.logs import configure
 
 SIZE = 2**20
 

@@ -18,20 +18,20 @@ import kopf
 import pytest
 
 import opkit
-from opkit import health
-from opkit.apiserver.server import ApiServer
-from opkit.apiserver.state import StateKeeper
-from opkit.cluster import clients
-from opkit.cluster.credentials import kubeconfig
-from opkit.cluster.resource import Resource
-from opkit.doors.address import Address, parse_address, parse_url
-from opkit.doors.face import Door
-from opkit.doors.listeners import arrange, opened
-from opkit.loading import load
-from opkit.simulation.store import Store
+from opkit._apiserver.http.server import ApiServer
+from opkit._apiserver.http.state import StateKeeper
+from opkit._apiserver.store import Store
+from opkit._client.auth import kubeconfig
+from opkit._client.injected import clients
+from opkit._core.api.resource import Resource
+from opkit._endpoints import health
+from opkit._endpoints.server.address import Address, parse_address, parse_url
+from opkit._endpoints.server.listeners import arrange, opened
+from opkit._endpoints.server.routes import Door
+from opkit._registry.loader import load
 from opkit.testing import FakeEventInjector
-from opkit.testing.kube import KubeServer
-from opkit.testing.ports import free_port
+from opkit.testing._kube import KubeServer
+from opkit.testing._ports import free_port
 
 PACKAGE = Path(opkit.__file__).parent
 TOKEN = "t0ken-that-nobody-may-see"

@@ -18,9 +18,9 @@ import kopf
 import kubernetes
 
 import opkit
-from opkit.cluster.body import Body
-from opkit.simulation.storage.watchers import Selection
-from opkit.simulation.writes.options import DeleteOptions, Options
+from opkit._apiserver.storage.watchers import Selection
+from opkit._apiserver.writes.options import DeleteOptions, Options
+from opkit._core.api.body import Body
 
 CONFIG_MAPS, EVENTS = ("", "v1", "configmaps"), ("", "v1", "events")
 

@@ -5,8 +5,8 @@ import itertools
 import click.testing
 import pytest
 
-from opkit.cli import main
-from opkit.cluster.remote import RemoteCluster
+from opkit._cli import main
+from opkit._client.remote import RemoteCluster
 from tests.integration.migration.sides import Side, run_kopf
 
 FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"

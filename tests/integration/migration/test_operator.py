@@ -3,7 +3,7 @@
 import click.testing
 import pytest
 
-from opkit.cli import main
+from opkit._cli import main
 from tests.integration.migration.sides import CONFIG_MAPS, Side, run_kopf, run_opkit
 from tests.support import ROOT
 

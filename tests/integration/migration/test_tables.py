@@ -9,8 +9,8 @@ import pytest
 from kopf._core.intents import callbacks
 
 import opkit
-from opkit.cli.run import run
-from opkit.declaration.arguments import ARGUMENTS
+from opkit._cli.run import run
+from opkit._registry.declarations.arguments import ARGUMENTS
 from tests.integration.migration.test_examples import DOCUMENT
 
 

@@ -257,7 +257,8 @@ def test_it_costs_nothing_where_it_is_not_used(session):
         import sys
 
         def test_it():
-            heavy = ("kopf", "aiohttp", "kubernetes", "opkit.flow", "opkit.simulation", "opkit.cli", "opkit.loading")
+            heavy = ("kopf", "aiohttp", "kubernetes", "opkit._runtime", "opkit._apiserver", "opkit._cli")
+            heavy += ("opkit._registry.loader",)
             assert not [name for name in sys.modules if name.startswith(heavy)]
     """,
         apart=True,

@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from opkit.testing.ports import free_port
+from opkit.testing._ports import free_port
 
 
 def refusing(monkeypatch, *numbers):

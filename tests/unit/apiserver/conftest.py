@@ -1,68 +1,83 @@
-"""The embedded server in a thread, with the files of a small custom resource."""
+"""Stores with a clock and randomness of their own."""
 
+import copy
 import datetime
 import random
 
 import pytest
 
-from opkit.simulation.store import Store
-from opkit.testing.embedded import EmbeddedCluster
+from opkit._apiserver.store import Store
 
-DEFINITION = """
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: shops.example.com}
-spec:
-  group: example.com
-  scope: Namespaced
-  names: {plural: shops, singular: shop, kind: Shop, listKind: ShopList, shortNames: [sh], categories: [all]}
-  versions:
-  - name: v1
-    served: true
-    storage: true
-    subresources: {status: {}}
-    additionalPrinterColumns:
-    - {name: Size, type: integer, jsonPath: .spec.size}
-    - {name: Wide, type: string, jsonPath: .spec.color, priority: 1}
-    schema:
-      openAPIV3Schema:
-        type: object
-        description: A place to buy things.
-        properties:
-          spec:
-            type: object
-            description: What is wanted.
-            properties:
-              size: {type: integer, description: How large it is.}
-              color: {type: string}
-          status: {type: object, x-kubernetes-preserve-unknown-fields: true}
-"""
-SHOP = """
-apiVersion: example.com/v1
-kind: Shop
-metadata: {name: corner, labels: {app: shop}}
-spec: {size: 1, color: red}
-"""
+START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
+
+DEFINITION = {
+    "apiVersion": "apiextensions.k8s.io/v1",
+    "kind": "CustomResourceDefinition",
+    "metadata": {"name": "shops.example.com"},
+    "spec": {
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": {"plural": "shops", "kind": "Shop", "shortNames": ["sh"]},
+        "versions": [
+            {
+                "name": "v1",
+                "served": True,
+                "storage": True,
+                "subresources": {"status": {}},
+                "schema": {
+                    "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True},
+                },
+            }
+        ],
+    },
+}
 
 
-def utc_now():
-    return datetime.datetime.now(datetime.UTC)
+class Clock:
+    """Time that stands still until it is moved."""
 
+    def __init__(self):
+        self.time = START
 
-def new_store(**options):
-    return Store(utc_now, random.Random(0), **options)
+    def __call__(self):
+        return self.time
+
+    def advance(self, seconds):
+        self.time += datetime.timedelta(seconds=seconds)
 
 
 @pytest.fixture
-def server():
-    """As `opkit apiserver` runs it: with garbage collection, in a thread of its own."""
-    with EmbeddedCluster(collect_garbage=True) as running:
-        yield running
+def clock():
+    return Clock()
+
+
+def make_store(clock, **options):
+    """A store in which shops are defined."""
+    store = Store(clock, random.Random(0), **options)
+    store.create(store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions"), copy.deepcopy(DEFINITION))
+    return store
 
 
 @pytest.fixture
-def files(tmp_path):
-    """The definition and an object, as files."""
-    (tmp_path / "crd.yaml").write_text(DEFINITION)
-    (tmp_path / "shop.yaml").write_text(SHOP)
-    return tmp_path
+def store(clock):
+    return make_store(clock)
+
+
+@pytest.fixture
+def collecting(clock):
+    """A store with garbage collection."""
+    return make_store(clock, collect_garbage=True)
+
+
+@pytest.fixture
+def shops(store):
+    return store.endpoint("example.com", "v1", "shops")
+
+
+def shop(name, spec=None, **meta):
+    return {
+        "apiVersion": "example.com/v1",
+        "kind": "Shop",
+        "metadata": {"name": name, **meta},
+        "spec": spec or {},
+    }

@@ -7,8 +7,8 @@ from pathlib import Path
 import click.testing
 import pytest
 
-from opkit import loading
-from opkit.cli import logs, main
+from opkit._cli import logs, main
+from opkit._registry import loader
 
 
 @pytest.fixture
@@ -16,10 +16,10 @@ def folder(tmp_path, monkeypatch):
     """An empty current folder; what is imported from it is forgotten at the end."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))
-    loading.forget_last()
+    loader.forget_last()
     before = dict(sys.modules)
     yield tmp_path
-    loading.forget_last()
+    loader.forget_last()
     for name in set(sys.modules) - set(before):
         # Libraries stay: whoever has used one would not get on with another copy of it.
         if _is_from(tmp_path, sys.modules[name]):

@@ -133,7 +133,7 @@ def test_works_without_a_network(write, folder):
         import socket, sys
         def refuse(*args, **kwargs): raise AssertionError("a socket was opened")
         socket.socket = refuse
-        from opkit.cli import main
+        from opkit._cli import main
         try:
             main(["check", "handlers.py"])
         except SystemExit as exit:

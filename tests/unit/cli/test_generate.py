@@ -6,7 +6,7 @@ import zipfile
 import pytest
 import yaml
 
-from opkit.generate.wheel import wheel_name
+from opkit._cli.manifests.wheel import wheel_name
 
 HANDLERS = """
 import opkit

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from opkit.loading import LoadError, load
+from opkit._registry.loader import LoadError, load
 
 HANDLERS = "import opkit\n@opkit.reconcile('{0}')\ndef {0}(body): ...\n"
 APPLES, PEARS = HANDLERS.format("apples"), HANDLERS.format("pears")

@@ -6,10 +6,10 @@ import logging
 import pytest
 
 import opkit
-from opkit.apiserver.manifests import ManifestError, load
-from opkit.cli import asking, logs
-from opkit.cli.summary import Summary
-from opkit.flow.observe.report import Call
+from opkit._apiserver.http.manifests import ManifestError, load
+from opkit._cli import logs, status_client
+from opkit._cli.summary import Summary
+from opkit._core.reconcile.report import Call
 
 UNSAFE, ESCAPED = "é\x1b[2J\r\x9b\u202e", r"é\x1b[2J\r\x9b\u202e"
 
@@ -32,7 +32,7 @@ def test_json_logs_keep_the_message(capsys):
 def test_explain_escapes_the_names_of_owners(opkit_command, monkeypatch):
     found = dict.fromkeys(("namespace", "generation", "finalizers", "deleted", "gone", "elsewhere"))
     found |= {"resource": "pods", "name": "web", "owners": [f"{UNSAFE}\nforged"], "decisions": [], "controllers": []}
-    monkeypatch.setattr(asking.Running, "get", lambda *_: found)
+    monkeypatch.setattr(status_client.Running, "get", lambda *_: found)
     assert rf"owned by {ESCAPED}\nforged" in opkit_command("explain", "pods", "web", "--url", "127.0.0.1").stdout
 
 

@@ -4,7 +4,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from opkit.cli.doors import door_options
+from opkit._cli.endpoints import door_options
 
 
 class Tokens:

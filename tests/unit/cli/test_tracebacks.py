@@ -5,8 +5,8 @@ import logging
 import pytest
 
 import opkit
-from opkit.cli.logs import LogFormat, configure
-from opkit.cli.tracebacks import AuthorsTraceback
+from opkit._cli.logs import LogFormat, configure
+from opkit._cli.tracebacks import AuthorsTraceback
 from opkit.testing import FakeEventInjector
 
 

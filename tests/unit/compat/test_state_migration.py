@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from opkit.apiserver import state
-from opkit.simulation.writes.options import Options
+from opkit._apiserver.http import state
+from opkit._apiserver.writes.options import Options
 from tests.compat import format_1
-from tests.unit.apiserver.conftest import new_store
+from tests.unit.apiserver.http.conftest import new_store
 
 FOLDER = Path(format_1.__file__).parent
 

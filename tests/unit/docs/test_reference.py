@@ -4,9 +4,9 @@ import importlib.util
 import inspect
 
 import opkit
-from opkit.declaration.arguments import ARGUMENTS
-from opkit.declaration.signature import Role
-from opkit.flow.handlers.run import Run
+from opkit._registry.declarations.arguments import ARGUMENTS
+from opkit._registry.declarations.signature import Role
+from opkit._runtime.handlers.run import Run
 from tests.support import ROOT
 
 DOCS = ROOT / "docs"
@@ -36,7 +36,7 @@ def test_every_decorator_and_setting_is_there():
     page = (DOCS / "reference.md").read_text()
     for name in opkit.__all__:
         thing = getattr(opkit, name)
-        if inspect.isfunction(thing) and thing.__module__ == "opkit.decorators.decorators":
+        if inspect.isfunction(thing) and thing.__module__ == "opkit._registry.decorators":
             assert f"`@opkit.{name}`" in page
     for group in ("reconcile", "watch", "parallel", "retry", "finalizers", "leader_election", "queue", "shutdown"):
         assert f"### `settings.{group}`" in page

@@ -1,7 +1,7 @@
 """
 The private parts of asyncio that virtual time stands on, each by its name.
 
-When one of these fails, this Python has changed what `opkit.testing.virtual` uses: adapt that module.
+When one of these fails, this Python has changed what `opkit.testing._virtual_time` uses: adapt that module.
 """
 
 import ast
@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from opkit.testing import virtual
+from opkit.testing import _virtual_time as virtual
 
 USED = {
     "loop": {

@@ -5,8 +5,8 @@ import datetime
 import pytest
 
 import opkit
-from opkit.testing.judge import Overlap
-from opkit.testing.usage import REQUESTS
+from opkit.testing._replicas.judge import Overlap
+from opkit.testing._usage import REQUESTS
 
 WEBAPPS = ("example.com", "v1", "webapps")
 SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "child"}}

@@ -7,7 +7,7 @@ import pytest
 from prometheus_client import REGISTRY
 
 import opkit
-from opkit.loading import LoadError
+from opkit._registry.loader import LoadError
 from opkit.testing import FakeEventInjector
 
 HANDLERS = """
@@ -68,7 +68,7 @@ def test_a_restart_resets_metrics_and_a_replay_does_not(file, event_injector):
 
 
 def test_a_module_that_the_test_imported_gets_its_metrics_back(file, monkeypatch):
-    monkeypatch.setattr("opkit.decorators.registry._default", opkit.Registry())
+    monkeypatch.setattr("opkit._registry.registry._default", opkit.Registry())
     monkeypatch.syspath_prepend(file.parent)
     module = importlib.import_module(file.stem)
     try:

@@ -16,9 +16,9 @@ import pytest
 import opkit
 from opkit import Settings, Trigger
 from opkit.testing import FakeEventInjector
-from opkit.testing.failures import LeftRunning, NotSettled, RuntimeFailed
-from opkit.testing.references import UnknownResource
-from opkit.testing.virtual import Endless, RealSleep
+from opkit.testing._failures import LeftRunning, NotSettled, RuntimeFailed
+from opkit.testing._references import UnknownResource
+from opkit.testing._virtual_time import Endless, RealSleep
 
 
 def operator(function, **options):
@@ -203,7 +203,7 @@ def test_an_endless_reconcile_loop_is_named(event_injector):
 
 def test_time_that_stands_still_for_ever_is_an_error(event_injector, monkeypatch):
     """A loop around sleep(0), or requeues after 0 s."""
-    monkeypatch.setattr("opkit.testing.virtual.MOST_ROUNDS", 500)
+    monkeypatch.setattr("opkit.testing._virtual_time.MOST_ROUNDS", 500)
 
     async def spins():
         return opkit.success(requeue_after=0)
@@ -541,7 +541,7 @@ def test_a_startup_handler_that_fails_is_told(event_injector):
 def test_a_bug_in_opkit_is_told_as_one(monkeypatch):
     """It is not the author's."""
     op = FakeEventInjector(operator(noop))
-    monkeypatch.setattr("opkit.flow.reconcile.results.Results.settle", lambda self, request, report: 1 / 0)
+    monkeypatch.setattr("opkit._runtime.controller.results.Results.settle", lambda self, request, report: 1 / 0)
     op.add("webapps", "shop")
     with pytest.raises(RuntimeFailed, match=r"ZeroDivisionError.*a bug in opkit"):
         op.drain()
@@ -601,7 +601,7 @@ def test_a_thread_that_blocks_for_real_is_told_by_name(monkeypatch):
     """On something that virtual time knows nothing of."""
     import threading
 
-    monkeypatch.setattr("opkit.testing.virtual.PATIENCE", 0.05)
+    monkeypatch.setattr("opkit.testing._virtual_time.PATIENCE", 0.05)
     event = threading.Event()
 
     def blocks():

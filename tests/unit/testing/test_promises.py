@@ -11,7 +11,7 @@ import pytest
 
 import opkit
 from opkit import Settings
-from opkit.retry import Retry
+from opkit._core.reconcile.retry import Retry
 from opkit.testing import FakeEventInjector
 
 LIMIT = 2

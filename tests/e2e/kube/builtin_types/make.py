@@ -2,7 +2,7 @@
 Make the file that tells the simulation what built-in kinds are made of.
 
 Takes a running server's OpenAPI document and what a small Go program reads from the Go types; writes
-`opkit/simulation/builtins/types.json`. Needs version 1.37 in KUBEBUILDER_ASSETS:
+`opkit/_apiserver/builtins/types.json`. Needs version 1.37 in KUBEBUILDER_ASSETS:
 
     python tests/e2e/prepare.py go-types
     python -m tests.e2e.kube.builtin_types.make
@@ -15,13 +15,13 @@ import ssl
 import subprocess
 import urllib.request
 
-from opkit.simulation.builtins.types import go_name
-from opkit.simulation.kinds.builtin_kinds import builtin_kinds
-from opkit.testing.kube import KubeServer
+from opkit._apiserver.builtins.types import go_name
+from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
+from opkit.testing._kube import KubeServer
 from tests.e2e.requirements import cached
 from tests.support import ROOT
 
-TARGET = ROOT / "opkit" / "simulation" / "builtins" / "types.json"
+TARGET = ROOT / "opkit" / "_apiserver" / "builtins" / "types.json"
 
 # What clients send beside the objects of kinds that are served.
 OTHERS = (

@@ -1,0 +1,201 @@
+"""
+What may not change once an object of a built-in kind is there.
+
+Takes the completed new body and the stored old one; adds causes. Never looks at metadata, whose rules are the same for
+all kinds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Mapping
+from typing import Any
+
+from opkit._apiserver.errors import bad_value, forbidden_value
+from opkit._apiserver.validation.field_errors import Found
+from opkit._apiserver.validation.objects import VOLUME_FIELDS
+from opkit._core.api import quantities
+from opkit._core.api.body import Raw, clone
+
+_IMMUTABLE = "field is immutable"
+
+_FIELDS: Mapping[str, tuple[str, ...]] = {
+    "ClusterRoleBinding": ("roleRef",),
+    "ControllerRevision": ("data",),
+    "DaemonSet": ("spec.selector",),
+    "Deployment": ("spec.selector",),
+    "EndpointSlice": ("addressType",),
+    "IngressClass": ("spec.controller",),
+    "Job": (
+        "spec.selector",
+        "spec.completionMode",
+        "spec.podFailurePolicy",
+        "spec.backoffLimitPerIndex",
+        "spec.managedBy",
+        "spec.successPolicy",
+    ),
+    "PriorityClass": ("preemptionPolicy",),
+    "ReplicaSet": ("spec.selector",),
+    "ResourceQuota": ("spec.scopes",),
+    "RoleBinding": ("roleRef",),
+    "Secret": ("type",),
+    "StatefulSet": ("spec.selector", "spec.volumeClaimTemplates", "spec.serviceName", "spec.podManagementPolicy"),
+    "StorageClass": ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"),
+}
+"""Fields that stay as they were."""
+
+_SETTLED: Mapping[str, tuple[str, ...]] = {"StatefulSet": ("spec.volumeClaimTemplates", "spec.serviceName")}
+"""Where nothing else is checked any more, as it can't change."""
+
+_POD_FIELDS = (
+    "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only"
+    " additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was"
+    " previously negative)"
+)
+
+
+def check_change(kind: str, new: Raw, old: Raw, found: Found) -> None:
+    """Add a cause for each change that is not allowed."""
+    settled = _SETTLED.get(kind)
+    if settled:
+        found[:] = [cause for cause in found if not cause.field.startswith(settled)]
+    for path in _FIELDS.get(kind, ()):
+        value = _at(new, path)
+        if value != _at(old, path):
+            found.append(bad_value(path, value, _IMMUTABLE))
+    if kind in _CHECKS:
+        _CHECKS[kind](new, old, found)
+
+
+def _at(body: Raw, path: str) -> Any:
+    value: Any = body
+    for name in path.split("."):
+        value = value.get(name) if isinstance(value, dict) else None
+    return value
+
+
+def _fixed_data(new: Raw, old: Raw, found: Found) -> None:
+    """Data that was declared immutable, which can't be taken back."""
+    if not old.get("immutable"):
+        return
+    if not new.get("immutable"):
+        found.append(forbidden_value("immutable", "field is immutable when `immutable` is set"))
+    for field in ("data", "binaryData"):
+        if new.get(field) != old.get(field):
+            found.append(forbidden_value(field, "field is immutable when `immutable` is set"))
+
+
+def _job(new: Raw, old: Raw, found: Found) -> None:
+    spec, before = new["spec"], old["spec"]
+    if spec.get("completions") != before.get("completions"):
+        if spec.get("completionMode") != "Indexed":
+            found.append(bad_value("spec.completions", spec.get("completions"), _IMMUTABLE))
+        elif spec.get("completions") != spec.get("parallelism"):
+            message = "can only be modified in tandem with spec.parallelism"
+            found.append(bad_value("spec.completions", spec.get("completions"), message))
+    # Before it has begun, it may still be told where its Pods are to run.
+    is_open = bool(before.get("suspend")) and not old.get("status", {}).get("startTime")
+    if _fixed_template(spec["template"], is_open) != _fixed_template(before["template"], is_open):
+        found.append(bad_value("spec.template", spec["template"], _IMMUTABLE))
+
+
+def _fixed_template(template: Raw, is_open: bool) -> Raw:
+    if not is_open:
+        return template
+    dropped = ("nodeSelector", "tolerations", "schedulingGates", "affinity", "containers", "initContainers")
+    return {"spec": {key: value for key, value in template["spec"].items() if key not in dropped}}
+
+
+def _pod(new: Raw, old: Raw, found: Found) -> None:
+    spec, before = clone(new["spec"]), old["spec"]
+    for field in ("containers", "initContainers"):
+        containers, known = spec.get(field) or [], before.get(field) or []
+        if len(containers) != len(known):
+            found.append(forbidden_value(f"spec.{field}", "pod updates may not add or remove containers"))
+            return
+        for container, other in zip(containers, known, strict=True):
+            container["image"] = other["image"]
+    deadline, limit = spec.pop("activeDeadlineSeconds", None), before.get("activeDeadlineSeconds")
+    if limit is not None and (deadline is None or deadline > limit):
+        message = "must be less than or equal to previous value"
+        found.append(bad_value("spec.activeDeadlineSeconds", deadline, message))
+    _check_tolerations(spec.get("tolerations", []), before.get("tolerations", []), found)
+    free = ("activeDeadlineSeconds", "tolerations", "schedulingGates")
+    if _without(spec, free) != _without(before, free):
+        found.append(forbidden_value("spec", f"pod updates may not change fields other than {_POD_FIELDS}"))
+
+
+def _check_tolerations(tolerations: list[Raw], known: list[Raw], found: Found) -> None:
+    kept = [_without(toleration, ("tolerationSeconds",)) for toleration in tolerations]
+    if not all(_without(toleration, ("tolerationSeconds",)) in kept for toleration in known):
+        message = "existing toleration can not be modified except its tolerationSeconds"
+        found.append(forbidden_value("spec.tolerations", message))
+
+
+def _without(value: Raw, fields: Container[str]) -> Raw:
+    return {key: item for key, item in value.items() if key not in fields}
+
+
+def _claim(new: Raw, old: Raw, found: Found) -> None:
+    spec, before = clone(new["spec"]), old["spec"]
+    if "volumeName" not in before:
+        spec.pop("volumeName", None)
+    if "storageClassName" not in before:
+        spec.pop("storageClassName", None)
+    is_bound = old.get("status", {}).get("phase") == "Bound"
+    storage, known = (part["resources"].get("requests", {}).get("storage", "0") for part in (spec, before))
+    if is_bound:
+        spec["resources"]["requests"] = before["resources"].get("requests", {})
+    if spec != before:
+        message = (
+            "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims"
+        )
+        found.append(forbidden_value("spec", message))
+    given = old.get("status", {}).get("capacity", {}).get("storage", "0")
+    if quantities.value(storage) < quantities.value(known) and quantities.value(storage) <= quantities.value(given):
+        message = "field can not be less than status.capacity"
+        found.append(forbidden_value("spec.resources.requests.storage", message))
+
+
+def _priority(new: Raw, old: Raw, found: Found) -> None:
+    if new["value"] != old["value"]:
+        found.append(forbidden_value("value", "may not be changed in an update."))
+
+
+def _service(new: Raw, old: Raw, found: Found) -> None:
+    spec, before = new["spec"], old["spec"]
+    if "ExternalName" in (spec["type"], before["type"]):
+        return
+    if spec["type"] == before["type"] == "LoadBalancer" and spec.get("loadBalancerClass") != before.get(
+        "loadBalancerClass"
+    ):
+        found.append(bad_value("spec.loadBalancerClass", spec.get("loadBalancerClass"), "may not change once set"))
+    address = spec.get("clusterIPs", [None])[0]
+    if before.get("clusterIPs", [address])[0] != address:
+        found.append(bad_value("spec.clusterIPs[0]", spec.get("clusterIPs"), "may not change once set"))
+
+
+def _node(new: Raw, old: Raw, found: Found) -> None:
+    before, now = old["spec"].get("providerID"), new["spec"].get("providerID")
+    if before and before != now:
+        found.append(bad_value("spec.providerID", now, f"field cannot be {'modified' if now else 'cleared'} once set"))
+
+
+def _volume(new: Raw, old: Raw, found: Found) -> None:
+    if new["spec"]["volumeMode"] != old["spec"]["volumeMode"]:
+        found.append(bad_value("volumeMode", new["spec"]["volumeMode"], _IMMUTABLE))
+    if _without(new["spec"], VOLUME_FIELDS) != _without(old["spec"], VOLUME_FIELDS):
+        message = "spec.persistentvolumesource is immutable after creation"
+        found.append(forbidden_value("spec.persistentvolumesource", message))
+
+
+_CHECKS: Mapping[str, Callable[[Raw, Raw, Found], None]] = {
+    "ConfigMap": _fixed_data,
+    "Job": _job,
+    "Node": _node,
+    "PersistentVolume": _volume,
+    "PersistentVolumeClaim": _claim,
+    "Pod": _pod,
+    "PriorityClass": _priority,
+    "Secret": _fixed_data,
+    "Service": _service,
+}

@@ -1,0 +1,120 @@
+"""
+The rules of `metadata`: what of a client's is taken, what is the server's own, what may change.
+
+Takes decoded JSON of any shape from clients; gives a clean dict, causes, or an `ApiError`. Never makes a version, a UID
+or a time: it only keeps clients from doing that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from opkit._apiserver import errors
+from opkit._apiserver.admission import names
+from opkit._apiserver.builtins import decoding
+from opkit._apiserver.errors import Cause, Unreadable, bad_value, forbidden_value, required
+from opkit._apiserver.kinds.kind import Kind
+from opkit._apiserver.schemas.schema import identity_causes
+from opkit._apiserver.schemas.structure import Place
+from opkit._core.api.body import Raw
+from opkit._core.api.names import segment_problems, word_problems
+
+_TYPE = "meta.v1.ObjectMeta"
+
+SYSTEM_FIELDS = (
+    "uid",
+    "creationTimestamp",
+    "generation",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+    "resourceVersion",
+)
+"""What is the server's own. On an update it is put back whatever the client says."""
+
+
+def clean(body: Raw, unknown: list[str]) -> Raw:
+    """
+    A new metadata with the known fields only; empty and null ones are left out.
+
+    The paths of unknown fields are added to `unknown`. Raises `Unreadable` for fields of a wrong type.
+    """
+    return _read(body.get("metadata"), "metadata", unknown)
+
+
+def clean_embedded(owner: Raw, path: str, unknown: list[str]) -> Raw:
+    """The same for an object inside of another, which is at this path."""
+    try:
+        return _read(owner["metadata"], f"{path}.metadata", unknown)
+    except Unreadable as problem:
+        shown = errors.show(owner["metadata"])
+        raise Unreadable(f"{path}.metadata: Invalid value: {shown}: {problem}") from None
+
+
+def _read(meta: Any, path: str, unknown: list[str]) -> Raw:
+    if meta is None:
+        return {}
+    found: list[str] = []
+    made = decoding.decode(_TYPE, meta, found)
+    unknown += [f"{path}.{field}" for field in found]
+    return made
+
+
+def embedded_causes(places: Iterable[Place]) -> Iterator[Cause]:
+    """All that is wrong with the identities of objects inside of another. They need not exist anywhere."""
+    for place in places:
+        path, value, _ = place
+        yield from identity_causes(place)
+        meta = value.get("metadata") or {}
+        found = [bad_value("metadata.name", meta["name"], text) for text in segment_problems(meta.get("name") or "")]
+        if space := meta.get("namespace"):
+            found += [bad_value("metadata.namespace", space, text) for text in word_problems(space)]
+        found += names.label_causes(meta.get("labels") or {})
+        found += names.annotation_causes(meta.get("annotations") or {})
+        found += names.finalizer_causes(meta.get("finalizers") or (), is_builtin=False)
+        found += names.owner_causes(meta.get("ownerReferences") or ())
+        yield from (Cause(cause.reason, f"{path}.{cause.field}", cause.message) for cause in found)
+
+
+def causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
+    """All that is wrong with clean metadata."""
+    name = meta.get("name")
+    if not name:
+        yield required("metadata.name", "name or generateName is required")
+    else:
+        for problem in names.name_problems(kind.group, kind.plural, name):
+            yield bad_value("metadata.name", name, problem)
+    yield from names.label_causes(meta.get("labels") or {})
+    yield from names.annotation_causes(meta.get("annotations") or {})
+    yield from names.finalizer_causes(meta.get("finalizers") or (), kind.is_builtin)
+    yield from names.owner_causes(meta.get("ownerReferences") or ())
+
+
+def change_causes(old: Raw, new: Raw) -> Iterator[Cause]:
+    """All that may not change between two clean metadata, the new one still as the client sent it."""
+    # Other fields of the server's own are put back without a word, as clients send whole objects that they have read.
+    for field in ("uid", "deletionTimestamp", "deletionGracePeriodSeconds"):
+        if field in new and new[field] != old.get(field):
+            yield bad_value(f"metadata.{field}", new[field], "field is immutable")
+    if old.get("deletionTimestamp"):
+        added = [name for name in new.get("finalizers") or () if name not in (old.get("finalizers") or ())]
+        if added:
+            yield forbidden_value(
+                "metadata.finalizers",
+                "no new finalizers can be added if the object is being deleted, found new finalizers "
+                f"{errors.show(added)}",
+            )
+
+
+def restore(old: Raw, new: Raw) -> None:
+    """Put the server's own fields back into new metadata."""
+    for field in SYSTEM_FIELDS:
+        if field in old:
+            new[field] = old[field]
+        else:
+            new.pop(field, None)
+    new["name"] = old["name"]
+    if "namespace" in old:
+        new["namespace"] = old["namespace"]
+    else:
+        new.pop("namespace", None)

@@ -1,0 +1,78 @@
+"""
+The rules of names, labels, annotations, finalizers and owners.
+
+Takes values whose types are checked; gives what is wrong with them. Never changes them, and never looks anything up: an
+owner need not exist.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from opkit._apiserver.errors import Cause, bad_value, required, too_long
+from opkit._core.api.names import domain_problems, key_problems, segment_problems, value_problems, word_problems
+
+ANNOTATIONS_LIMIT = 256 * 1024
+
+_LABEL_NAMED = frozenset({"namespaces", "services"})
+_PATH_NAMED_GROUP = "rbac.authorization.k8s.io"
+
+_STANDARD_FINALIZERS = frozenset({"kubernetes", "orphan", "foregroundDeletion"})
+
+
+def name_problems(group: str, plural: str, name: str) -> list[str]:
+    """What is wrong with this as the name of an object of this resource; nothing for a good one."""
+    # Roles may be called system:admin and the like: they only have to fit into a path.
+    if group == _PATH_NAMED_GROUP:
+        return segment_problems(name)
+    return word_problems(name) if plural in _LABEL_NAMED and not group else domain_problems(name)
+
+
+def label_causes(labels: Mapping[str, str]) -> Iterator[Cause]:
+    for key, value in labels.items():
+        yield from (bad_value("metadata.labels", key, problem) for problem in key_problems(key))
+        yield from (bad_value("metadata.labels", value, problem) for problem in value_problems(value))
+
+
+def annotation_causes(annotations: Mapping[str, str]) -> Iterator[Cause]:
+    size = 0
+    for key, value in annotations.items():
+        size += len(key) + len(value)
+        # Capital letters in the domain, which labels may not have, are let through by a real server.
+        yield from (bad_value("metadata.annotations", key, problem) for problem in key_problems(key.lower()))
+    if size > ANNOTATIONS_LIMIT:
+        yield too_long("metadata.annotations", ANNOTATIONS_LIMIT)
+
+
+def finalizer_causes(finalizers: Sequence[str], is_builtin: bool) -> Iterator[Cause]:
+    for index, name in enumerate(finalizers):
+        if problems := key_problems(name):
+            yield from (bad_value("metadata.finalizers", name, problem) for problem in problems)
+        elif is_builtin and "/" not in name and name not in _STANDARD_FINALIZERS:
+            yield bad_value(
+                f"metadata.finalizers[{index}]",
+                name,
+                "name is neither a standard finalizer name nor is it fully qualified",
+            )
+
+
+def finalizer_warnings(new: Sequence[str], old: Sequence[str] = ()) -> Iterator[str]:
+    """What a server says of new finalizers of a custom resource that may mean something else to others."""
+    for name in sorted(set(new) - set(old) - _STANDARD_FINALIZERS):
+        if "/" not in name:
+            path = " including a path (/)" if "." in name else ""
+            yield (
+                f'metadata.finalizers: "{name}": prefer a domain-qualified finalizer name{path} to avoid accidental'
+                " conflicts with other finalizer writers"
+            )
+
+
+def owner_causes(owners: Sequence[Mapping[str, Any]]) -> Iterator[Cause]:
+    path = "metadata.ownerReferences"
+    for index, owner in enumerate(owners):
+        for field in ("apiVersion", "kind", "name", "uid"):
+            if not owner.get(field):
+                yield required(f"{path}[{index}].{field}", "must not be empty")
+    if sum(1 for owner in owners if owner.get("controller")) > 1:
+        yield bad_value(path, len(owners), "Only one reference can have Controller set to true")

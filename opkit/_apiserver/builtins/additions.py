@@ -1,0 +1,251 @@
+"""
+What a server adds to objects of built-in kinds beyond defaults: addresses, ports, labels, statuses.
+
+Takes a body with its metadata, and the old one on an update; completes it in place. The same object always gets the
+same addresses: they are derived from its UID. Never looks at other objects, so in rare cases two Services get the same
+one.
+"""
+
+from __future__ import annotations
+
+import base64
+import zlib
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from opkit._apiserver.builtins.defaults import is_external
+from opkit._core.api import quantities
+from opkit._core.api.body import Raw
+
+# The usual ranges of a cluster: 10.96.0.0/12 without its ends, and the ports that nodes keep for Services.
+_FIRST_ADDRESS, _ADDRESSES = (10 << 24) + (96 << 16) + 256, (1 << 20) - 512
+_FIRST_PORT, _PORTS = 30000, 2768
+_ALLOCATED = ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
+
+_EVICTED_AFTER = 300
+_DATA_SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
+_TOLERATED = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
+
+
+def add(kind: str, body: Raw, old: Raw | None) -> None:
+    """Complete a body that is read, in place."""
+    if kind in _ADDITIONS:
+        _ADDITIONS[kind](body, old)
+
+
+def keep_what_v1_hides(spec: Raw, before: Raw) -> None:
+    """Version 1 of a HorizontalPodAutoscaler only shows its CPU metric. An update through it must not lose the rest."""
+    if "behavior" in before:
+        spec["behavior"] = before["behavior"]
+    others = [metric for metric in before["metrics"] if metric.get("resource", {}).get("name") != "cpu"]
+    spec["metrics"] = [*spec["metrics"], *others]
+
+
+def _from_uid(body: Raw, what: str, count: int) -> int:
+    return zlib.crc32(f"{body['metadata'].get('uid')} {what}".encode()) % count
+
+
+def _secret(body: Raw, old: Raw | None) -> None:
+    # `stringData` is write-only: it wins over `data`, and is never shown.
+    if texts := body.pop("stringData", None):
+        encoded = {key: base64.b64encode(text.encode("utf-8", "replace")).decode() for key, text in texts.items()}
+        body["data"] = {**body.get("data", {}), **encoded}
+
+
+def _namespace(body: Raw, old: Raw | None) -> None:
+    meta, spec = body["metadata"], body["spec"]
+    if name := meta.get("name"):
+        meta["labels"] = {**(meta.get("labels") or {}), "kubernetes.io/metadata.name": name}
+    if old is None:
+        # This finalizer keeps the namespace until it is empty.
+        spec["finalizers"] = list(dict.fromkeys([*spec.get("finalizers", ()), "kubernetes"]))
+    elif "finalizers" in old.get("spec", {}):
+        spec["finalizers"] = old["spec"]["finalizers"]  # only /finalize changes them
+    else:
+        spec.pop("finalizers", None)
+
+
+def _node(body: Raw, old: Raw | None) -> None:
+    # Until its kubelet says otherwise.
+    taint = {"key": _TOLERATED[0], "effect": "NoSchedule"}
+    if old is None and taint not in body["spec"].get("taints", ()):
+        body["spec"]["taints"] = [*body["spec"].get("taints", ()), taint]
+
+
+def _volume(body: Raw, old: Raw | None) -> None:
+    if old is None and "creationTimestamp" in body["metadata"]:
+        body["status"]["lastPhaseTransitionTime"] = body["metadata"]["creationTimestamp"]
+
+
+def _claim(body: Raw, old: Raw | None) -> None:
+    """Where a volume's first data comes from is said in two fields, an old one and its successor."""
+    spec, before = body["spec"], (old or {}).get("spec", {})
+    if (spec.get("dataSourceRef") or {}).get("namespace") and "dataSourceRef" not in before:
+        del spec["dataSourceRef"]  # data of other namespaces needs a feature that is off by default
+    source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
+    if reference is None and source is not None:
+        is_known = (source.get("apiGroup") or "", source["kind"]) in _DATA_SOURCES
+        if is_known or before.keys() & {"dataSource", "dataSourceRef"}:
+            spec["dataSourceRef"] = dict(source)
+        else:
+            del spec["dataSource"]  # the old field ignores other kinds
+    elif reference is not None and source is None and not reference.get("namespace"):
+        spec["dataSource"] = {key: value for key, value in reference.items() if key != "namespace"}
+
+
+def _pod(body: Raw, old: Raw | None) -> None:
+    spec, before = body["spec"], (old or {}).get("spec", {})
+    spec.setdefault("priority", before.get("priority", 0))
+    spec.setdefault("preemptionPolicy", before.get("preemptionPolicy", "PreemptLowerPriority"))
+    tolerations = spec.setdefault("tolerations", [])
+    for key in _TOLERATED:
+        if not any(_tolerates(toleration, key) for toleration in tolerations):
+            tolerations.append(
+                {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": _EVICTED_AFTER}
+            )
+    if old is None:
+        # It stays pending, as there is no scheduler and no kubelet.
+        containers = [*spec.get("initContainers", ()), *(spec["containers"] or ())]
+        body["status"] = {"phase": "Pending", "qosClass": _quality(containers)}
+
+
+def _tolerates(toleration: Raw, key: str) -> bool:
+    return bool(toleration.get("key", key) == key and toleration.get("effect", "NoExecute") == "NoExecute")
+
+
+def _quality(containers: Iterable[Raw]) -> str:
+    """The quality of service, which decides who is evicted first when a node runs out of resources."""
+    given = [(item["resources"].get("requests", {}), item["resources"].get("limits", {})) for item in containers]
+    names = ("cpu", "memory")
+    asked = {(name, quantities.value(part[name])) for pair in given for part in pair for name in names if name in part}
+    if not any(amount for _, amount in asked):
+        return "BestEffort"
+    is_guaranteed = all(
+        limits.get(name) and requests.get(name) == limits[name] for requests, limits in given for name in names
+    )
+    return "Guaranteed" if is_guaranteed else "Burstable"
+
+
+def _job(body: Raw, old: Raw | None) -> None:
+    meta, spec = body["metadata"], body["spec"]
+    if old is None and not spec["manualSelector"]:
+        uid, name = meta.get("uid", ""), meta.get("name", "")
+        template = spec["template"].setdefault("metadata", {})
+        marks = {"controller-uid": uid, "job-name": name}
+        template["labels"] = {
+            **template.get("labels", {}),
+            **marks,
+            **{f"batch.kubernetes.io/{key}": value for key, value in marks.items()},
+        }
+        selector = spec.setdefault("selector", {})
+        selector["matchLabels"] = {**selector.get("matchLabels", {}), "batch.kubernetes.io/controller-uid": uid}
+    _take_labels(meta, spec["template"])
+
+
+def _replication_controller(body: Raw, old: Raw | None) -> None:
+    _take_labels(body["metadata"], body["spec"].get("template") or {})
+
+
+def _take_labels(meta: Raw, template: Raw) -> None:
+    """These kinds take the labels of their Pods, unless they have labels of their own."""
+    if not meta.get("labels") and (labels := template.get("metadata", {}).get("labels")):
+        meta["labels"] = dict(labels)
+
+
+def _daemon_set(body: Raw, old: Raw | None) -> None:
+    name = "deprecated.daemonset.template.generation"
+    generation = "1"
+    if old is not None:
+        before = (old["metadata"].get("annotations") or {}).get(name, "1")
+        is_changed = old["spec"].get("template") != body["spec"]["template"]
+        generation = str(int(before) + 1) if is_changed and before.isdigit() else before
+    body["metadata"]["annotations"] = {**(body["metadata"].get("annotations") or {}), name: generation}
+
+
+def _service(body: Raw, old: Raw | None) -> None:
+    spec, before = body["spec"], (old or {}).get("spec", {})
+    if old is not None:
+        _drop_what_the_type_had(body, before)
+    if spec["type"] == "ExternalName":
+        for field in _ALLOCATED:
+            if spec.get(field) == before.get(field):
+                spec.pop(field, None)
+        if spec.get("internalTrafficPolicy") in ("Cluster", "Local"):
+            del spec["internalTrafficPolicy"]
+    else:
+        _give_addresses(body, before)
+    _give_ports(body, before)
+
+
+def _drop_what_the_type_had(body: Raw, before: Raw) -> None:
+    """A client that changes the type need not remove the fields that only the old type has."""
+    spec = body["spec"]
+    dropped = ["externalTrafficPolicy"] if is_external(before) and not is_external(spec) else []
+    if before["type"] == "LoadBalancer" != spec["type"]:
+        dropped += ["allocateLoadBalancerNodePorts", "loadBalancerClass"]
+        body["status"] = {**body.get("status", {}), "loadBalancer": {}}
+    for field in dropped:
+        if field in spec and spec[field] == before.get(field):
+            del spec[field]
+
+
+def _give_addresses(body: Raw, before: Raw) -> None:
+    spec = body["spec"]
+    if "clusterIP" not in spec and "clusterIPs" not in spec and before.get("type") != "ExternalName":
+        # A client that sends its own fields again need not know what was allocated.
+        spec.update({field: before[field] for field in _ALLOCATED if field in before and field not in spec})
+    if spec.get("clusterIP") and spec.get("clusterIPs") == before.get("clusterIPs"):
+        # A client that only knows the old field means both.
+        spec["clusterIPs"] = [spec["clusterIP"], *spec.get("clusterIPs", ())[1:]]
+    if spec.get("clusterIP") and spec.get("clusterIP") == before.get("clusterIP"):
+        spec.update({field: before[field] for field in _ALLOCATED if field in before and field not in spec})
+    if "clusterIPs" in spec:
+        spec.setdefault("clusterIP", spec["clusterIPs"][0])
+    elif "clusterIP" not in spec:
+        number = _FIRST_ADDRESS + _from_uid(body, "address", _ADDRESSES)
+        spec["clusterIP"] = ".".join(str(number >> shift & 255) for shift in (24, 16, 8, 0))
+    spec.setdefault("clusterIPs", [spec["clusterIP"]])
+    is_free = spec["clusterIP"] == "None" and not spec.get("selector")
+    spec.setdefault("ipFamilyPolicy", "RequireDualStack" if is_free else "SingleStack")
+    first = "IPv6" if ":" in spec["clusterIP"] else "IPv4"
+    second = "IPv4" if first == "IPv6" else "IPv6"
+    spec.setdefault("ipFamilies", [first, second] if is_free else [first])
+
+
+def _give_ports(body: Raw, before: Raw) -> None:
+    """Allocate ports on the nodes for the types that have them, and release those of a former type."""
+    spec = body["spec"]
+    has_ports = spec["type"] == "NodePort" or (
+        spec["type"] == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is not False
+    )
+    if spec["type"] == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local":
+        number = before.get("healthCheckNodePort") or _FIRST_PORT + _from_uid(body, "health", _PORTS)
+        spec.setdefault("healthCheckNodePort", number)
+    elif spec.get("healthCheckNodePort") == before.get("healthCheckNodePort"):
+        spec.pop("healthCheckNodePort", None)
+    known = {(port.get("port"), port.get("protocol")): port.get("nodePort") for port in before.get("ports") or ()}
+    taken = {port.get("nodePort") for port in spec.get("ports", ())}
+    for port in spec.get("ports", ()):
+        given = known.get((port["port"], port["protocol"]))
+        if has_ports and "nodePort" not in port:
+            number = given or _FIRST_PORT + _from_uid(body, f"{port['port']} {port['protocol']}", _PORTS)
+            while number in taken:
+                number = _FIRST_PORT + (number + 1 - _FIRST_PORT) % _PORTS
+            port["nodePort"] = number
+            taken.add(number)
+        elif not has_ports and spec["type"] != "LoadBalancer" and given and port.get("nodePort") == given:
+            del port["nodePort"]  # allocated for the former type
+
+
+_ADDITIONS: Mapping[str, Callable[[Raw, Any], None]] = {
+    "DaemonSet": _daemon_set,
+    "Job": _job,
+    "Namespace": _namespace,
+    "Node": _node,
+    "PersistentVolume": _volume,
+    "PersistentVolumeClaim": _claim,
+    "Pod": _pod,
+    "ReplicationController": _replication_controller,
+    "Secret": _secret,
+    "Service": _service,
+}

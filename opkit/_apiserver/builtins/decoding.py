@@ -1,0 +1,343 @@
+"""
+Bodies of built-in kinds, read as a server reads them: by their Go types.
+
+Takes decoded JSON and the name of a type; gives a new body in the form in which it is given back: only known fields,
+without nulls and without the empty values that the type leaves out, quantities and times in their one form, and with
+defaults. Notes the paths of unknown fields. Raises `Unreadable` for a value of a wrong type. Never judges what it
+reads.
+
+A reader is made for each type when it is first needed. It is a function of a value and the list of unknown paths.
+"""
+
+from __future__ import annotations
+
+import base64
+import functools
+import json
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from opkit._apiserver.builtins import defaults, scalars
+from opkit._apiserver.builtins.types import Field, Type, go_name, named
+from opkit._apiserver.errors import Unreadable
+from opkit._core.api import quantities
+from opkit._core.api.body import Raw, clone
+
+Reader = Callable[[Any, list[str]], Any]
+
+
+class _Mismatch(Unreadable):
+    """A value of a wrong JSON type. Each struct that it comes through adds the name of its field."""
+
+    def __init__(self, value: Any, go: str) -> None:
+        super().__init__()
+        self.path: list[str] = []
+        self.struct = ""
+        self._value, self._go = value, go
+
+    def __str__(self) -> str:
+        what = f"cannot unmarshal {_describe(self._value, self._go)} into Go"
+        if not self.path:
+            return f"json: {what} value of type {self._go}"
+        return f"json: {what} struct field {self.struct}.{'.'.join(reversed(self.path))} of type {self._go}"
+
+
+def _describe(value: Any, go: str) -> str:
+    if isinstance(value, bool):
+        return "bool"
+    if isinstance(value, (int, float)):
+        # Go shows the number only where the field is a number, too.
+        return f"number {value}" if go.startswith(("int", "float")) else "number"
+    return "string" if isinstance(value, str) else "array" if isinstance(value, list) else "object"
+
+
+def decode(type: str, value: Any, unknown: list[str]) -> Raw:
+    """Read a body as this type. The paths of fields that it does not have are added to `unknown`."""
+    made: Raw = _reader(type, go_name(type))(value, unknown)
+    return made
+
+
+@functools.cache
+def _reader(type: str, go: str) -> Reader:
+    """The reader of an expression of a type; `go` is the type's name in errors."""
+    if type.startswith("[]"):
+        return _list_reader(type[2:], _below(go, "[]", type[2:]), go)
+    if type.startswith("{}"):
+        return _map_reader(type[2:], _below(go, "map[string]", type[2:]), go)
+    if type in _OWN_FORMS:
+        return _OWN_FORMS[type]
+    if type in _LIMITS:
+        return _integer_reader(_LIMITS[type], go)
+    return _plain_reader(_PLAIN[type], go) if type in _PLAIN else _Struct(named(type), go).read
+
+
+def _below(go: str, start: str, type: str) -> str:
+    return go.removeprefix(start) if go.startswith(start) else go_name(type)
+
+
+def _zero(type: str) -> Any:
+    """What Go writes where no value was given."""
+    if type in _ZEROS:
+        return _ZEROS[type]
+    if type in _OWN_FORMS or type.startswith(("[]", "{}")):
+        return None
+    return _reader(type, go_name(type))({}, [])
+
+
+# Fields
+
+
+def _is_always_there(field: Field) -> bool:
+    """Whether a field is written even if it was not given. Go's `omitempty` does not leave out structs."""
+    is_struct = not field.pointer and (
+        field.type in _STRUCTS or "." in field.type.removeprefix("[]").removeprefix("{}")
+    )
+    is_container = field.type.startswith(("[]", "{}"))
+    return not field.omitzero and (not field.omitempty or (is_struct and not is_container))
+
+
+def _loses_empty(field: Field) -> bool:
+    """Whether an empty value is dropped, as if the field had not been given."""
+    return not field.pointer and (field.type.startswith(("[]", "{}")) or (field.type in _ZEROS and field.omitempty))
+
+
+def _labels(type: Type) -> Iterator[tuple[str, str]]:
+    """What fields of embedded types are called in errors: by the names of the type and of the field."""
+    for field in type.numbered.values():
+        if not field.name:
+            below = named(field.type)
+            for name, label in ({name: name for name in below.fields} | dict(_labels(below))).items():
+                yield name, f"{field.type.rpartition('.')[2]}.{label}"
+
+
+_Field = tuple[type | None, bool, Reader]
+"""The class of values that are taken as they are, whether empty ones are dropped, and the reader of all others."""
+
+
+class _Struct:
+    """The reader of a type with fields."""
+
+    __slots__ = ("_always", "_defaults", "_fields", "_fill", "_go", "_labels", "_name", "_type")
+
+    def __init__(self, type: Type, go: str) -> None:
+        self._type, self._go = type, go
+        self._name = type.name.rpartition(".")[2]
+        self._labels = dict(_labels(type))
+        # The readers of fields are made when they are first needed: a type may hold itself.
+        self._fields: dict[str, _Field] = {}
+        fields = type.fields.values()
+        self._always = [
+            (field.name, "" if field.pointer else field.type) for field in fields if _is_always_there(field)
+        ]
+        known = {field.name: field.default for field in fields if field.default is not None}
+        self._defaults = [*(known | defaults.values.get(type.name, {})).items()]
+        self._fill = defaults.fillers.get(type.name)
+
+    def _field(self, name: str) -> _Field | None:
+        field = self._type.fields.get(name)
+        if field is None:
+            return None
+        if field.off:
+            self._fields[name] = _DROPPED
+            return _DROPPED
+        plain = _PLAIN.get(field.type)
+        made = self._fields[name] = (plain, _loses_empty(field), _reader(field.type, field.go))
+        return made
+
+    def read(self, value: Any, unknown: list[str]) -> Raw:
+        if type(value) is not dict:
+            raise _Mismatch(value, self._go)
+        fields = self._fields
+        made: Raw = {}
+        for name, item in value.items():
+            field = fields.get(name) or self._field(name)
+            if field is None:
+                unknown.append(name)
+            elif item is not None:
+                plain, loses_empty, reader = field
+                if type(item) is not plain:
+                    item = self._read_field(name, item, reader, unknown)
+                if item or not loses_empty:
+                    made[name] = item
+        for name, default in self._defaults:
+            if name not in made:
+                made[name] = clone(default) if default.__class__ is dict else default
+        for name, kind in self._always:
+            if name not in made:
+                made[name] = _zero(kind) if kind else None
+        if self._fill is not None:
+            self._fill(made)
+        return made
+
+    def _read_field(self, name: str, item: Any, reader: Reader, unknown: list[str]) -> Any:
+        known = len(unknown)
+        try:
+            item = reader(item, unknown)
+        except _Mismatch as mismatch:
+            mismatch.path.append(self._labels.get(name, name))
+            mismatch.struct = mismatch.struct or self._name
+            raise
+        if len(unknown) != known:
+            _prefix(unknown, known, name)
+        return item
+
+
+def _read_nothing(value: Any, unknown: list[str]) -> str:
+    return ""
+
+
+_DROPPED: _Field = (None, True, _read_nothing)
+
+
+def _prefix(unknown: list[str], start: int, name: str) -> None:
+    """Put a name before the paths that were found below it."""
+    for index in range(start, len(unknown)):
+        path = unknown[index]
+        unknown[index] = name + path if path.startswith("[") else f"{name}.{path}"
+
+
+# Containers and values
+
+
+def _list_reader(type: str, below: str, go: str) -> Reader:
+    reader = _reader(type, below)
+
+    def read(value: Any, unknown: list[str]) -> Any:
+        if value.__class__ is not list:
+            raise _Mismatch(value, go)
+        made = []
+        for index, item in enumerate(value):
+            known = len(unknown)
+            made.append(_zero(type) if item is None else reader(item, unknown))
+            if len(unknown) != known:
+                _prefix(unknown, known, f"[{index}]")
+        return made
+
+    return read
+
+
+def _map_reader(type: str, below: str, go: str) -> Reader:
+    # The only quantities in maps are those of resources.
+    reader = _read_resource if type == "Quantity" else _reader(type, below)
+
+    def read(value: Any, unknown: list[str]) -> Any:
+        if value.__class__ is not dict:
+            raise _Mismatch(value, go)
+        made = {}
+        for key, item in value.items():
+            known = len(unknown)
+            made[key] = _zero(type) if item is None else reader(item, unknown)
+            if len(unknown) != known:
+                _prefix(unknown, known, key)
+        return made
+
+    return read
+
+
+def _plain_reader(plain: type, go: str) -> Reader:
+    def read(value: Any, unknown: list[str]) -> Any:
+        if value.__class__ is plain or (plain is float and value.__class__ is int):
+            return value
+        raise _Mismatch(value, go)
+
+    return read
+
+
+def _integer_reader(limit: int, go: str) -> Reader:
+    def read(value: Any, unknown: list[str]) -> Any:
+        if value.__class__ is int and -limit <= value < limit:
+            return value
+        raise _Mismatch(value, go)
+
+    return read
+
+
+def _text_reader(convert: Callable[[str], str], go: str = "string") -> Reader:
+    """The reader of a text that has a form."""
+
+    def read(value: Any, unknown: list[str]) -> str:
+        if value.__class__ is not str:
+            raise _Mismatch(value, go)
+        try:
+            return convert(value)
+        except ValueError as error:
+            raise Unreadable(str(error)) from None
+
+    return read
+
+
+def _quantity_reader(is_resource: bool) -> Reader:
+    """Quantities may be numbers, too."""
+    read_text = _text_reader(functools.partial(quantities.canonical, is_resource=is_resource))
+
+    def read(value: Any, unknown: list[str]) -> Any:
+        return read_text(value.strip() if value.__class__ is str else json.dumps(value), unknown)
+
+    return read
+
+
+_read_resource = _quantity_reader(is_resource=True)
+
+
+_read_int32 = _integer_reader(1 << 31, "int32")
+_read_base64 = _text_reader(scalars.encoded, "[]uint8")
+
+
+def _read_int_or_string(value: Any, unknown: list[str]) -> Any:
+    return value if value.__class__ is str else _read_int32(value, unknown)
+
+
+def _read_bytes(value: Any, unknown: list[str]) -> Any:
+    if value.__class__ is list and all(item.__class__ is int and 0 <= item < 256 for item in value):
+        return base64.b64encode(bytes(value)).decode()
+    return _read_base64(value, unknown)
+
+
+def _read_anything(value: Any, unknown: list[str]) -> Any:
+    return value
+
+
+def _read_schema(value: Any, unknown: list[str]) -> Any:
+    """A schema, or a list of schemas or of texts. Unknown fields in it are dropped without a warning."""
+    if value.__class__ is dict:
+        return decode("apiextensions.v1.JSONSchemaProps", value, [])
+    if value.__class__ is list:
+        return [_read_schema(item, unknown) for item in value] or None
+    return value if value.__class__ is str else None
+
+
+def _read_schema_or_bool(value: Any, unknown: list[str]) -> Any:
+    if value.__class__ is bool:
+        return value
+    if value.__class__ is not dict:
+        raise Unreadable("boolean or JSON schema expected")
+    return _read_schema(value, unknown)
+
+
+_PLAIN: dict[str, type] = {"string": str, "bool": bool, "float64": float}
+_LIMITS = {"int32": 1 << 31, "int64": 1 << 63}
+_ZEROS: dict[str, Any] = {
+    "string": "",
+    "bool": False,
+    "int32": 0,
+    "int64": 0,
+    "float64": 0,
+    "bytes": "",
+    "IntOrString": 0,
+    "Quantity": "0",
+}
+_STRUCTS = frozenset({"Time", "MicroTime", "IntOrString", "Quantity", "RawExtension"})
+_OWN_FORMS: dict[str, Reader] = {
+    "Quantity": _quantity_reader(is_resource=False),
+    "IntOrString": _read_int_or_string,
+    "Time": _text_reader(scalars.time),
+    "MicroTime": _text_reader(scalars.micro_time),
+    "bytes": _read_bytes,
+    "RawExtension": _read_anything,
+    "FieldsV1": _read_anything,
+    "JSON": _read_anything,
+    "JSONSchemaPropsOrBool": _read_schema_or_bool,
+    "JSONSchemaPropsOrArray": _read_schema,
+    "JSONSchemaPropsOrStringArray": _read_schema,
+}
+"""Types whose JSON has a form of its own."""

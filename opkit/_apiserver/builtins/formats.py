@@ -1,0 +1,247 @@
+"""
+What texts and numbers have to look like: names of many sorts, ports, percentages, addresses.
+
+Each function takes a value and gives what is wrong with it, in the words of a real server: mostly nothing, sometimes
+more than one thing. Never knows the field.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from opkit._core.api import quantities
+from opkit._core.api.names import DOMAIN, domain_problems, key_problems, pattern_problem, value_problems, word_problems
+from opkit._core.api.selector import is_label_key, is_label_value
+
+Problems = Iterable[str]
+Format = Callable[[Any], Problems]
+
+
+def _text(pattern: str, words: str, limit: int = 0, examples: tuple[str, ...] = ()) -> Format:
+    """A format that consists of a pattern and a maximum length. The pattern is shown if there are examples."""
+    matches = re.compile(pattern, re.ASCII).fullmatch
+    complaint = pattern_problem(pattern, words, examples) if examples else words
+
+    def problems(value: Any) -> Problems:
+        found = []
+        if limit and len(value) > limit:
+            found.append(f"must be no more than {limit} characters")
+        if matches(value) is None:
+            found.append(complaint)
+        return found
+
+    return problems
+
+
+wildcard_name = _text(
+    rf"\*\.{DOMAIN}",
+    "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of"
+    " lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character",
+    253,
+    ("*.example.com",),
+)
+percentage = _text(
+    "[0-9]+%", "a valid percent string must be a numeric string followed by an ending '%'", examples=("1%", "93%")
+)
+header_name = _text(
+    "[-A-Za-z0-9]+",
+    "a valid HTTP header must consist of alphanumeric characters or '-'",
+    examples=("X-Header-Name",),
+)
+variable_name = _text(
+    "[ -<>-~]+", "a valid environment variable name must consist only of printable ASCII characters other than '='"
+)
+_config_key = _text(
+    r"[-._a-zA-Z0-9]+",
+    "a valid config key must consist of alphanumeric characters, '-', '_' or '.'",
+    253,
+    ("key.name", "KEY_NAME", "key-name"),
+)
+
+
+def config_key(value: str) -> Problems:
+    yield from _config_key(value)
+    if value in (".", ".."):
+        yield f"must not be '{value}'"
+    elif value.startswith(".."):
+        yield "must not start with '..'"
+
+
+def port_name(value: str) -> Problems:
+    if len(value) > 15:
+        yield "must be no more than 15 characters"
+    if not re.fullmatch("[-a-z0-9]+", value):
+        yield "must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)"
+    if not re.search("[a-z]", value):
+        yield "must contain at least one letter (a-z)"
+    if "--" in value:
+        yield "must not contain consecutive hyphens"
+    if value.startswith("-") or value.endswith("-"):
+        yield "must not begin or end with a hyphen"
+
+
+def between(low: int, high: int) -> Format:
+    """A number from `low` to `high`, both included."""
+    words = (f"must be between {low} and {high}, inclusive",)
+    return lambda value: () if low <= value <= high else words
+
+
+def not_negative(value: int) -> Problems:
+    return () if value >= 0 else ("must be greater than or equal to 0",)
+
+
+def not_negative_quantity(value: str) -> Problems:
+    return () if quantities.value(value) >= 0 else ("must be greater than or equal to 0",)
+
+
+def positive(value: int) -> Problems:
+    return () if value > 0 else ("must be greater than 0",)
+
+
+port_number = between(1, 65535)
+user = between(0, (1 << 31) - 1)
+_MODE_WORDS = ("must be a number between 0 and 0777 (octal), both inclusive",)
+
+
+def mode(value: int) -> Problems:
+    return () if 0 <= value <= 0o777 else _MODE_WORDS
+
+
+def port(value: int | str) -> Problems:
+    """By number or by name."""
+    return port_number(value) if isinstance(value, int) else port_name(value)
+
+
+def amount(value: int | str) -> Problems:
+    """A number or a percentage of something."""
+    return not_negative(value) if isinstance(value, int) else percentage(value)
+
+
+def address(value: str) -> Problems:
+    try:
+        ipaddress.ip_address(value)
+    except ValueError:
+        return ("must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)",)
+    return ()
+
+
+def network(value: str) -> Problems:
+    try:
+        ipaddress.ip_network(value, strict=False)
+    except ValueError:
+        return ("must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)",)
+    return () if "/" in value else ("must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)",)
+
+
+def absolute_path(value: str) -> Problems:
+    return () if value.startswith("/") else ("must be an absolute path",)
+
+
+def inner_path(value: str) -> Problems:
+    """A path below a folder."""
+    if value.startswith("/"):
+        yield "must be a relative path"
+    if ".." in value.split("/"):
+        yield "must not contain '..'"
+
+
+def file_path(value: str) -> Problems:
+    """A path in a volume, where names that start with two dots are the kubelet's own."""
+    yield from inner_path(value)
+    if value.startswith("..") and not value.startswith("../"):
+        yield "must not start with '..'"
+
+
+def path_without_steps_back(value: str) -> Problems:
+    return ("must not contain '..'",) if ".." in value.split("/") else ()
+
+
+def optional_label(value: str) -> Problems:
+    """A DNS label, or nothing."""
+    return word_problems(value) if value else ()
+
+
+def class_name(value: str) -> Problems:
+    """The name of a class, or the empty text, which means that there is none."""
+    return domain_problems(value) if value else ()
+
+
+def host(value: str) -> Problems:
+    """The name of a host, or a wildcard."""
+    return wildcard_name(value) if "*" in value else domain_problems(value)
+
+
+def provisioner(value: str) -> Problems:
+    return key_problems(value.lower())
+
+
+kernel_parameter = _text(
+    r"([a-z0-9]([-_a-z0-9]*[a-z0-9])?[./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?",
+    "must have at most 253 characters and be a name of a kernel parameter",
+    253,
+)
+indexes = _text(r"\d+(-\d+)?(,\d+(-\d+)?)*", "error parsing succeededIndexes: these are no numbers and ranges")
+
+
+def search_domain(value: str) -> Problems:
+    """A domain in which names are looked up. Unlike others, it may have underscores."""
+    return () if value == "." else domain_problems(value.removesuffix(".").replace("_", "-"))
+
+
+def domain_path(value: str) -> Problems:
+    domain, slash, path = value.partition("/")
+    is_good = slash and path and not list(domain_problems(domain))
+    return () if is_good else ('must be a domain-prefixed path (such as "acme.io/foo")',)
+
+
+_MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+_DAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
+_CRON = ((0, 59, ()), (0, 23, ()), (1, 31, ()), (1, 12, _MONTHS), (0, 6, _DAYS))
+_NAMED = ("@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly")
+
+
+def schedule(value: str) -> Problems:
+    """A schedule as cron has them: five fields, or a name."""
+    if "TZ" in value:
+        return ("cannot use TZ or CRON_TZ in schedule, use timeZone field instead",)
+    if value.startswith("@"):
+        return () if value in _NAMED or value.startswith("@every ") else (f"unrecognized descriptor: {value}",)
+    parts = value.split()
+    if len(parts) != 5:
+        return (f"expected exactly 5 fields, found {len(parts)}: [{' '.join(parts)}]",)
+    for part, (low, high, names) in zip(parts, _CRON, strict=True):
+        if not all(_is_in(item, low, high, names) for item in part.split(",")):
+            return (f"failed to parse the field {part}",)
+    return ()
+
+
+def _is_in(item: str, low: int, high: int, names: tuple[str, ...]) -> bool:
+    """Whether an item of a cron field is `*`, a number or a range within bounds, with or without a step."""
+    span, slash, step = item.partition("/")
+    if slash and not (step.isdigit() and int(step)):
+        return False
+    if span in ("*", "?"):
+        return True
+    ends = [str(names.index(end.lower()) + low) if end.lower() in names else end for end in span.split("-")]
+    return (
+        len(ends) <= 2
+        and all(end.isdigit() and low <= int(end) <= high for end in ends)
+        and int(ends[0]) <= int(ends[-1])
+    )
+
+
+def time_zone(value: str) -> Problems:
+    """Only its form is checked, because the list of time zones depends on the machine."""
+    is_name = re.fullmatch(r"[A-Z][\w+-]*(/[A-Z][\w+-]*)*", value, re.ASCII) and value != "Local"
+    return () if is_name else (f"unknown time zone {value}",)
+
+
+def labels(value: Mapping[str, str]) -> Iterable[tuple[str, str]]:
+    """Keys and values of labels that are wrong, each with what is wrong."""
+    for key, text in value.items():
+        if not (is_label_key(key) and is_label_value(text)):
+            yield from ((key, problem) for problem in key_problems(key))
+            yield from ((text, problem) for problem in value_problems(text))

@@ -1,0 +1,337 @@
+"""
+`opkit._core.api.protocol.Cluster` right over the store: no sockets, no time of its own.
+
+Works on any event loop; all that it asks of one are futures and timers, so a loop with virtual time makes it
+deterministic. Requests are answered at once unless a fault delays them. Bodies are serialized as by the HTTP client.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import builtins
+import contextlib
+import dataclasses
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from typing import Any, TypeVar
+
+from opkit._apiserver import errors, topology
+from opkit._apiserver.faults import Fault, FaultPlan, Stream
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.storage.records import Record
+from opkit._apiserver.storage.watchers import Selection, Watcher
+from opkit._apiserver.store import Store
+from opkit._apiserver.wakeup import Wakeup
+from opkit._apiserver.writes import payloads
+from opkit._apiserver.writes.options import DeleteOptions, Options
+from opkit._core.api.body import Raw, serialize
+from opkit._core.api.protocol import Batch, EventType, Mark, PatchType, Propagation, Topology, WatchEvent, WatchScope
+from opkit._core.api.resolution import resolution_error
+from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.secret_errors import redact_error
+from opkit._core.api.selector import FieldSelector, LabelSelector
+from opkit.errors import ApiError
+
+_T = TypeVar("_T")
+
+_MANAGER = "opkit"
+"""The field manager of writes that name none."""
+
+
+class SimulatedCluster:
+    """
+    The store as a cluster.
+
+    `faults` is asked before each request; `chunk_size` is the number of objects in a batch of a list; a bookmark comes
+    every `bookmark_interval` seconds (`None`: never). With `drops_nulls`, an apply accepts the empty keys of a manifest
+    file, as `kubectl apply` does.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        *,
+        faults: FaultPlan | None = None,
+        chunk_size: int = 500,
+        bookmark_interval: float | None = 60.0,
+        drops_nulls: bool = False,
+    ) -> None:
+        self.store = store
+        self.faults = faults or FaultPlan()
+        self.faults.expire = store.compact
+        self._chunk_size = chunk_size
+        self._drops_nulls = drops_nulls
+        self._bookmark_interval = bookmark_interval
+
+    async def resolve(self, selector: ResourceSelector) -> Resource:
+        found = selector.select(topology.resources(self.store))
+        if len(found) == 1:
+            return found[0]
+        raise resolution_error(selector, topology.resources(self.store))
+
+    async def get(self, resource: Resource, name: str, namespace: str | None = None) -> Raw:
+        def request(endpoint: Endpoint) -> Raw:
+            return endpoint.decode(self.store.get(endpoint, name, namespace))
+
+        return await self._request("get", resource, None, request)
+
+    async def list(
+        self,
+        resource: Resource,
+        namespace: str | None = None,
+        label_selector: str | None = None,
+        field_selector: str | None = None,
+    ) -> builtins.list[Raw]:
+        selection = _selection(namespace, label_selector, field_selector)
+
+        def request(endpoint: Endpoint) -> builtins.list[Raw]:
+            return [endpoint.decode(record) for record in self.store.list(endpoint, selection).records]
+
+        return await self._request("list", resource, None, request)
+
+    async def create(
+        self,
+        resource: Resource,
+        body: Raw,
+        namespace: str | None = None,
+        *,
+        manager: str | None = None,
+        dry_run: bool = False,
+        name: str | None = None,
+        subresource: str | None = None,
+    ) -> Raw:
+        def request(endpoint: Endpoint, sent: Raw) -> Raw:
+            options = dataclasses.replace(_options(manager, subresource), dry_run=dry_run)
+            if subresource:
+                return self.store.create_subresource(endpoint, name or "", namespace, sent, options)
+            return endpoint.decode(self.store.create(endpoint, _typed(endpoint, sent), namespace, options))
+
+        return await self._write("create", resource, subresource, request, body)
+
+    async def apply(
+        self,
+        resource: Resource,
+        name: str,
+        namespace: str | None,
+        body: Raw,
+        *,
+        manager: str,
+        force: bool = False,
+    ) -> Raw:
+        def request(endpoint: Endpoint, sent: Raw) -> Raw:
+            options = Options(manager=manager, force=force, drops_nulls=self._drops_nulls)
+            record, _ = self.store.apply(endpoint, name, namespace, _typed(endpoint, sent), options)
+            return endpoint.decode(record)
+
+        return await self._write("apply", resource, None, request, body)
+
+    async def patch(
+        self,
+        resource: Resource,
+        name: str,
+        namespace: str | None,
+        patch: Raw | Sequence[Raw],
+        *,
+        type: PatchType = "merge",
+        subresource: str | None = None,
+        manager: str | None = None,
+    ) -> Raw:
+        def request(endpoint: Endpoint, sent: Any) -> Raw:
+            options = _options(manager, subresource)
+            place = namespace if resource.namespaced else None  # as in a path
+            return endpoint.decode(self.store.patch(endpoint, name, place, sent, type, options))
+
+        return await self._write("patch", resource, subresource, request, patch)
+
+    async def replace(
+        self,
+        resource: Resource,
+        name: str,
+        namespace: str | None,
+        body: Raw,
+        *,
+        manager: str | None = None,
+    ) -> Raw:
+        def request(endpoint: Endpoint, sent: Raw) -> Raw:
+            given = _typed(endpoint, sent)
+            return endpoint.decode(self.store.replace(endpoint, name, namespace, given, _options(manager)))
+
+        return await self._write("update", resource, None, request, body)
+
+    async def delete(
+        self,
+        resource: Resource,
+        name: str,
+        namespace: str | None = None,
+        *,
+        uid: str | None = None,
+        propagation: Propagation = "background",
+    ) -> Raw:
+        """Gives the object as it was left; one that is gone at once has no `deletionTimestamp`."""
+        options = DeleteOptions(uid=uid, propagation=propagation.capitalize())
+
+        def request(endpoint: Endpoint) -> Raw:
+            return endpoint.decode(self.store.delete(endpoint, name, namespace, options).record)
+
+        return await self._request("delete", resource, None, request)
+
+    async def watch(
+        self, scope: WatchScope, *, since: str | None = None, cached: bool = False, patience: float | None = None
+    ) -> AsyncGenerator[Batch, None]:
+        selection = _selection(scope.namespace, scope.label_selector, scope.field_selector)
+        if scope.shards is not None:
+            selection = dataclasses.replace(selection, shards=self.store.shards(scope.shards))
+        if since is None:
+            page = await self._request("list", scope.resource, None, lambda _: self.store.list(_, selection))
+            endpoint = self._endpoint(scope.resource)
+            yield Mark.BEGIN_LIST
+            for start in range(0, len(page.records), self._chunk_size):
+                chunk = page.records[start : start + self._chunk_size]
+                yield [(EventType.LISTED, endpoint.decode(record)) for record in chunk]
+            yield Mark.END_LIST
+            # The version to go on from: those of the objects may all be older.
+            type_, body = bookmark(endpoint, page.version)
+            if page.shards:
+                body["metadata"]["shardInfo"] = {"selector": page.shards}
+            yield [(type_, body)]
+            since = str(page.version)
+        version = _parse_version(since)
+        async with contextlib.aclosing(self._changes(scope.resource, selection, version, patience)) as changes:
+            async for batch in changes:
+                yield batch
+
+    async def _changes(
+        self, resource: Resource, selection: Selection, version: int, patience: float | None
+    ) -> AsyncGenerator[Batch, None]:
+        wakeup = Wakeup()
+
+        def request(endpoint: Endpoint) -> tuple[Endpoint, Watcher]:
+            return endpoint, self.store.watch(endpoint, selection, version, wakeup.wake)
+
+        endpoint, watcher = await self._request("watch", resource, None, request)
+        stream = Stream(resource.plural, wakeup.fail, wakeup.wake)
+        self.faults.opened(stream)
+        try:
+            while True:
+                # A server that is not silent sends bookmarks often enough to be patient with: only silence is timed.
+                is_woken = await wakeup.wait(patience if stream.is_silent else self._bookmark_interval)
+                if stream.is_silent:
+                    watcher.drain()
+                    if not is_woken:
+                        raise ApiError.of(0, message="the watch was silent for too long")
+                elif stream.is_held:
+                    continue
+                if stream.injected:
+                    injected, stream.injected = stream.injected, []
+                    yield injected
+                if stream.is_silent:
+                    continue
+                if seen := watcher.drain():
+                    yield self._events(endpoint, seen)
+                elif not is_woken:
+                    yield [bookmark(endpoint, self.store.version)]
+                if watcher.is_closed:
+                    return
+        finally:
+            self.faults.closed(stream)
+            watcher.close()
+
+    def _events(self, endpoint: Endpoint, changes: Iterable[tuple[str, Record]]) -> Batch:
+        """Decode the changes of a watch, with the current name of a kind that was renamed since it began."""
+        current = self.store.kind_at((endpoint.kind.group, endpoint.kind.plural)) or endpoint.kind
+        return [(type, {**endpoint.decode(record), "kind": current.kind}) for type, record in changes]
+
+    async def topology(
+        self, selectors: frozenset[ResourceSelector], namespaces: frozenset[str], clusterwide: bool
+    ) -> AsyncGenerator[Topology, None]:
+        wakeup = Wakeup()
+        # Watching starts before the first look, so that no change is missed in between.
+        watchers = [
+            self.store.watch(self.store.endpoint(*names), Selection(), self.store.version, wakeup.wake)
+            for names in topology.WATCHED
+        ]
+        last: Topology | None = None
+        try:
+            while True:
+                current = topology.of(self.store, selectors, namespaces, clusterwide, last)
+                if current != last:
+                    last = current
+                    yield current
+                await wakeup.wait(None)
+                for watcher in watchers:
+                    watcher.drain()
+        finally:
+            for watcher in watchers:
+                watcher.close()
+
+    async def _write(
+        self,
+        verb: str,
+        resource: Resource,
+        subresource: str | None,
+        request: Callable[[Endpoint, Any], _T],
+        payload: object,
+    ) -> _T:
+        """Send a request with a body, serializing the body and redacting the error as the HTTP client does."""
+        data = serialize(payload)
+
+        def receive(endpoint: Endpoint) -> _T:
+            return request(endpoint, payloads.decode(data, is_apply=verb == "apply"))
+
+        try:
+            return await self._request(verb, resource, subresource, receive)
+        except ApiError as error:
+            if (resource.group, resource.plural) == ("", "secrets"):
+                redact_error(error, payload)
+            raise
+
+    async def _request(
+        self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], _T]
+    ) -> _T:
+        """Carry out a request, or whatever fault is planned for it."""
+        fault = self.faults.take(verb, resource.plural, subresource)
+        # Even the fastest server answers later: callers must not rely on never being interrupted.
+        await asyncio.sleep(fault.delay)
+        return self._answer(fault, resource, request)
+
+    def _answer(self, fault: Fault, resource: Resource, request: Callable[[Endpoint], _T]) -> _T:
+        """What a server answers to a request that has come to it."""
+        if fault.error is not None:
+            raise fault.error
+        answer = request(self._endpoint(resource))
+        if fault.reply_lost:
+            raise ApiError.of(0, message="the answer was lost")
+        return answer
+
+    def _endpoint(self, resource: Resource) -> Endpoint:
+        return self.store.endpoint(resource.group, resource.version, resource.plural)
+
+
+def _options(manager: str | None, subresource: str | None = None) -> Options:
+    return Options(manager=manager or _MANAGER, subresource=subresource or "")
+
+
+def _selection(namespace: str | None, labels: str | None, fields: str | None) -> Selection:
+    try:
+        return Selection(namespace, LabelSelector.parse(labels), FieldSelector.parse(fields))
+    except ValueError as error:
+        raise errors.bad_request(str(error)) from None
+
+
+def _parse_version(text: str) -> int:
+    if not (text.isascii() and text.isdigit()):
+        raise errors.bad_request(f"resourceVersion: Invalid value: {errors.show(text)}")
+    return int(text)
+
+
+def _typed(endpoint: Endpoint, body: Raw) -> Raw:
+    """The body with its version and kind, which callers may leave out."""
+    return {"apiVersion": endpoint.api_version, "kind": endpoint.kind.kind, **body}
+
+
+def bookmark(endpoint: Endpoint, version: int) -> WatchEvent:
+    """The event that tells a watch how far it has come."""
+    meta = {"resourceVersion": str(version)}
+    return (
+        EventType.BOOKMARK,
+        {"apiVersion": endpoint.api_version, "kind": endpoint.kind.kind, "metadata": meta},
+    )

@@ -1,0 +1,115 @@
+"""
+How a definition becomes a kind that is served, and how it goes: objects first, then the definition, then the kind.
+
+Takes changes from storage; changes the catalog, and the status of definitions. Each change is answered in the step in
+which it happens, and by one step only: what a definition still lacks is found again in the change that this step makes.
+So a kind is served as soon as its definition is stored. Never judges a definition.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+
+from opkit._apiserver.controllers import naming
+from opkit._apiserver.kinds import crds
+from opkit._apiserver.kinds.kind import Endpoint, Kind
+from opkit._apiserver.storage.records import Record
+from opkit._apiserver.storage.storage import Commit
+from opkit._apiserver.writes.backend import Backend
+from opkit._apiserver.writes.delete import delete
+from opkit._apiserver.writes.options import DeleteOptions, Options
+from opkit._apiserver.writes.update import patch
+from opkit._core.api.body import Raw
+
+_REFUSED = b'"type":"NamesAccepted","status":"False"'
+
+
+class Establishment:
+    """Serves what definitions define."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    def notice(self, commit: Commit) -> None:
+        """Follow the changes of definitions, and the deletions of what they define."""
+        if commit.key == crds.KEY:
+            if commit.body is None:
+                self._undefine(commit.record)
+            else:
+                self._define(commit.body, commit.record)
+        elif commit.body is None and not (kind := self._backend.catalog[commit.key]).is_builtin:
+            self._finish(kind)
+
+    def _define(self, body: Raw, record: Record) -> None:
+        """Take the next step with a definition."""
+        time = self._backend.stamps.time()
+        verdict = naming.judge(body, self._backend.catalog.all())
+        if verdict is not None:
+            self._write_status(body, naming.status(body, verdict, time), record)
+        elif crds.has_condition(body, "Established"):
+            self._serve(crds.kind_of(body), record)
+            if _is_going(body):
+                self._clear(crds.kind_of(body))
+        elif crds.has_condition(body, "NamesAccepted"):
+            # Served first, because clients that see the condition rely on it.
+            self._serve(crds.kind_of(body), record)
+            message = "the initial names have been accepted"
+            mark = crds.condition("Established", True, "InitialNamesAccepted", message, time)
+            self._write_status(body, naming.with_condition(body["status"], mark), record)
+        elif _is_going(body):
+            self._finish(crds.kind_of(body))
+
+    def _serve(self, defined: Kind, record: Record) -> None:
+        known = self._backend.catalog.get(defined.key)
+        if known is not None:
+            is_same = _stored_schema(known) == _stored_schema(defined)
+            defined = dataclasses.replace(defined, revised=known.revised if is_same else record.version)
+        self._backend.catalog.install(defined)
+
+    def _write_status(self, body: Raw, status: Raw, record: Record) -> None:
+        new = {**body, "metadata": dict(body["metadata"]), "status": status}
+        # Stored directly: what the server says itself belongs to no field manager.
+        self._backend.storage.commit(crds.KEY, new, record)
+
+    def _undefine(self, record: Record) -> None:
+        """The definition is gone, and with it what it defined. Others may have waited for its names."""
+        plural, _, group = record.name.partition(".")
+        kind = self._backend.catalog.get((group, plural))
+        if kind is not None and not kind.is_builtin:
+            self._backend.catalog.uninstall(kind)
+        for other in list(self._backend.storage[crds.KEY].all()):
+            if other.name.partition(".")[2] == group and _REFUSED in other.data:
+                self._define(other.body(), other)
+
+    def _clear(self, defined: Kind) -> None:
+        """The definition is being deleted: its objects go first."""
+        endpoint = Endpoint(defined, defined.versions[0])
+        for record in self._backend.records(endpoint):
+            # One deletion may have taken others along.
+            if self._backend.find(endpoint, record.name, record.namespace) is record:
+                delete(self._backend, endpoint, record, DeleteOptions())
+        self._finish(defined)
+
+    def _finish(self, defined: Kind) -> None:
+        """When the last object of a definition that is being deleted is gone, the definition goes."""
+        endpoint = self._backend.catalog.endpoint(crds.GROUP, "v1", crds.PLURAL)
+        record = self._backend.find(endpoint, defined.qualified)
+        is_served = self._backend.catalog.get(defined.key) is not None
+        if record is None or (is_served and len(self._backend.storage[defined.key])):
+            return
+        body = endpoint.decode(record)
+        if _is_going(body):
+            rest = [name for name in body["metadata"]["finalizers"] if name != crds.CLEANUP_FINALIZER]
+            change = {"metadata": {"finalizers": rest}}
+            patch(self._backend, endpoint, record.name, None, change, "merge", Options())
+
+
+def _stored_schema(kind: Kind) -> Raw | None:
+    """The schema by which objects are kept."""
+    return next((version.schema.source for version in kind.versions if version.is_storage and version.schema), None)
+
+
+def _is_going(body: Raw) -> bool:
+    meta = body["metadata"]
+    is_guarded = crds.CLEANUP_FINALIZER in (meta.get("finalizers") or ())
+    return is_guarded and bool(meta.get("deletionTimestamp"))

@@ -1,0 +1,170 @@
+"""
+A whole custom resource definition: what may be left out of one, what is wrong with one, what may change.
+
+Takes a definition's body, and the old one on an update; completes it in place, or gives causes. Never makes a kind of
+it, and never decides when it is served.
+"""
+
+from __future__ import annotations
+
+import re
+import urllib.parse
+from collections.abc import Iterator
+from typing import Any
+
+from opkit._apiserver.crd_validation import names, versions
+from opkit._apiserver.errors import Cause, bad_value, forbidden_value, required, unsupported_value
+from opkit._apiserver.kinds import crds
+from opkit._core.api.body import Raw
+from opkit._core.api.names import strict_word_problems
+
+_REVIEWS = ("v1", "v1beta1")
+_APPROVAL = "api-approved.kubernetes.io"
+
+
+def complete(body: Raw, old: Raw | None) -> None:
+    """Fill in what may be left out, and note in the status in which versions objects may be stored. In place."""
+    spec = body.setdefault("spec", {})
+    known = spec.setdefault("names", {})
+    if known.get("kind"):
+        known.setdefault("singular", known["kind"].lower())
+        known.setdefault("listKind", f"{known['kind']}List")
+    spec.setdefault("conversion", {"strategy": "None"})
+    # A real server leaves out what is false here, so that a definition that says it equals one that does not.
+    if not spec.get("preserveUnknownFields"):
+        spec.pop("preserveUnknownFields", None)
+    status = body.get("status") if old is not None else None
+    status = dict(status or {"conditions": None, "acceptedNames": {"plural": "", "kind": ""}, "storedVersions": []})
+    storage = [version["name"] for version in spec.get("versions") or () if version.get("storage")][:1]
+    stored = status.get("storedVersions") or []
+    status["storedVersions"] = [*stored, *(name for name in storage if name not in stored)]
+    body["status"] = status
+
+
+def causes(body: Raw, old: Raw | None) -> Iterator[Cause]:
+    """All that is wrong with a definition, but for its metadata."""
+    spec = body["spec"]
+    known, plural = spec["names"], spec["names"].get("plural") or ""
+    if old is None and body["metadata"].get("name") != f"{plural}.{spec.get('group') or ''}":
+        yield bad_value("metadata.name", body["metadata"].get("name"), 'must be spec.names.plural+"."+spec.group')
+    yield from names.group_causes(spec.get("group") or "", "spec.group")
+    yield from _choice_causes(spec.get("scope"), ("Cluster", "Namespaced"), "spec.scope")
+    yield from _version_causes(spec.get("versions"))
+    yield from names.causes(known, "spec.names")
+    if spec.get("preserveUnknownFields"):
+        message = (
+            "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead"
+        )
+        yield bad_value("spec.preserveUnknownFields", True, message)
+    yield from _conversion_causes(spec["conversion"], "spec.conversion")
+    if old is not None:
+        yield from _change_causes(spec, old)
+    yield from _stored_causes(body["status"]["storedVersions"], spec.get("versions") or [])
+    yield from _approval_causes(spec.get("group") or "", body["metadata"], old)
+
+
+def _choice_causes(value: str | None, choices: tuple[str, ...], path: str) -> Iterator[Cause]:
+    if not value:
+        yield required(path)
+    elif value not in choices:
+        yield unsupported_value(path, value, choices)
+
+
+def _approval_causes(group: str, meta: Raw, old: Raw | None) -> Iterator[Cause]:
+    """Kubernetes' own groups are reserved for what its community has approved."""
+    given = (meta.get("annotations") or {}).get(_APPROVAL) or ""
+    before = None if old is None else (old["metadata"].get("annotations") or {}).get(_APPROVAL) or ""
+    if not re.fullmatch(r"(.*\.)?(k8s|kubernetes)\.io", group) or given == before or given.startswith("unapproved"):
+        return
+    field, start = f"metadata.annotations[{_APPROVAL}]", f'protected groups must have approval annotation "{_APPROVAL}"'
+    see = ", see https://github.com/kubernetes/enhancements/pull/1111"
+    if not given:
+        yield required(field, start + see)
+    elif not re.match(r"[a-zA-Z][a-zA-Z0-9+.-]*://[^/]", given):
+        yield bad_value(field, given, f'{start} with either a URL or a reason starting with "unapproved"{see}')
+
+
+def _version_causes(versions_given: list[Raw] | None) -> Iterator[Cause]:
+    given = versions_given or []
+    for index, version in enumerate(given):
+        if (version.get("schema") or {}).get("openAPIV3Schema") is None:
+            yield required(f"spec.versions[{index}].schema.openAPIV3Schema")
+    yield from versions.causes(given)
+    if len({version.get("name") for version in given}) != len(given):
+        yield bad_value("spec.versions", given, "must contain unique version names")
+    if sum(1 for version in given if version.get("storage")) != 1:
+        yield bad_value("spec.versions", versions_given, "must have exactly one version marked as storage version")
+    # A server still has the field from when there was only one version, and fills it with the first.
+    if given and (problem := ",".join(strict_word_problems(given[0].get("name") or ""))):
+        yield bad_value("spec.version", given[0].get("name") or "", problem)
+
+
+def _conversion_causes(conversion: Raw, path: str) -> Iterator[Cause]:
+    strategy, webhook = conversion.get("strategy"), conversion.get("webhook")
+    yield from _choice_causes(strategy, ("None", "Webhook"), f"{path}.strategy")
+    if strategy != "Webhook":
+        if webhook is not None:
+            message = "should not be set when strategy is not set to Webhook"
+            yield forbidden_value(f"{path}.webhookClientConfig", message)
+            if webhook.get("conversionReviewVersions"):
+                yield forbidden_value(f"{path}.conversionReviewVersions", message)
+        return
+    client = (webhook or {}).get("clientConfig")
+    if client is None:
+        yield required(f"{path}.webhookClientConfig", "required when strategy is set to Webhook")
+    elif (client.get("url") is None) == (client.get("service") is None):
+        yield required(f"{path}.webhookClientConfig", "exactly one of url or service is required")
+    elif client.get("url") is not None:
+        yield from _address_causes(client["url"], f"{path}.webhookClientConfig.url")
+    reviews = (webhook or {}).get("conversionReviewVersions") or []
+    if not reviews:
+        yield required(f"{path}.conversionReviewVersions")
+    elif not set(reviews) & set(_REVIEWS):
+        yield bad_value(f"{path}.conversionReviewVersions", reviews, "must include at least one of v1, v1beta1")
+
+
+def _address_causes(url: str, path: str) -> Iterator[Cause]:
+    parts, form = urllib.parse.urlsplit(url), "; desired format: https://host[/path]"
+    if parts.scheme != "https":
+        yield bad_value(path, parts.scheme, f"'https' is the only allowed URL scheme{form}")
+    if not parts.netloc:
+        yield bad_value(path, "", f"host must be specified{form}")
+    if "@" in parts.netloc:
+        yield bad_value(path, parts.netloc.partition("@")[0], "user information is not permitted in the URL")
+    if parts.fragment:
+        yield bad_value(path, parts.fragment, "fragments are not permitted in the URL")
+    if parts.query:
+        yield bad_value(path, parts.query, "query parameters are not permitted in the URL")
+
+
+def _change_causes(spec: Raw, old: Raw) -> Iterator[Cause]:
+    """The scope and the names under which objects are stored can't change."""
+    before: Any = old["spec"]
+    is_established = crds.has_condition(old, "Established")
+    if is_established and spec.get("scope") != before.get("scope"):
+        yield bad_value("spec.scope", spec.get("scope"), "field is immutable")
+    if is_established and spec["names"].get("kind") != before["names"].get("kind"):
+        yield bad_value("spec.names.kind", spec["names"].get("kind"), "field is immutable")
+    if spec.get("group") != before.get("group"):
+        yield bad_value("spec.group", spec.get("group"), "field is immutable")
+    if spec["names"].get("plural") != before["names"].get("plural"):
+        yield bad_value("spec.names.plural", spec["names"].get("plural"), "field is immutable")
+
+
+def _stored_causes(stored: list[str], given: list[Raw]) -> Iterator[Cause]:
+    """A version in which objects may still be stored can't be removed."""
+    if not stored:
+        yield bad_value("status.storedVersions", None, "must have at least one stored version")
+        return
+    for version in given:
+        if version.get("storage") and version["name"] not in stored:
+            yield bad_value("status.storedVersions", stored, f"must have the storage version {version['name']}")
+    known = {version.get("name") for version in given}
+    for index, name in enumerate(stored):
+        if name not in known:
+            message = (
+                f"missing from spec.versions; {name} was previously a storage version, and must remain in spec.versions"
+                f" until a storage migration ensures no data remains persisted in {name} and removes {name} from"
+                " status.storedVersions"
+            )
+            yield bad_value(f"status.storedVersions[{index}]", name, message)

@@ -1,0 +1,52 @@
+"""
+Whether the defaults of a schema obey the schema itself.
+
+Takes a schema that is structural; gives causes. A wrong default would otherwise only be refused later, in objects whose
+authors have never written it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from opkit._apiserver.errors import Cause, bad_value
+from opkit._apiserver.schemas import cel_rules
+from opkit._apiserver.schemas.checks import Checks
+from opkit._apiserver.schemas.schema import identity_causes
+from opkit._apiserver.schemas.structure import Structure, places, plain
+from opkit._core.api.body import Raw
+
+
+def causes(schema: Raw, path: str, *, is_root: bool = False) -> Iterator[Cause]:
+    """All that is wrong with the defaults in a schema, from the top down."""
+    if schema.get("default") is not None:
+        yield from _default_causes(schema, f"{path}.default", is_root=is_root)
+    if isinstance(schema.get("items"), dict):
+        yield from causes(schema["items"], f"{path}.items")
+    for name, below in (schema.get("properties") or {}).items():
+        yield from causes(below, f"{path}.properties[{name}]")
+
+
+def _default_causes(schema: Raw, path: str, *, is_root: bool) -> Iterator[Cause]:
+    value, structure = plain(schema["default"]), Structure(schema, is_root=is_root)
+    unknown: list[str] = []
+    structure.complete(value, unknown)
+    if unknown:
+        yield bad_value(path, value, "must not have unknown fields")
+    embedded = [place for place in places(value, structure, path) if place.structure.is_embedded]
+    identities = [cause for place in embedded if isinstance(place.value, dict) for cause in identity_causes(place)]
+    if identities:
+        yield from identities
+        return
+    found, _ = Checks(_as_compared(schema), any_format=True).judge(value, "")
+    for cause in found or cel_rules.causes(structure, value):
+        field = "" if cause.field in ("", "<nil>") else f".{cause.field.lstrip('.')}"
+        yield Cause(cause.reason, path + field, cause.message)
+
+
+def _as_compared(schema: Any) -> Any:
+    """The schema by which a server judges defaults: it ignores `x-kubernetes-int-or-string` here."""
+    if isinstance(schema, dict):
+        return {key: _as_compared(below) for key, below in schema.items() if key != "x-kubernetes-int-or-string"}
+    return [_as_compared(below) for below in schema] if isinstance(schema, list) else schema

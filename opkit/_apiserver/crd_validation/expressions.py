@@ -1,0 +1,112 @@
+"""
+What is wrong with the validation rules of a schema (`x-kubernetes-validations`), before any object is there.
+
+Takes a schema; gives causes. Only looks for what an author gets wrong most: words that are missing, syntax, and fields
+that do not exist. What a rule costs is not estimated.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from opkit._apiserver.errors import Cause, bad_value, required, show, unsupported_value
+from opkit._apiserver.schemas import cel_rules
+from opkit._core.api.body import Raw
+
+_REASONS = ("FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired")
+_TEXT = re.compile(r"'(?:[^'\\]|\\.)*'|\"(?:[^\"\\]|\\.)*\"")
+_PATH = re.compile(r"(?<![\w.])self((?:\.\w+)+)(\s*\()?")
+_CEL_TYPES = {"string": "string", "integer": "int", "number": "double", "boolean": "bool"}
+
+
+def word_causes(schema: Raw, path: str) -> Iterator[Cause]:
+    """What a rule lacks, or says in a way that can't be shown."""
+    for index, rule in enumerate(schema.get(cel_rules.WORD) or ()):
+        place = f"{path}.{cel_rules.WORD}[{index}]"
+        text, message = (rule.get("rule") or "").strip(), rule.get("message") or ""
+        if not text:
+            yield required(f"{place}.rule", "rule is not specified")
+        elif message and not message.strip():
+            yield bad_value(f"{place}.message", message, "must be non-empty if specified")
+        elif re.search(r"[\n\r]", message.strip()):
+            yield bad_value(f"{place}.message", message, "must not contain line breaks")
+        elif re.search(r"[\n\r]", text) and not message:
+            yield required(f"{place}.message", "message must be specified if rule contains line breaks")
+        if rule.get("messageExpression") and not rule["messageExpression"].strip():
+            yield required(f"{place}.messageExpression", "messageExpression must be non-empty if specified")
+        if rule.get("reason") is not None and rule["reason"] not in _REASONS:
+            yield unsupported_value(f"{place}.reason", rule["reason"], _REASONS)
+        if rule.get("fieldPath") and not _leads_somewhere(schema, rule["fieldPath"]):
+            yield bad_value(f"{place}.fieldPath", rule["fieldPath"], "must be a valid path")
+
+
+def compile_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
+    """Rules that don't compile, or that ask for an old value where none can be found: below the place `lost`."""
+    for index, rule in enumerate(schema.get(cel_rules.WORD) or ()):
+        field = f"{path}.{cel_rules.WORD}[{index}]"
+        if lost and cel_rules.is_about_change(rule["rule"]):
+            message = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {lost}"
+            yield bad_value(f"{field}.rule", rule["rule"], message)
+        problem = cel_rules.syntax_problem(rule["rule"]) or _field_problem(rule["rule"], schema)
+        if not problem and rule["rule"].strip() == "self" and schema.get("type") != "boolean":
+            problem = "cel expression must evaluate to a bool"
+        if problem:
+            yield Cause("FieldValueInvalid", f"{field}.rule", f"Invalid value: {_shown(rule)}: {problem}")
+        elif rule.get("optionalOldSelf") is not None and not cel_rules.is_about_change(rule["rule"]):
+            message = "may not be set if oldSelf is not used in rule"
+            yield bad_value(f"{field}.optionalOldSelf", rule["optionalOldSelf"], message)
+
+
+def _shown(rule: Raw) -> str:
+    """A rule as a server prints it."""
+    texts = {name[0].upper() + name[1:]: rule.get(name) or "" for name in ("rule", "message", "messageExpression")}
+    rest = {"Reason": rule.get("reason"), "FieldPath": rule.get("fieldPath") or ""}
+    return show({**texts, **rest, "OptionalOldSelf": rule.get("optionalOldSelf")}, in_order=True)
+
+
+def _field_problem(text: str, schema: Raw) -> str | None:
+    """The first field of `self` that a rule asks for in vain."""
+    # In texts anything may stand; they are blanked, so that positions stay what they are.
+    code = _TEXT.sub(lambda found: " " * len(found[0]), text)
+    for found in _PATH.finditer(code):
+        names, place, position = found[1].split(".")[1:], schema, found.start(1)
+        if found[2]:
+            names.pop()  # a function, not a field
+        for name in names:
+            problem, below = _select(place, name)
+            if problem:
+                line = code.count("\n", 0, position) + 1
+                start = code.rfind("\n", 0, position) + 1
+                shown, column = text.splitlines()[line - 1], position - start
+                where = f"ERROR: <input>:{line}:{column + 1}: {problem}"
+                return f"compilation failed: {where}\n | {shown}\n | {'.' * column}^"
+            if below is None:
+                break
+            place, position = below, position + len(name) + 1
+    return None
+
+
+def _select(schema: Raw, name: str) -> tuple[str, Any]:
+    kind, properties = schema.get("type"), schema.get("properties")
+    if kind in _CEL_TYPES and not schema.get("format"):
+        return f"type '{_CEL_TYPES[kind]}' does not support field selection", None
+    if kind != "object" or not properties:
+        return "", None
+    fields = {cel_rules.escape(key): below for key, below in properties.items()}
+    if name in fields:
+        return "", fields[name]
+    is_open = schema.get("x-kubernetes-embedded-resource") or name in ("metadata", "apiVersion", "kind")
+    return ("" if is_open else f"undefined field '{name}'"), None
+
+
+def _leads_somewhere(schema: Raw, path: str) -> bool:
+    """Whether a path of names leads to a field of the schema."""
+    place: Any = schema
+    for dotted, quoted in re.findall(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\.)*)'\]", path):
+        known = place.get("properties") or {}
+        place = known.get(dotted or quoted) if known else place.get("additionalProperties")
+        if not isinstance(place, dict):
+            return False
+    return re.fullmatch(r"(\.[^.\[\]]+|\['(?:[^'\\]|\\.)*'\])+", path) is not None

@@ -1,0 +1,43 @@
+"""
+What a kind may be called.
+
+Takes names; gives causes. Never knows whether another definition has them already: that is found out when a definition
+is established.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from opkit._apiserver.errors import Cause, bad_value, required
+from opkit._core.api.body import Raw
+from opkit._core.api.names import domain_problems, kind_problem, strict_word_problems
+
+
+def group_causes(group: str, path: str) -> Iterator[Cause]:
+    if not group:
+        yield required(path)
+    elif problems := domain_problems(group):
+        yield bad_value(path, group, ",".join(problems))
+    elif "." not in group:
+        yield bad_value(path, group, "should be a domain with at least one dot")
+
+
+def causes(names: Raw, path: str) -> Iterator[Cause]:
+    """All that is wrong with the names of a definition."""
+    for field in ("plural", "singular", "kind", "listKind"):
+        name = names.get(field) or ""
+        if not name:
+            yield required(f"{path}.{field}")
+    for field in ("plural", "singular"):
+        if (name := names.get(field) or "") and (problem := ",".join(strict_word_problems(name))):
+            yield bad_value(f"{path}.{field}", name, problem)
+    for field in ("kind", "listKind"):
+        if (name := names.get(field) or "") and (problem := kind_problem(name)):
+            yield bad_value(f"{path}.{field}", name, problem)
+    if names.get("kind") and names["kind"] == names.get("listKind"):
+        yield bad_value(f"{path}.listKind", names["listKind"], "kind and listKind may not be the same")
+    for field in ("shortNames", "categories"):
+        for index, name in enumerate(names.get(field) or ()):
+            if problem := ",".join(strict_word_problems(name)):
+                yield bad_value(f"{path}.{field}[{index}]", name, problem)

@@ -1,0 +1,199 @@
+"""
+What is wrong with a schema apart from what keeps it from being structural.
+
+Takes a schema whose types are checked; gives causes. The rules are those of kube-apiserver, but for the cost of
+validation rules, which is not estimated.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator
+
+from opkit._apiserver.crd_validation import defaults, expressions, structural
+from opkit._apiserver.errors import Cause, bad_value, forbidden_value, required, unsupported_value
+from opkit._core.api.body import Raw
+
+_TYPES = ("array", "boolean", "integer", "number", "object", "string")
+_NOT_SUPPORTED = ("id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref")
+_META = ("apiVersion", "kind", "metadata")
+_QUADRATIC = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class _Place:
+    """Where in a schema a part of it is."""
+
+    path: str
+    is_root: bool = False
+    is_metadata: bool = False
+    no_defaults: str = ""
+    """Why defaults are forbidden here; empty where they are not."""
+
+    def below(self, step: str) -> _Place:
+        return dataclasses.replace(self, path=f"{self.path}{step}", is_root=False)
+
+
+def causes(schema: Raw, path: str) -> list[Cause]:
+    """All that is wrong with the schema of a version."""
+    found: list[Cause] = []
+    if schema.get("nullable"):
+        found.append(forbidden_value(f"{path}.nullable", "nullable cannot be true at the root"))
+    if not _is_beyond(schema):
+        found += structural.causes(schema, path) or defaults.causes(schema, path, is_root=True)
+    found += _part_causes(schema, _Place(path, is_root=True))
+    # A server does not compile the rules of a schema that has other faults.
+    return found or list(_rule_causes(schema, path))
+
+
+def _rule_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
+    """`lost` is the outermost place above below which old values can't be found again."""
+    yield from expressions.compile_causes(schema, path, lost)
+    for step, below in _below(schema):
+        is_mixed = schema.get("x-kubernetes-list-type") != "map" if step == ".items" else False
+        is_whole = schema.get("x-kubernetes-map-type") == "atomic" and step.startswith(".properties")
+        yield from _rule_causes(below, path + step, lost or (path if is_mixed or is_whole else ""))
+
+
+def _is_beyond(schema: Raw) -> bool:
+    """Whether a schema uses what no structural one may have. A server then does not look for other faults."""
+    if any(schema.get(word) for word in (*_NOT_SUPPORTED, "$schema")) or isinstance(schema.get("items"), list):
+        return True
+    return schema.get("x-kubernetes-preserve-unknown-fields") is False or any(
+        _is_beyond(below) for _, below in _below(schema)
+    )
+
+
+def _below(schema: Raw) -> Iterator[tuple[str, Raw]]:
+    """The schemas right below one, with the steps that lead to them."""
+    for name, below in (schema.get("properties") or {}).items():
+        yield f".properties[{name}]", below
+    for word in ("items", "additionalProperties", "not"):
+        if isinstance(schema.get(word), dict):
+            yield f".{word}", schema[word]
+    for word in ("allOf", "oneOf", "anyOf"):
+        for index, below in enumerate(schema.get(word) or ()):
+            yield f".{word}[{index}]", below
+
+
+def _part_causes(schema: Raw, place: _Place) -> Iterator[Cause]:
+    yield from _word_causes(schema, place)
+    yield from _list_causes(schema, place.path)
+    yield from _map_causes(schema, place.path)
+    yield from expressions.word_causes(schema, place.path)
+    for step, below in _below(schema):
+        yield from _part_causes(below, _place_below(schema, place, step))
+
+
+def _place_below(schema: Raw, place: _Place, step: str) -> _Place:
+    below = place.below(step)
+    name = step.removeprefix(".properties[").removesuffix("]")
+    if name != step and name in _META and (place.is_root or schema.get("x-kubernetes-embedded-resource")):
+        reason = f"in top-level {name}" if place.is_root else place.no_defaults
+        return dataclasses.replace(below, is_metadata=True, no_defaults=reason)
+    if step == ".additionalProperties" and place.is_metadata:
+        return dataclasses.replace(below, no_defaults="inside additionalProperties applying to object metadata")
+    return below
+
+
+def _word_causes(schema: Raw, place: _Place) -> Iterator[Cause]:
+    path, kind = place.path, schema.get("type") or ""
+    if kind == "null":
+        yield forbidden_value(f"{path}.type", "type cannot be set to null, use nullable as an alternative")
+    if kind and kind not in _TYPES:
+        yield unsupported_value(f"{path}.type", kind, _TYPES)
+    if schema.get("default") is not None and place.no_defaults:
+        yield forbidden_value(f"{path}.default", f"must not be set {place.no_defaults}")
+    for word in _NOT_SUPPORTED:
+        if schema.get(word):
+            yield forbidden_value(f"{path}.{word}", f"{word} is not supported")
+    if isinstance(schema.get("items"), list):
+        yield forbidden_value(f"{path}.items", "items must be a schema object and not an array")
+    if place.is_metadata and schema.get("x-kubernetes-embedded-resource"):
+        yield forbidden_value(f"{path}.x-kubernetes-embedded-resource", "must not be used inside of resource meta")
+    if schema.get("uniqueItems"):
+        yield forbidden_value(f"{path}.uniqueItems", _QUADRATIC)
+    if schema.get("properties") and schema.get("additionalProperties") not in (None, True):
+        message = "additionalProperties and properties are mutual exclusive"
+        yield forbidden_value(f"{path}.additionalProperties", message)
+    if schema.get("x-kubernetes-preserve-unknown-fields") is False:
+        yield bad_value(f"{path}.x-kubernetes-preserve-unknown-fields", False, "must be true or undefined")
+
+
+def _list_causes(schema: Raw, path: str) -> Iterator[Cause]:
+    given, items = schema.get("x-kubernetes-list-type"), schema.get("items")
+    keys = schema.get("x-kubernetes-list-map-keys") or []
+    if given is not None and schema.get("type") != "array":
+        yield _other_type(schema, path, "must be array if x-kubernetes-list-type is specified")
+    elif given == "set" and isinstance(items, dict):
+        yield from _set_causes(items, f"{path}.items")
+    if given is not None and given not in ("atomic", "set", "map"):
+        yield unsupported_value(f"{path}.x-kubernetes-list-type", given, ("atomic", "set", "map"))
+    if keys and given != "map":
+        message, field = "must be map if x-kubernetes-list-map-keys is non-empty", f"{path}.x-kubernetes-list-type"
+        yield required(field, message) if given is None else bad_value(field, given, message)
+    if given == "map":
+        yield from _keyed_causes(items, keys, path)
+    if given in ("set", "map") and isinstance(items, dict):
+        if items.get("nullable"):
+            message = f"cannot be nullable when x-kubernetes-list-type is {given}"
+            yield forbidden_value(f"{path}.items.nullable", message)
+        yield from _key_causes(items, keys, f"{path}.items") if given == "map" else ()
+
+
+def _set_causes(items: Raw, path: str) -> Iterator[Cause]:
+    """Items of a set are compared as a whole, so they may not be merged."""
+    message, kind = "must be atomic as item of a list with x-kubernetes-list-type=set", items.get("type")
+    list_type = items.get("x-kubernetes-list-type")
+    if kind == "array" and list_type not in (None, "atomic"):
+        yield bad_value(f"{path}.x-kubernetes-list-type", list_type, message)
+    if kind == "object" and items.get("x-kubernetes-map-type") != "atomic":
+        yield bad_value(f"{path}.x-kubernetes-map-type", list_type, message)
+
+
+def _keyed_causes(items: object, keys: list[str], path: str) -> Iterator[Cause]:
+    if not keys:
+        message = "must not be empty if x-kubernetes-list-type is map"
+        yield required(f"{path}.x-kubernetes-list-map-keys", message)
+    if not isinstance(items, dict):
+        yield required(f"{path}.items", "must have a schema if x-kubernetes-list-type is map")
+        return
+    if items.get("type") != "object":
+        message = "must be object if parent array's x-kubernetes-list-type is map"
+        yield bad_value(f"{path}.items.type", items.get("type") or "", message)
+        return
+    for index, key in enumerate(keys):
+        known = (items.get("properties") or {}).get(key)
+        if known is None:
+            yield bad_value(f"{path}.x-kubernetes-list-map-keys", keys, "entries must all be names of item properties")
+        elif known.get("type") in ("array", "object"):
+            message = "must be a scalar type if parent array's x-kubernetes-list-type is map"
+            yield bad_value(f"{path}.items.properties[{key}].type", "object", message)
+        if key in keys[:index]:
+            yield bad_value(f"{path}.x-kubernetes-list-map-keys", keys, "must not contain duplicate entries")
+
+
+def _key_causes(items: Raw, keys: list[str], path: str) -> Iterator[Cause]:
+    """An item without one of its keys could not be found again."""
+    for key in keys:
+        known = (items.get("properties") or {}).get(key)
+        if known is None:
+            continue
+        field, start = f"{path}.properties[{key}]", "this property is in x-kubernetes-list-map-keys, so it"
+        if key not in (items.get("required") or ()) and known.get("default") is None:
+            yield required(f"{field}.default", f"{start} must have a default or be a required property")
+        if known.get("nullable"):
+            yield forbidden_value(f"{field}.nullable", f"{start} cannot be nullable")
+
+
+def _map_causes(schema: Raw, path: str) -> Iterator[Cause]:
+    given = schema.get("x-kubernetes-map-type")
+    if given is not None and schema.get("type") != "object":
+        yield _other_type(schema, path, "must be object if x-kubernetes-map-type is specified")
+    if given is not None and given not in ("atomic", "granular"):
+        yield unsupported_value(f"{path}.x-kubernetes-map-type", given, ("atomic", "granular"))
+
+
+def _other_type(schema: Raw, path: str, message: str) -> Cause:
+    kind = schema.get("type")
+    return bad_value(f"{path}.type", kind, message) if kind else required(f"{path}.type", message)

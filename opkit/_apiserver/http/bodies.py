@@ -1,0 +1,269 @@
+"""
+Request bodies: read under a limit, decoded by their media type.
+
+Whatever a client sends, the result is decoded JSON or an `ApiError` of status 400, 413 or 415.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, NamedTuple
+
+import yaml
+from aiohttp import web
+
+from opkit._apiserver import errors
+from opkit._apiserver.http import json_text
+from opkit._apiserver.http.json_text import NotJson
+from opkit._apiserver.http.notices import YAML_ERRORS
+from opkit._apiserver.http.protobuf import decoding
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._core.files import json_yaml, limits
+from opkit.errors import ApiError
+
+LIMIT = limits.BODY_BYTES
+
+JSON, YAML, PROTOBUF = "application/json", "application/yaml", "application/vnd.kubernetes.protobuf"
+PATCH_TYPES = {
+    "application/json-patch+json": "json",
+    "application/merge-patch+json": "merge",
+    "application/strategic-merge-patch+json": "strategic",
+    "application/apply-patch+yaml": "apply",
+}
+_PATCH_SHAPES: dict[str, tuple[type, str]] = {
+    "json": (list, "error decoding patch: "),
+    "merge": (dict, "error decoding patch: "),
+    "strategic": (dict, ""),
+    "apply": (dict, "error decoding patch: error unmarshaling JSON: while decoding JSON: "),
+}
+"""What each patch has to be, and how a complaint about another one begins."""
+
+_OPERATION = frozenset({"op", "path", "from", "value"})
+
+_NO_TYPE = "couldn't get version/kind; json parse error: "
+_TYPE = 'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind string "json:\\"kind,omitempty\\"" }'
+_SHOWN = 30
+
+
+class Body(NamedTuple):
+    """What was sent, and the doubts about its text, such as keys that are there twice."""
+
+    value: Any
+    doubts: tuple[str, ...] = ()
+
+
+def media_type(request: web.BaseRequest) -> str:
+    """The media type of the body, without parameters."""
+    return request.headers.get("Content-Type", "").partition(";")[0].strip().lower()
+
+
+async def read(request: web.BaseRequest) -> bytes:
+    """The body as it is. Raises 413, before more than the limit is held in memory."""
+    if (request.content_length or 0) > LIMIT:
+        raise errors.too_large(f"Request entity too large: limit is {LIMIT}")
+    if request.headers.get("Expect", "").lower() == "100-continue" and request.transport is not None:
+        request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+    chunks: list[bytes] = []
+    size = 0
+    try:
+        async for chunk in request.content.iter_any():
+            size += len(chunk)
+            if size > LIMIT:
+                raise errors.too_large(f"Request entity too large: limit is {LIMIT}")
+            chunks.append(chunk)
+    except web.RequestPayloadError as error:
+        raise errors.bad_request(f"the body can't be read: {error}") from None
+    return b"".join(chunks)
+
+
+async def read_object(request: web.BaseRequest, endpoint: Endpoint, subresource: str = "") -> Body:
+    """The body of a create or an update."""
+    # A Scale is built in, whatever it is the scale of.
+    is_builtin = endpoint.kind.is_builtin or subresource == "scale"
+    name = "Scale" if subresource == "scale" else endpoint.kind.kind
+    type = media_type(request) or JSON
+    accepted = (JSON, YAML, PROTOBUF) if is_builtin else (JSON, YAML)
+    if type not in accepted:
+        raise _unknown_format(accepted)
+    data = await read(request)
+    try:
+        with _depth_limit():
+            body = Body(*json_text.load(data, is_typed=is_builtin)) if type == JSON else _READERS[type](data)
+            _check_depth(body.value)
+    except NotJson as error:
+        raise _unrecognized(name, f"{_NO_TYPE}{error}", data) from None
+    except (decoding.UnknownKind, json_text.OutOfRange) as error:
+        raise errors.unreadable(endpoint, str(error)) from None
+    except ValueError as error:
+        raise _unrecognized(name, str(error), data) from None
+    if problem := _type_problem(body.value, is_builtin, data):
+        raise _unrecognized(name, problem, data)
+    if not endpoint.kind.is_builtin or subresource == "scale":
+        return body
+    # The URL says what was left out.
+    value = body.value or {}
+    named = {"apiVersion": value.get("apiVersion") or endpoint.api_version, "kind": value.get("kind") or name}
+    return Body({**value, **named}, body.doubts)
+
+
+@contextlib.contextmanager
+def _depth_limit() -> Iterator[None]:
+    """Reject a body that is nested too deeply with 400."""
+    try:
+        yield
+    except (limits.LimitError, RecursionError):
+        raise errors.bad_request(f"the request body is {limits.too_deep()}") from None
+
+
+def _check_depth(body: Any) -> None:
+    """Check the nesting of an object. Its managed fields mirror it a few levels lower, and clients send them back."""
+    meta = body.get("metadata") if isinstance(body, dict) else None
+    if isinstance(meta, dict) and "managedFields" in meta:
+        limits.check_depth(meta["managedFields"], below=-3)
+        body = {**body, "metadata": {**meta, "managedFields": None}}
+    limits.check_depth(body)
+
+
+def _check_json_patch_depth(patch: list[Any]) -> None:
+    """Check the nesting of each value at the path that it is written to."""
+    for operation in patch:
+        if isinstance(operation, dict) and isinstance(path := operation.get("path"), str):
+            limits.check_depth({**operation, "value": None})
+            limits.check_depth(operation.get("value"), below=path.count("/"))
+        else:
+            limits.check_depth(operation)
+
+
+def _type_problem(value: Any, is_builtin: bool, data: bytes) -> str:
+    """Why a body does not say what it is. Built-in kinds need not say it, as the URL does."""
+    if value is not None and not isinstance(value, dict):
+        return f"{_NO_TYPE}json: cannot unmarshal {_go_kind(value)} into Go value of type {_TYPE}"
+    for key in ("apiVersion", "kind"):
+        name = (value or {}).get(key)
+        if name is not None and not isinstance(name, str):
+            return f"{_NO_TYPE}json: cannot unmarshal {_go_kind(name)} into Go struct field .{key} of type string"
+    if not is_builtin and not (value or {}).get("kind"):
+        return f"Object 'Kind' is missing in '{data.decode('utf-8', 'replace')}'"
+    return ""
+
+
+def _go_kind(value: Any) -> str:
+    names = {bool: "bool", int: "number", float: "number", str: "string", list: "array", dict: "object"}
+    return names[type(value)]
+
+
+async def read_patch(request: web.BaseRequest, is_builtin: bool) -> tuple[str, Body]:
+    """The type of a patch, and the patch."""
+    # Strategic merges rely on Go types, which custom resources don't have.
+    accepted = [type for type in PATCH_TYPES if is_builtin or "strategic" not in type]
+    type = media_type(request)
+    if type not in accepted:
+        raise errors.unsupported_media("415: Unsupported Media Type") if is_builtin else _unknown_format(accepted)
+    data = await read(request)
+    name = PATCH_TYPES[type]
+    try:
+        with _depth_limit():
+            if name == "apply":
+                value, doubts = _from_yaml(data, "error converting YAML to JSON: ")
+            else:
+                value, doubts = json_text.load(data)
+            if name == "json" and isinstance(value, list):
+                _check_json_patch_depth(value)
+            else:
+                _check_depth(value)
+    except json_text.OutOfRange as error:
+        raise errors.bad_request(f"error decoding patch: {error}") from None
+    except ValueError as error:
+        raise errors.bad_request(
+            f"error decoding patch: {error}" if name == "apply" else "invalid JSON patch"
+        ) from None
+    return name, Body(_checked_patch(name, value), doubts if name != "json" else (*_of_json_patch(value, doubts),))
+
+
+def _checked_patch(name: str, patch: Any) -> Any:
+    """Raises 400 for a patch that is neither an object nor, for a JSON patch, a list."""
+    type, where = _PATCH_SHAPES[name]
+    if isinstance(patch, type):
+        return patch
+    if patch is None and name in ("json", "strategic"):
+        return type()  # which changes nothing
+    if patch is None:
+        raise errors.bad_request("Invalid JSON Patch" if name == "merge" else "invalid object type: /, Kind=")
+    go_type = "[]handlers.jsonPatchOp" if type is list else "map[string]interface {}"
+    raise errors.bad_request(f"{where}json: cannot unmarshal {_go_kind(patch)} into Go value of type {go_type}")
+
+
+def _of_json_patch(patch: Any, doubts: tuple[str, ...]) -> Iterator[str]:
+    """The doubts about a JSON patch: its operations have a type of their own, with few fields."""
+    for index, operation in enumerate(patch if isinstance(patch, list) else ()):
+        yield from (f"json patch {doubt}" for doubt in doubts if doubt.startswith(f'duplicate field "[{index}]'))
+        for key in operation if isinstance(operation, dict) else ():
+            if key not in _OPERATION:
+                yield f"json patch unknown field {errors.show(f'[{index}].{key}')}"
+
+
+async def read_options(request: web.BaseRequest) -> Any:
+    """The body of a deletion, which is optional."""
+    data = await read(request)
+    if not data:
+        return None
+    type = media_type(request) or JSON
+    if type not in _READERS:
+        raise _unknown_format(_READERS)
+    try:
+        with _depth_limit():
+            options = _READERS[type](data).value
+            limits.check_depth(options)
+        return options
+    except ValueError as error:
+        raise _unrecognized("DeleteOptions", str(error), data) from None
+
+
+def _from_json(data: bytes) -> Body:
+    return Body(*json_text.load(data))
+
+
+def _from_yaml(data: bytes, where: str = "") -> Body:
+    # Most YAML that clients send is JSON, which is read many times faster.
+    if data.lstrip().startswith(b"{"):
+        with contextlib.suppress(NotJson):
+            value, doubts = json_text.load(data)
+            if not doubts:
+                return Body(value)
+    try:
+        value, twins = json_yaml.load(data)
+    except limits.LimitError:
+        raise
+    except yaml.MarkedYAMLError as error:
+        raise ValueError(f"{where}yaml: {_line(error)}{error.problem}") from None
+    except (yaml.YAMLError, ValueError) as error:
+        raise ValueError(f"{where}yaml: {getattr(error, 'reason', None) or ' '.join(str(error).split())}") from None
+    lines = "".join(f"\n  {line}" for line in twins)
+    return Body(value, (f"{where}{YAML_ERRORS}{lines}",) if lines else ())
+
+
+def _line(error: yaml.MarkedYAMLError) -> str:
+    """The line of an error as a real server's parser counts it, which does not name the first line."""
+    lines = [mark.line for mark in (error.problem_mark, error.context_mark) if mark is not None and mark.line]
+    return f"line {lines[0] + isinstance(error, yaml.scanner.ScannerError)}: " if lines else ""
+
+
+def _from_protobuf(data: bytes) -> Body:
+    return Body(decoding.decode(data))
+
+
+_READERS: dict[str, Callable[[bytes], Body]] = {JSON: _from_json, YAML: _from_yaml, PROTOBUF: _from_protobuf}
+
+
+def _unknown_format(accepted: Iterable[str]) -> ApiError:
+    return errors.unsupported_media(
+        f"the body of the request was in an unknown format - accepted media types include: {', '.join(accepted)}"
+    )
+
+
+def _unrecognized(kind: str, problem: str, data: bytes) -> ApiError:
+    """400, with the beginning of what was sent."""
+    shown = data[:_SHOWN].decode("utf-8", "replace") if data.startswith(b"{") else data[:_SHOWN].hex()
+    shown = f"{shown} ..." if len(data) > _SHOWN else shown or "<empty>"
+    return errors.bad_request(f"the object provided is unrecognized (must be of type {kind}): {problem} ({shown})")

@@ -1,0 +1,124 @@
+"""
+The OpenAPI documents that kubectl asks for: enough for apply, replace, explain, and for its own validation.
+
+Custom resources show their own schemas, built-in kinds the types that they are made of.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from opkit._apiserver.http.documents import discovery, schemas
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.store import Store
+from opkit._core.api.body import Raw
+
+_INFO = {"title": "opkit", "version": "v1"}
+_PATCHES = ("application/json-patch+json", "application/merge-patch+json", "application/apply-patch+yaml")
+_STRATEGIC = "application/strategic-merge-patch+json"
+# Without these kubectl takes the server for an old one: it validates the fields itself, and refuses a dry run.
+_PARAMETERS = ("dryRun", "fieldValidation")
+# Words that version 2 does not have. Where a schema uses one, a server leaves the whole type open there.
+_OPEN = ("x-kubernetes-preserve-unknown-fields", "x-kubernetes-int-or-string", "nullable")
+_KEPT = ("type", "format", "description", "required", "enum", "default")
+
+
+def index(store: Store, prefix: str) -> Raw:
+    """The root of v3: one document for each version of a group, below the prefix that the client uses."""
+    versions = {(kind.group, version) for kind in store.kinds() for version in kind.served_versions}
+    paths = sorted(f"apis/{group}/{version}" if group else f"api/{version}" for group, version in versions)
+    return {"paths": {path: {"serverRelativeURL": f"{prefix}/openapi/v3/{path}"} for path in paths}}
+
+
+def document(store: Store, group: str, version: str) -> Raw | None:
+    """The v3 document of one version of a group, or nothing if it is not served."""
+    endpoints = discovery.endpoints(store, group, version)
+    if not endpoints:
+        return None
+    paths = {path: item for endpoint in endpoints for path, item in _paths(endpoint, 3).items()}
+    return {"openapi": "3.0.0", "info": _INFO, "paths": paths, "components": {"schemas": _schemas(endpoints, 3)}}
+
+
+def swagger(store: Store) -> Raw:
+    """The one document of v2."""
+    found = [kind.endpoint(version) for kind in store.kinds() for version in kind.served_versions]
+    endpoints = [endpoint for endpoint in found if endpoint is not None]
+    paths = {path: item for endpoint in endpoints for path, item in _paths(endpoint, 2).items()}
+    return {"swagger": "2.0", "info": _INFO, "paths": paths, "definitions": _schemas(endpoints, 2)}
+
+
+def _schemas(endpoints: Iterable[Endpoint], dialect: int) -> Raw:
+    types = {endpoint: schemas.kind(endpoint.api_version, endpoint.kind.kind) for endpoint in endpoints}
+    made = schemas.collect(iter(["meta.v1.ObjectMeta", *filter(None, types.values())]), dialect)
+    for endpoint, type in types.items():
+        name = schemas.name_of(type) if type else _name(endpoint)
+        made[name] = _with_identity(endpoint, made[name] if type else _own_schema(endpoint, dialect), dialect)
+    return made
+
+
+def _name(endpoint: Endpoint) -> str:
+    """The name of a custom resource's schema: the group's domain backwards, as on a real server."""
+    domain = ".".join(reversed(endpoint.kind.group.split(".")))
+    return f"{domain}.{endpoint.version.name}.{endpoint.kind.kind}"
+
+
+def _identity(endpoint: Endpoint) -> Raw:
+    return {"group": endpoint.kind.group, "version": endpoint.version.name, "kind": endpoint.kind.kind}
+
+
+def _own_schema(endpoint: Endpoint, dialect: int) -> Raw:
+    schema = endpoint.version.schema
+    if schema is None:
+        return {"x-kubernetes-preserve-unknown-fields": True}
+    return schema.source if dialect == 3 else _simple(schema.source, is_root=True)
+
+
+def _simple(schema: Any, is_root: bool = False) -> Raw:
+    """A schema in the words that version 2 has."""
+    if not isinstance(schema, dict) or (not is_root and any(schema.get(key) for key in _OPEN)):
+        return {key: schema[key] for key in ("description",) if isinstance(schema, dict) and key in schema}
+    made = {key: schema[key] for key in _KEPT if key in schema}
+    if "properties" in schema:
+        made["properties"] = {name: _simple(inner) for name, inner in schema["properties"].items()}
+    for key in ("items", "additionalProperties"):
+        if isinstance(schema.get(key), dict):
+            made[key] = _simple(schema[key])
+    return made
+
+
+def _with_identity(endpoint: Endpoint, schema: Raw, dialect: int) -> Raw:
+    """What each kind has, whatever its own schema says."""
+    reference = {"$ref": schemas.PREFIXES[dialect] + schemas.META}
+    return {
+        **schema,
+        "type": "object",
+        "properties": {
+            **schema.get("properties", {}),
+            "apiVersion": {"type": "string", "description": "APIVersion is the version of this object's schema."},
+            "kind": {"type": "string", "description": "Kind is the resource that this object represents."},
+            "metadata": reference if dialect == 2 else {"allOf": [reference], "description": "Metadata of the object."},
+        },
+        "x-kubernetes-group-version-kind": [_identity(endpoint)],
+    }
+
+
+def _paths(endpoint: Endpoint, dialect: int) -> Raw:
+    collection = endpoint.resource().path("{namespace}" if endpoint.kind.namespaced else None)
+    identity = _identity(endpoint)
+    listing = {"x-kubernetes-action": "list", "x-kubernetes-group-version-kind": identity, "responses": {}}
+    patches = (*_PATCHES, _STRATEGIC) if endpoint.kind.is_builtin else _PATCHES
+    type: Raw = {"type": "string"}
+    patching: Raw = {
+        "x-kubernetes-action": "patch",
+        "x-kubernetes-group-version-kind": identity,
+        "parameters": [
+            {"name": name, "in": "query", **(type if dialect == 2 else {"schema": type})} for name in _PARAMETERS
+        ],
+        "responses": {},
+    }
+    if dialect == 2:
+        patching["consumes"] = list(patches)
+    else:
+        patching["requestBody"] = {"content": {media: {} for media in patches}}
+    return {collection: {"get": listing}, f"{collection}/{{name}}": {"patch": patching}}

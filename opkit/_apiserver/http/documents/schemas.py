@@ -1,0 +1,128 @@
+"""
+The OpenAPI schemas of built-in kinds, made of their types: fields, and how lists are merged; no descriptions.
+
+Takes the name of a kind; gives its schema and those that it refers to, in the dialect of version 2 or 3.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterator
+from typing import Any
+
+from opkit._apiserver.builtins import types
+from opkit._apiserver.builtins.types import Field
+from opkit._core.api.body import Raw
+
+PREFIXES = {2: "#/definitions/", 3: "#/components/schemas/"}
+"""How a reference begins in each dialect."""
+
+META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
+
+_MACHINERY, _EXTENSIONS = "io.k8s.apimachinery.pkg", "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions"
+_PRIMITIVES: dict[str, Raw] = {
+    "string": {"type": "string"},
+    "bool": {"type": "boolean"},
+    "int32": {"type": "integer", "format": "int32"},
+    "int64": {"type": "integer", "format": "int64"},
+    "float64": {"type": "number", "format": "double"},
+    "bytes": {"type": "string", "format": "byte"},
+}
+_TIME: Raw = {"type": "string", "format": "date-time"}
+# What each of them is called, and what it is in version 2 and in version 3.
+_SCALARS: dict[str, tuple[str, Raw, Raw]] = {
+    "Quantity": (
+        f"{_MACHINERY}.api.resource.Quantity",
+        {"type": "string"},
+        {"oneOf": [{"type": "string"}, {"type": "number"}]},
+    ),
+    "IntOrString": (
+        f"{_MACHINERY}.util.intstr.IntOrString",
+        {"type": "string", "format": "int-or-string"},
+        {"format": "int-or-string", "oneOf": [{"type": "integer"}, {"type": "string"}]},
+    ),
+    "Time": (f"{_MACHINERY}.apis.meta.v1.Time", _TIME, _TIME),
+    "MicroTime": (f"{_MACHINERY}.apis.meta.v1.MicroTime", _TIME, _TIME),
+    "FieldsV1": (f"{_MACHINERY}.apis.meta.v1.FieldsV1", {"type": "object"}, {"type": "object"}),
+    "RawExtension": (f"{_MACHINERY}.runtime.RawExtension", {"type": "object"}, {"type": "object"}),
+    **{
+        name: (f"{_EXTENSIONS}.v1.{name}", {}, {})
+        for name in ("JSON", "JSONSchemaPropsOrBool", "JSONSchemaPropsOrArray", "JSONSchemaPropsOrStringArray")
+    },
+}
+
+
+def name_of(type: str) -> str:
+    """What a type is called in these documents."""
+    if type in _SCALARS:
+        return _SCALARS[type][0]
+    group, _, rest = type.partition(".")
+    place = {"meta": f"{_MACHINERY}.apis.meta", "apiextensions": _EXTENSIONS}.get(group, f"io.k8s.api.{group}")
+    return f"{place}.{rest}"
+
+
+def kind(api_version: str, name: str) -> str | None:
+    """The type of a kind, if it is built in."""
+    found = types.kind_type(api_version, name)
+    return found.name if found is not None else None
+
+
+def collect(roots: Iterator[str], dialect: int) -> dict[str, Raw]:
+    """The schemas of these types and of all that they are made of, by name."""
+    made: dict[str, Raw] = {}
+    waiting = list(roots)
+    while waiting:
+        type = waiting.pop()
+        if (name := name_of(type)) not in made:
+            made[name] = _schema(type, dialect)
+            if type not in _SCALARS:
+                waiting.extend(filter(None, map(_named, types.named(type).fields.values())))
+    return made
+
+
+def _named(field: Field) -> str | None:
+    """The type that a field refers to, whether it is one, a list or a map of it."""
+    type = field.type.replace("[]", "").replace("{}", "")
+    return None if type in _PRIMITIVES else type
+
+
+@functools.cache
+def _schema(type: str, dialect: int) -> Raw:
+    """Shared by all documents: nobody changes it."""
+    if type in _SCALARS:
+        _, second, third = _SCALARS[type]
+        return second if dialect == 2 else third
+    fields = types.named(type).fields.values()
+    made: Raw = {"type": "object"}
+    if required := [field.name for field in fields if field.required]:
+        made["required"] = required
+    if fields:
+        made["properties"] = {field.name: _property(field, dialect) for field in fields}
+    return made
+
+
+def _property(field: Field, dialect: int) -> Raw:
+    made = _value(field.type, dialect)
+    if dialect == 3 and "$ref" in made:
+        made = {"allOf": [made]}  # beside a reference nothing else may stand there
+    if field.enum:
+        made["enum"] = list(field.enum)
+    if field.patch:
+        made["x-kubernetes-patch-strategy"] = ",".join(field.patch)
+    if field.patch_key:
+        made["x-kubernetes-patch-merge-key"] = field.patch_key
+    if field.type.startswith("[]") and field.list:
+        made["x-kubernetes-list-type"] = field.list
+    if field.keys:
+        made["x-kubernetes-list-map-keys"] = list(field.keys)
+    return made
+
+
+def _value(type: str, dialect: int) -> dict[str, Any]:
+    if type.startswith("[]"):
+        return {"type": "array", "items": _value(type[2:], dialect)}
+    if type.startswith("{}"):
+        return {"type": "object", "additionalProperties": _value(type[2:], dialect)}
+    if type in _PRIMITIVES:
+        return dict(_PRIMITIVES[type])
+    return {"$ref": PREFIXES[dialect] + name_of(type)}

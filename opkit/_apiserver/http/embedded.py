@@ -1,0 +1,99 @@
+"""
+The one place that starts an embedded server: a store, what it begins with, a listening server and its kubeconfig.
+
+Takes files of objects, and where the state is kept; gives a server that runs until the block ends. Never waits for a
+signal, and never makes a thread: that is up to who asks for it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import random
+import secrets
+import socket
+import tempfile
+from collections.abc import AsyncIterator, Iterator, Sequence
+from pathlib import Path
+
+from opkit._apiserver.faults import FaultPlan
+from opkit._apiserver.http.manifests import after, apply, load
+from opkit._apiserver.http.server import ApiServer, write_kubeconfig
+from opkit._apiserver.http.state import StateKeeper, open_store
+from opkit._apiserver.http.state_lock import locked
+from opkit._apiserver.store import Store
+from opkit._core.api.body import Raw
+from opkit._core.timing.clock import time_of_day
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Embedded:
+    """A server that runs, and the file by which clients find it."""
+
+    server: ApiServer
+    kubeconfig: Path
+
+
+@dataclasses.dataclass(frozen=True, slots=True, repr=False)
+class Reservation:
+    """Hold the port and credentials of a server that has not started yet."""
+
+    sock: socket.socket
+    token: str
+    kubeconfig: Path
+
+
+@contextlib.contextmanager
+def reserve() -> Iterator[Reservation]:
+    """Bind a loopback port and write a kubeconfig for it, so that clients can be configured before the server runs."""
+    with socket.socket() as sock, tempfile.TemporaryDirectory(prefix="opkit-") as folder:
+        sock.bind(("127.0.0.1", 0))
+        url, token = f"http://127.0.0.1:{sock.getsockname()[1]}", secrets.token_hex(16)
+        yield Reservation(sock, token, write_kubeconfig(Path(folder) / "kubeconfig", url, token))
+
+
+@contextlib.asynccontextmanager
+async def embedded_server(
+    manifests: Sequence[str | Path] = (),
+    *,
+    objects: Sequence[Raw] = (),
+    definitions: Sequence[Raw] = (),
+    data: str | Path | None = None,
+    port: int = 0,
+    kubeconfig: Path | None = None,
+    reservation: Reservation | None = None,
+    collect_garbage: bool = True,
+    faults: FaultPlan | None = None,
+) -> AsyncIterator[Embedded]:
+    """
+    A server with these manifests applied, after the definitions of typed classes.
+
+    `objects` are manifests that the caller has already loaded.
+    `data` is a file that keeps the state between runs; `port` 0 takes a free one; without `kubeconfig` it is a
+    temporary file that goes with the server. Raises `ManifestError` and `ApiError` for what can't be applied,
+    `StateError` for the file, `OSError` if the port is taken. A `reservation` replaces `port` and `kubeconfig`.
+    """
+    # Read before anything is started or kept: a mistake in a file must leave nothing behind.
+    bodies = [*load(manifests), *objects]
+    file = Path(data) if data is not None else None
+    async with contextlib.AsyncExitStack() as stack:
+        if file is not None:
+            stack.enter_context(locked(file))
+        store = open_store(file, lambda is_empty: _new_store(is_empty, collect_garbage))
+        await apply(store, after(definitions, bodies))
+        if file is not None:
+            await stack.enter_async_context(StateKeeper(store, file))
+        if reservation is None:
+            server = ApiServer(store, port=port, faults=faults)
+        else:
+            server = ApiServer(store, sock=reservation.sock, token=reservation.token, faults=faults)
+            kubeconfig = reservation.kubeconfig
+        await stack.enter_async_context(server)
+        if kubeconfig is None:
+            folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="opkit-"))
+            kubeconfig = Path(folder) / "kubeconfig"
+        yield Embedded(server, server.kubeconfig(kubeconfig))
+
+
+def _new_store(is_empty: bool, collect_garbage: bool) -> Store:
+    return Store(time_of_day, random.Random(), collect_garbage=collect_garbage, is_empty=is_empty)

@@ -1,0 +1,249 @@
+"""
+From a request for objects to calls of the store, and the answer.
+
+One method for each verb. Errors are raised as `ApiError`; whoever calls makes a Status of them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import random
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from aiohttp import web
+
+from opkit._apiserver import errors
+from opkit._apiserver.faults import FaultPlan
+from opkit._apiserver.http import bodies, notices, queries, views
+from opkit._apiserver.http.documents import scale
+from opkit._apiserver.http.routes import NoSuchPath, Route
+from opkit._apiserver.http.watches import WatchStream
+from opkit._apiserver.kinds.builtin_kinds import RETURNED_WHEN_DELETED
+from opkit._apiserver.storage.records import Record
+from opkit._apiserver.store import Store
+from opkit._apiserver.writes.delete import Deleted
+from opkit._apiserver.writes.evict import EVICTION
+from opkit._apiserver.writes.options import DeleteOptions, Options, bad_options, check_propagation
+
+_WATCH_SECONDS = (1800, 3600)
+"""
+How long a watch lasts that asks for no time of its own: somewhere between these, so that not all clients come back at
+the same moment.
+"""
+
+Handler = Callable[[web.BaseRequest, Route], Awaitable[web.StreamResponse]]
+
+
+class Requests:
+    def __init__(self, store: Store, faults: FaultPlan) -> None:
+        self._store = store
+        self._faults = faults
+        self._random = random.Random()
+        self._streams: set[WatchStream] = set()
+
+    def stop_streams(self) -> None:
+        """End all watches cleanly."""
+        for stream in self._streams:
+            stream.stop()
+
+    async def answer(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        """Carry out one request, and whatever fault is planned for it."""
+        verb, handle = self._verb(request, route)
+        if verb not in route.endpoint.kind.verbs:
+            raise errors.method_not_allowed(verb)
+        if route.endpoint.version.warning:
+            notices.warn(route.endpoint.version.warning)
+        fault = self._faults.take(verb, route.endpoint.kind.plural, route.subresource)
+        if fault.delay:
+            await asyncio.sleep(fault.delay)
+        if fault.error is not None and fault.error.status:
+            raise fault.error
+        if fault.error is not None:
+            return _cut(request)
+        response = await handle(request, route)
+        return _cut(request) if fault.reply_lost else response
+
+    def _verb(self, request: web.BaseRequest, route: Route) -> tuple[str, Handler]:
+        is_collection = route.name is None
+        if route.subresource == "eviction":
+            if request.method != "POST":
+                raise errors.method_not_allowed(request.method)
+            return "create", self._evict
+        if request.method in ("GET", "HEAD"):
+            if not is_collection:
+                return "get", self._get
+            is_watch = queries.parse_boolean(request.query.get("watch"))
+            return ("watch", self._watch) if is_watch else ("list", self._list)
+        if request.method == "POST" and not route.subresource:
+            return "create", self._create
+        if request.method in ("PUT", "PATCH") and is_collection:
+            # Built-in resources have no such route on a real server; custom ones share a handler that misses the name.
+            if route.endpoint.kind.is_builtin:
+                raise errors.method_not_allowed(request.method)
+            raise errors.bad_request("name must be provided")
+        if request.method == "PUT":
+            return "update", self._replace
+        if request.method == "PATCH":
+            return "patch", self._patch
+        if request.method == "DELETE" and not route.subresource:
+            return ("deletecollection", self._delete_collection) if is_collection else ("delete", self._delete)
+        raise errors.method_not_allowed(request.method)
+
+    async def _get(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        view = views.choose(request, route.endpoint)
+        record = self._store.get(route.endpoint, route.name or "", route.namespace)
+        if route.subresource == "scale":
+            return _scale(route, record)
+        return _answer(view.one(record))
+
+    async def _list(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        view = views.choose(request, route.endpoint)
+        query = queries.parse_list(request, route.namespace, self._store.shards)
+        if query.version is not None and query.version > self._store.version:
+            raise errors.too_large_version(query.version, self._store.version)
+        page = self._store.list(
+            route.endpoint,
+            query.selection,
+            limit=query.limit,
+            token=query.token,
+            exactly=query.version if query.is_exact else None,
+        )
+        return _answer(view.page(page))
+
+    async def _watch(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        view = views.choose(request, route.endpoint, is_stream=True)
+        query = queries.parse_list(request, route.namespace, self._store.shards)
+        timeout = query.timeout or self._random.uniform(*_WATCH_SECONDS)
+        stream = WatchStream(self._store, route.endpoint, view, query, timeout)
+        self._streams.add(stream)
+        try:
+            return await stream.serve(request, self._faults)
+        finally:
+            self._streams.discard(stream)
+
+    async def _create(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        if route.endpoint.kind.namespaced and route.namespace is None:
+            raise NoSuchPath
+        options = queries.parse_write(request)
+        view = views.choose(request, route.endpoint)
+        body, doubts = await bodies.read_object(request, route.endpoint)
+        options = dataclasses.replace(options, doubts=doubts)
+        record = self._store.create(route.endpoint, body, route.namespace, options)
+        return _answer(view.one(record), 201)
+
+    async def _evict(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        options = queries.parse_write(request, route.subresource)
+        body, _ = await bodies.read_object(request, EVICTION)
+        status = self._store.create_subresource(route.endpoint, route.name or "", route.namespace, body, options)
+        return views.document(status, 201)
+
+    async def _replace(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        options = queries.parse_write(request, route.subresource)
+        view = views.choose(request, route.endpoint)
+        body, doubts = await bodies.read_object(request, route.endpoint, route.subresource)
+        options = dataclasses.replace(options, doubts=doubts)
+        name = route.name or ""
+        if route.subresource == "scale":
+            record = self._store.get(route.endpoint, name, route.namespace)
+            return _scale(route, scale.write(self._store, route.endpoint, record, body, options))
+        return _answer(view.one(self._store.replace(route.endpoint, name, route.namespace, body, options)))
+
+    async def _patch(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        options = queries.parse_write(request, route.subresource)
+        view = views.choose(request, route.endpoint)
+        type, (patch, doubts) = await bodies.read_patch(request, route.endpoint.kind.is_builtin)
+        name = route.name or ""
+        if type != "apply" and "force" in request.query:
+            raise bad_options("Patch", errors.forbidden_value("force", "may not be specified for non-apply patch"))
+        if type == "apply":
+            # The manager decides what an apply may remove, so it is never guessed from the User-Agent.
+            if not request.query.get("fieldManager"):
+                raise bad_options("Patch", errors.required("fieldManager", "is required for apply patch"))
+            _check_type(route, patch)
+            _heed(doubts, options)
+            record, is_new = self._store.apply(route.endpoint, name, route.namespace, patch, options)
+            return _answer(view.one(record), 201 if is_new else 200)
+        options = dataclasses.replace(options, doubts=doubts)
+        if route.subresource == "scale":
+            record = self._store.get(route.endpoint, name, route.namespace)
+            patched = scale.patched(route.endpoint, record, patch, type)
+            return _scale(route, scale.write(self._store, route.endpoint, record, patched, options))
+        return _answer(view.one(self._store.patch(route.endpoint, name, route.namespace, patch, type, options)))
+
+    async def _delete(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        view = views.choose(request, route.endpoint)
+        options = await self._delete_options(request)
+        deleted = self._store.delete(route.endpoint, route.name or "", route.namespace, options)
+        # While finalizers hold the object, the answer is the object; once it is gone, it is a Status, with exceptions.
+        is_told = deleted.is_gone and route.endpoint.kind.key not in RETURNED_WHEN_DELETED
+        return views.document(_gone(route, deleted)) if is_told else _answer(view.one(deleted.record))
+
+    async def _delete_collection(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        if route.endpoint.kind.namespaced and route.namespace is None:
+            raise NoSuchPath
+        view = views.choose(request, route.endpoint)
+        query = queries.parse_list(request, route.namespace, self._store.shards)
+        options = await self._delete_options(request)
+        return _answer(view.page(self._store.delete_collection(route.endpoint, query.selection, options)))
+
+    async def _delete_options(self, request: web.BaseRequest) -> DeleteOptions:
+        """From the body, or else from the query."""
+        body = await bodies.read_options(request)
+        if body is not None:
+            return DeleteOptions.parse(body)
+        return DeleteOptions(
+            propagation=check_propagation(request.query.get("propagationPolicy")),
+            dry_run=queries.parse_dry_run(request),
+        )
+
+
+def _check_type(route: Route, patch: Any) -> None:
+    """An apply has to say what it is, whatever the URL says. Raises 400."""
+    endpoint = route.endpoint
+    version, kind = patch.get("apiVersion") or "", patch.get("kind") or ""
+    if (version, kind) != (endpoint.api_version, endpoint.kind.kind) and route.subresource != "scale":
+        shown = version if "/" in str(version) else f"/{version}"
+        raise errors.bad_request(f"invalid object type: {shown}, Kind={kind}")
+
+
+def _heed(doubts: tuple[str, ...], options: Options) -> None:
+    """An apply reports the doubts about its text in words of its own."""
+    if doubts and options.field_validation == "Strict":
+        raise errors.bad_request(f"error strict decoding patch: {', '.join(doubts)}")
+    for doubt in doubts if options.field_validation == "Warn" else ():
+        options.warn(doubt)
+
+
+def _answer(text: bytes, status: int = 200) -> web.Response:
+    return web.Response(body=text, status=status, content_type="application/json")
+
+
+def _scale(route: Route, record: Record) -> web.Response:
+    return views.document(scale.read(route.endpoint, record))
+
+
+def _gone(route: Route, deleted: Deleted) -> dict[str, object]:
+    kind = route.endpoint.kind
+    details = {
+        "name": deleted.record.name,
+        "group": kind.group,
+        "kind": kind.plural,
+        "uid": deleted.record.uid,
+    }
+    return {
+        "kind": "Status",
+        "apiVersion": "v1",
+        "metadata": {},
+        "status": "Success",
+        "details": {key: value for key, value in details.items() if value},
+    }
+
+
+def _cut(request: web.BaseRequest) -> web.StreamResponse:
+    """Close the connection without an answer."""
+    if request.transport is not None:
+        request.transport.abort()
+    # aiohttp needs a response, though nobody will receive it.
+    return web.Response(status=500)

@@ -1,0 +1,135 @@
+"""
+Files of objects, applied in an order that works: definitions first, then namespaces, then the rest.
+
+Takes files and folders of YAML or JSON. Applies by server-side apply, so it may be repeated.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+from opkit._apiserver.cluster import SimulatedCluster
+from opkit._apiserver.store import Store
+from opkit._core.api.body import Raw
+from opkit._core.files import limits, reader
+from opkit.errors import NotFound, OpkitError
+
+_SUFFIXES = frozenset({".yaml", ".yml", ".json"})
+_FIRST = ("CustomResourceDefinition", "Namespace")
+_MANAGER = "opkit-apply"
+# The output of `kubectl get` has these. They describe the cluster that it came from, and would fail an apply.
+_EXPORTED = ("uid", "resourceVersion", "managedFields")
+
+
+class ManifestError(OpkitError):
+    """A file can't be read, or what it holds are no objects; the text names the file."""
+
+
+def load(paths: Iterable[str | Path]) -> list[Raw]:
+    """
+    All objects of files and folders (with their subfolders, in the order of the names), in the order to apply
+    them.
+
+    Raises `ManifestError`.
+    """
+    bodies = [body for path in paths for file in files_in(Path(path)) for body in _read(file)]
+    return sorted(bodies, key=_rank)
+
+
+def after(definitions: Sequence[Raw], bodies: Sequence[Raw]) -> list[Raw]:
+    """
+    The definitions of typed classes, and then the objects of files.
+
+    A definition in a file that has the name of one of them was made of the class, and may be older than it is.
+    """
+    names = {body["metadata"]["name"] for body in definitions}
+    rest = [body for body in bodies if body["kind"] != _FIRST[0] or body["metadata"]["name"] not in names]
+    return [*definitions, *rest]
+
+
+def files_in(path: Path) -> list[Path]:
+    """The files of a folder that may hold objects; a file itself. Raises `ManifestError` for a folder it can't read."""
+    if not path.is_dir():
+        return [path]
+    files = []
+    for folder, folders, names in os.walk(path, onerror=_refuse_folder):  # follows no links, which may lead in circles
+        folders.sort()
+        files += [Path(folder, name) for name in names if Path(name).suffix in _SUFFIXES]
+    return sorted(file for file in files if file.is_file())
+
+
+def _refuse_folder(error: OSError) -> None:
+    raise ManifestError(f"{error.filename} can't be read: {error.strerror}")
+
+
+def _read(path: Path) -> list[Raw]:
+    try:
+        documents = reader.read_documents(path)
+    except OSError as error:
+        raise ManifestError(f"{path} can't be read: {error.strerror}") from None
+    except reader.FileError as error:
+        raise ManifestError(str(error)) from None
+    return [
+        body
+        for number, document in enumerate(documents, 1)
+        if document is not None
+        for body in _objects(f"{path}: document {number}", document)
+    ]
+
+
+def _objects(where: str, document: Any) -> list[Raw]:
+    """Return the objects of a document. Errors give its position and never its content, which may be a Secret."""
+    if not isinstance(document, dict):
+        raise ManifestError(f"{where} is not an object; write a mapping with apiVersion, kind and metadata.name")
+    if str(document.get("kind")).endswith("List") and "items" in document:
+        items = document["items"] or []
+        if not isinstance(items, list):
+            raise ManifestError(f"{where}: items must be a list of objects")
+        # In a typed list, as the API returns it, only the list has a kind.
+        kind = document["kind"].removesuffix("List")
+        implied = {"apiVersion": document.get("apiVersion"), "kind": kind} if kind else {}
+        items = [{**implied, **item} if isinstance(item, dict) and "kind" not in item else item for item in items]
+        return [body for number, item in enumerate(items, 1) for body in _objects(f"{where}, item {number}", item)]
+    meta = document["metadata"] if isinstance(document.get("metadata"), dict) else {}
+    fields = {"apiVersion": document.get("apiVersion"), "kind": document.get("kind"), "metadata.name": meta.get("name")}
+    for field, value in {**fields, "metadata.namespace": meta.get("namespace")}.items():
+        if not isinstance(value, str | None):
+            raise ManifestError(f"{where}: {field} must be a string; put it in quotes")
+    if missing := [field for field, value in fields.items() if not value]:
+        raise ManifestError(f"{where} has no {' or '.join(missing)}, which every object needs")
+    body = {**document, "metadata": {key: value for key, value in meta.items() if key not in _EXPORTED}}
+    if len(json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode(errors="replace")) > limits.OBJECT_BYTES:
+        limit = f"{limits.OBJECT_BYTES / limits.MIB:g} MiB"
+        raise ManifestError(f"{where} is larger than the limit of {limit} for one object; split it into several")
+    return [body]
+
+
+def _rank(body: Raw) -> int:
+    return _FIRST.index(body["kind"]) if body["kind"] in _FIRST else len(_FIRST)
+
+
+async def apply(store: Store, bodies: Sequence[Raw]) -> list[Raw]:
+    """
+    Apply objects in this order; one without a namespace goes to `default` where its kind has one.
+
+    Gives the objects as stored. Raises `ApiError` at the first that is refused, `ManifestError` for an
+    unknown kind.
+    """
+    cluster = SimulatedCluster(store, drops_nulls=True)
+    return [await _apply(cluster, body) for body in bodies]
+
+
+async def _apply(cluster: SimulatedCluster, body: Raw) -> Raw:
+    try:
+        endpoint = cluster.store.endpoint_of(body)  # a definition is established as soon as it is stored
+    except NotFound:
+        kind, version = body["kind"], body["apiVersion"]
+        raise ManifestError(f"no kind {kind} is served in {version}: is its definition missing?") from None
+    meta = body["metadata"]
+    where = (meta.get("namespace") or "default") if endpoint.kind.namespaced else None
+    # Forced: whoever starts a server from files wants what they say, no matter who has changed it since.
+    return await cluster.apply(endpoint.resource(), meta["name"], where, body, manager=_MANAGER, force=True)

@@ -1,0 +1,169 @@
+"""What stands behind the question mark of a URL, parsed; nonsense is refused with 400 or 422."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Callable, Iterator, Mapping
+from typing import TypeVar
+
+from aiohttp import web
+
+from opkit._apiserver import errors
+from opkit._apiserver.errors import Cause
+from opkit._apiserver.http import notices
+from opkit._apiserver.storage.shards import Shards
+from opkit._apiserver.storage.watchers import Selection
+from opkit._apiserver.writes.options import FIELD_VALIDATION, Options, bad_options, check_dry_run
+from opkit._core.api.selector import FieldSelector, LabelSelector
+from opkit.errors import ApiError
+
+T = TypeVar("T")
+
+_INTEGER = re.compile(r"[+-]?\d{1,18}")
+_SELECTOR_LIMIT = 64 * 1024
+_MANAGER_LIMIT = 128
+_MATCH = "resourceVersionMatch"
+_WRITES = {"POST": "Create", "PUT": "Update", "PATCH": "Patch"}
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class ListQuery:
+    """What a list or a watch is asked for."""
+
+    selection: Selection
+    version: int | None
+    is_exact: bool
+    limit: int
+    token: str
+    timeout: int | None
+    bookmarks: bool
+    initial_events: bool
+    """Whether a watch begins with all that exists."""
+
+
+def parse_list(
+    request: web.BaseRequest, namespace: str | None, shards: Callable[[str | None], Shards | None]
+) -> ListQuery:
+    """`shards` reads a `shardSelector` as the server does that is asked."""
+    query = request.query
+    is_watch = parse_boolean(query.get("watch"))
+    if problems := list(_watch_problems(query) if is_watch else _list_problems(query)):
+        raise bad_options("List", *problems)
+    version = _version(query.get("resourceVersion", ""), is_watch)
+    initial_events = query.get("sendInitialEvents")
+    return ListQuery(
+        selection=Selection(
+            namespace,
+            _selector(LabelSelector.parse, query.get("labelSelector", "")),
+            _selector(FieldSelector.parse, query.get("fieldSelector", "")),
+            shards(query.get("shardSelector")),
+        ),
+        version=version,
+        is_exact=query.get(_MATCH) == "Exact",
+        limit=max(0, _integer(query.get("limit")) or 0),
+        token=query.get("continue", ""),
+        timeout=_integer(query.get("timeoutSeconds")),
+        bookmarks=parse_boolean(query.get("allowWatchBookmarks")),
+        initial_events=version is None if initial_events is None else parse_boolean(initial_events),
+    )
+
+
+def _list_problems(query: Mapping[str, str]) -> Iterator[Cause]:
+    match, version = query.get(_MATCH, ""), query.get("resourceVersion", "")
+    if match and not version:
+        yield errors.forbidden_value(
+            "resourceVersionMatch", "resourceVersionMatch is forbidden unless resourceVersion is provided"
+        )
+    if match and query.get("continue"):
+        yield errors.forbidden_value(
+            "resourceVersionMatch", "resourceVersionMatch is forbidden when continue is provided"
+        )
+    if match not in ("", "Exact", "NotOlderThan"):
+        yield errors.unsupported_value(_MATCH, match, ("Exact", "NotOlderThan", ""))
+    if match == "Exact" and version == "0":
+        yield errors.forbidden_value(_MATCH, f'{_MATCH} "exact" is forbidden for resourceVersion "0"')
+    if "sendInitialEvents" in query:
+        yield errors.forbidden_value("sendInitialEvents", "sendInitialEvents is forbidden for list")
+
+
+def _watch_problems(query: Mapping[str, str]) -> Iterator[Cause]:
+    match, is_asked = query.get(_MATCH, ""), "sendInitialEvents" in query
+    if is_asked and match != "NotOlderThan":
+        yield errors.forbidden_value(_MATCH, f"sendInitialEvents requires setting {_MATCH} to NotOlderThan")
+    if match and not is_asked:
+        reason = f"{_MATCH} is forbidden for watch unless sendInitialEvents is provided"
+        yield errors.forbidden_value(_MATCH, reason)
+    if match not in ("", "NotOlderThan"):
+        yield errors.unsupported_value(_MATCH, match, ("NotOlderThan",))
+
+
+def parse_write(request: web.BaseRequest, subresource: str = "") -> Options:
+    query = request.query
+    manager = query.get("fieldManager", "")
+    if problems := list(_manager_problems(manager)):
+        raise bad_options(_WRITES[request.method], *problems)
+    # Without a field manager a server takes the program's name from the User-Agent: `kubectl/v1.31` is `kubectl`.
+    agent = request.headers.get("User-Agent", "unknown").partition("/")[0][:_MANAGER_LIMIT]
+    return Options(
+        manager=manager or agent,
+        # Writing a scale is an ordinary write: it changes a number in the object's spec.
+        subresource=subresource if subresource != "scale" else "",
+        dry_run=parse_dry_run(request),
+        force=parse_boolean(query.get("force")),
+        field_validation=_field_validation(request),
+        warn=notices.warn,
+    )
+
+
+def _manager_problems(manager: str) -> Iterator[Cause]:
+    if len(manager.encode()) > _MANAGER_LIMIT:
+        yield errors.too_long("fieldManager", _MANAGER_LIMIT)
+    for position, character in enumerate(manager):
+        if not character.isprintable():
+            reason = f"invalid character U+{ord(character):04X} (at position {position})"
+            yield errors.bad_value("fieldManager", manager, reason)
+
+
+def _field_validation(request: web.BaseRequest) -> str:
+    value = request.query.get("fieldValidation", "")
+    if value not in ("", *FIELD_VALIDATION):
+        cause = errors.unsupported_value("fieldValidation", value, ("", *sorted(FIELD_VALIDATION)))
+        raise bad_options(_WRITES[request.method], cause)
+    return value or "Warn"
+
+
+def parse_dry_run(request: web.BaseRequest) -> bool:
+    return check_dry_run(request.query.getall("dryRun", []), _WRITES.get(request.method, "Delete"))
+
+
+def parse_boolean(text: str | None) -> bool:
+    """As Go's API machinery reads one: all but absence, `false` and `0` is true."""
+    return text is not None and text.lower() not in ("false", "0")
+
+
+def _integer(text: str | None) -> int | None:
+    if text is None or text == "":
+        return None
+    if not _INTEGER.fullmatch(text):
+        raise errors.bad_request(f"strconv.ParseInt: parsing {errors.show(text)}: invalid syntax")
+    return int(text)
+
+
+def _version(text: str, is_watch: bool) -> int | None:
+    """A version to start from; none for an absent one, and for 0, which means the same here."""
+    if not re.fullmatch(r"\d{0,18}", text, re.ASCII):
+        shown = errors.show(text)
+        problem = f"resourceVersion: Invalid value: {shown}: strconv.ParseUint: parsing {shown}: invalid syntax"
+        # A real server notices it too late in a watch, and takes the blame.
+        raise ApiError.of(500, "", problem) if is_watch else errors.bad_request(f"invalid resource version: {problem}")
+    return int(text or 0) or None
+
+
+def _selector(parse: Callable[[str], T], text: str) -> T:
+    if len(text) > _SELECTOR_LIMIT:
+        raise errors.bad_request(f"a selector of more than {_SELECTOR_LIMIT} characters is not supported")
+    try:
+        return parse(text)
+    except ValueError as error:
+        raise errors.bad_request(str(error)) from None

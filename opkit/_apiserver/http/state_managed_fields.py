@@ -1,0 +1,60 @@
+"""
+Migrate the `managedFields` of an object from state file format 1.
+
+Release cdde890 used other list keys, and treated other values as atomic. Server-side apply would take its paths for
+fields that their manager has dropped, and remove them from the object.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.merging import fieldsets
+from opkit._apiserver.merging.field_rules import Rules, TypeRules, rules_of
+from opkit._apiserver.merging.fieldsets import Fields, Path
+from opkit._core.api.body import Raw
+
+_FORMERLY_ATOMIC = ("f:selector", "f:nodeSelector", "f:resources")
+
+
+def migrate_managed_fields(body: Raw, endpoints: Iterable[Endpoint]) -> None:
+    """Rewrite each manager's paths in place, by the current merge rules of the API version that it used."""
+    entries = body["metadata"].get("managedFields") or ()
+    owned = [fieldsets.from_json(entry.get("fieldsV1")) for entry in entries]
+    versions = {endpoint.api_version: rules_of(endpoint) for endpoint in endpoints}
+    for entry, fields in zip(entries, owned, strict=True):
+        # The version may have been removed from the CRD.
+        rules = versions.get(entry.get("apiVersion")) or next(iter(versions.values()))
+        unowned = fieldsets.of(body, rules).difference(*owned)
+        migrated = frozenset(new for path in fields for new in _translate((), path, body, rules, unowned))
+        if migrated != fields:
+            entry["fieldsV1"] = fieldsets.to_json(migrated)
+
+
+def _translate(done: Path, rest: Path, value: Any, rules: Rules, unowned: Fields) -> Iterator[Path]:
+    """Yield the current paths for a stored one. `value` and `rules` belong to `done`, its translated beginning."""
+    is_builtin = isinstance(rules, TypeRules)
+    if not rest:
+        was_atomic = is_builtin and (isinstance(value, list) or done[-1] in _FORMERLY_ATOMIC)
+        parts = [path for path in unowned if path[: len(done)] == done] if was_atomic else []
+        yield from parts or [done]
+        return
+    step = rest[0]
+    if is_builtin and (rules.is_atomic or (rules.expects == "list" and not rules.keys and not rules.is_set)):
+        yield done
+    elif step.startswith("f:"):
+        inner = value.get(step[2:]) if isinstance(value, dict) else None
+        yield from _translate((*done, step), rest[1:], inner, rules.field(step[2:]), unowned)
+    elif step.startswith("k:") and rules.keys:
+        keys = json.loads(step[2:])
+        # Ports of built-in kinds were keyed without their protocol. Keys of custom resources only lacked defaults.
+        items = value if is_builtin and isinstance(value, list) else []
+        matches = [item for item in items if isinstance(item, dict) and keys.items() <= item.items()]
+        for item in matches or [keys]:
+            place = (*done, fieldsets.item_step(item, rules.keys))
+            yield from _translate(place, rest[1:], item, rules.item(), unowned)
+    else:
+        yield (*done, *rest)

@@ -1,0 +1,73 @@
+"""
+Migrate the objects of a state file from format 1.
+
+Format 1 has two kinds of content, which one file can mix. Release cdde890 stored built-in kinds almost as they were
+sent; release a443451 stored them in the current form. Every step therefore leaves a current object unchanged.
+"""
+
+from __future__ import annotations
+
+import logging
+
+from opkit._apiserver.admission import bodies
+from opkit._apiserver.builtins import additions, decoding, types
+from opkit._apiserver.errors import Unreadable
+from opkit._apiserver.http.state_managed_fields import migrate_managed_fields
+from opkit._apiserver.kinds import crds
+from opkit._apiserver.kinds.builtin_kinds import autoscaler_to_v2, builtin_kinds
+from opkit._apiserver.kinds.kind import Endpoint, Kind
+from opkit._apiserver.storage.storage import Key
+from opkit._core.api.body import Raw, clone
+
+logger = logging.getLogger("opkit.apiserver.state")
+
+
+class Migration:
+    """Migrate the objects of one file, and count those that change. A CRD must come before its objects."""
+
+    def __init__(self) -> None:
+        self.changed = 0
+        self._endpoints: dict[Key, list[Endpoint]] = {}
+        for kind in builtin_kinds():
+            self._register(kind)
+
+    def _register(self, kind: Kind) -> None:
+        self._endpoints.setdefault(kind.key, []).extend(Endpoint(kind, version) for version in kind.versions)
+
+    def migrate(self, key: Key, stored: Raw) -> Raw:
+        """Return a stored object in the current format."""
+        endpoints = self._endpoints[key]
+        body: Raw = clone(stored)
+        # Before defaults are added, because no manager owns those.
+        migrate_managed_fields(body, endpoints)
+        if endpoints[0].kind.is_builtin:
+            body = _with_defaults(endpoints[0], body)
+        if key == crds.KEY:
+            self._register(crds.kind_of(body))
+        if body == stored:
+            return stored
+        self.changed += 1
+        return body
+
+
+def _with_defaults(endpoint: Endpoint, body: Raw) -> Raw:
+    """Complete a built-in object as an update would, so that the next update changes no immutable field."""
+    kind, meta = endpoint.kind.kind, body["metadata"]
+    name = "/".join(filter(None, (meta.get("namespace"), meta["name"])))
+    if kind == "HorizontalPodAutoscaler":
+        body = autoscaler_to_v2(body)
+    stored_type = types.kind_type(endpoint.api_version, kind)
+    assert stored_type is not None
+    unknown: list[str] = []
+    try:
+        decoded = decoding.decode(stored_type.name, bodies.rest(body), unknown) | {"metadata": meta}
+    except Unreadable as error:
+        logger.warning("The stored %s %s is invalid: %s; correct or delete it before other updates", kind, name, error)
+        return body
+    if unknown:
+        logger.warning("Removed unknown fields from the stored %s %s: %s", kind, name, ", ".join(unknown))
+    if endpoint.kind.has_generation:
+        meta.setdefault("generation", 1)
+    if kind == "Job" and "selector" not in decoded["spec"]:
+        additions.add(kind, decoded, None)  # only a create generates the selector
+    return bodies.complete(endpoint, decoded, clone(decoded), [])

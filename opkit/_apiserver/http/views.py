@@ -1,0 +1,175 @@
+"""
+What a client wants to see of objects: themselves, a table, or their metadata; each as JSON text.
+
+A view is chosen by the Accept header. Objects themselves are never decoded for it: their text is put
+together.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Protocol
+
+import yaml
+from aiohttp import web
+
+from opkit._apiserver import errors
+from opkit._apiserver.http.documents import tables
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.storage.pages import Page
+from opkit._apiserver.storage.records import Record, encode
+from opkit._core.api.body import Raw
+from opkit._core.timing.clock import time_of_day
+from opkit.errors import ApiError
+
+JSON, YAML = "application/json", "application/yaml"
+_DUMPER = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
+
+
+class View(Protocol):
+    """How objects of one endpoint are shown."""
+
+    def one(self, record: Record) -> bytes: ...
+
+    def page(self, page: Page) -> bytes: ...
+
+    def event(self, type: str, record: Record) -> bytes: ...
+
+
+class Plain:
+    """The objects themselves."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self._endpoint = endpoint
+
+    def one(self, record: Record) -> bytes:
+        return self._endpoint.encode(record)
+
+    def page(self, page: Page) -> bytes:
+        head = {
+            "kind": self._endpoint.list_kind,
+            "apiVersion": self._endpoint.api_version,
+            "metadata": _list_meta(page),
+        }
+        items = b",".join(map(self._endpoint.encode_item, page.records))
+        return encode(head)[:-1] + b',"items":[' + items + b"]}"
+
+    def event(self, type: str, record: Record) -> bytes:
+        return self._endpoint.event(type, record)
+
+
+class Table:
+    """What `kubectl get` prints."""
+
+    def __init__(self, endpoint: Endpoint, include: str) -> None:
+        self._endpoint = endpoint
+        self._include = include
+
+    def one(self, record: Record) -> bytes:
+        return encode(self._table([record], {"resourceVersion": str(record.version)}))
+
+    def page(self, page: Page) -> bytes:
+        return encode(self._table(page.records, _list_meta(page)))
+
+    def event(self, type: str, record: Record) -> bytes:
+        table = self._table([record], {"resourceVersion": str(record.version)})
+        return encode({"type": type, "object": table}) + b"\n"
+
+    def _table(self, records: list[Record], meta: Raw) -> Raw:
+        bodies = [self._endpoint.decode(record) for record in records]
+        return tables.table(self._endpoint, bodies, meta, time_of_day(), self._include)
+
+
+class Partial:
+    """The metadata alone."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self._endpoint = endpoint
+
+    def one(self, record: Record) -> bytes:
+        return encode(tables.partial(self._endpoint.decode(record)))
+
+    def page(self, page: Page) -> bytes:
+        items = [tables.partial(self._endpoint.decode(record)) for record in page.records]
+        head = {
+            "kind": "PartialObjectMetadataList",
+            "apiVersion": "meta.k8s.io/v1",
+            "metadata": _list_meta(page),
+        }
+        return encode({**head, "items": items})
+
+    def event(self, type: str, record: Record) -> bytes:
+        return encode({"type": type, "object": tables.partial(self._endpoint.decode(record))}) + b"\n"
+
+
+def choose(request: web.BaseRequest, endpoint: Endpoint, is_stream: bool = False) -> View:
+    """The first view that the client accepts. Raises 406."""
+    for media, shape in _accepted(request):
+        if media == YAML and is_stream:
+            continue
+        if shape == "table":
+            return Table(endpoint, request.query.get("includeObject", "Metadata"))
+        if shape in ("partialobjectmetadata", "partialobjectmetadatalist"):
+            return Partial(endpoint)
+        if not shape:
+            return Plain(endpoint)
+    message = f"only the following media types are accepted: {JSON}{'' if is_stream else f', {YAML}'}"
+    raise ApiError.of(406, "NotAcceptable", message)
+
+
+def _accepted(request: web.BaseRequest) -> Iterator[tuple[str, str]]:
+    """The formats that the client accepts and that there are here, in its order, and in which shape."""
+    for part in (request.headers.get("Accept") or "*/*").split(","):
+        media, *parameters = (word.strip().lower() for word in part.split(";"))
+        # Clients that ask for protobuf accept JSON as well, for servers without it.
+        if media in (YAML, JSON, "application/*", "*/*"):
+            yield media, next((word.partition("=")[2] for word in parameters if word.startswith("as=")), "")
+
+
+def as_asked(request: web.BaseRequest, response: web.StreamResponse) -> web.StreamResponse:
+    """The same answer in YAML, for a client that prefers it. A refusal is one, too."""
+    if not isinstance(response, web.Response) or response.content_type != JSON:
+        return response
+    if next((media for media, _ in _accepted(request)), JSON) != YAML or not isinstance(response.body, bytes):
+        return response
+    text = yaml.dump(json.loads(response.body), Dumper=_DUMPER, allow_unicode=True)
+    answer = web.Response(text=text, status=response.status, content_type=YAML)
+    if "Retry-After" in response.headers:
+        answer.headers["Retry-After"] = response.headers["Retry-After"]
+    return answer
+
+
+def bookmark(endpoint: Endpoint, version: int, is_end_of_list: bool = False) -> bytes:
+    """A bookmark: a version and nothing else, or the mark after the initial events."""
+    meta: Raw = {"resourceVersion": str(version)}
+    if is_end_of_list:
+        meta["annotations"] = {"k8s.io/initial-events-end": "true"}
+    body = {"kind": endpoint.kind.kind, "apiVersion": endpoint.api_version, "metadata": meta}
+    return encode({"type": "BOOKMARK", "object": body}) + b"\n"
+
+
+def error_event(error: ApiError) -> bytes:
+    return any_event("ERROR", errors.status_of(error))
+
+
+def any_event(type: str, body: Raw) -> bytes:
+    """One line of a watch stream with whatever object."""
+    return encode({"type": type, "object": body}) + b"\n"
+
+
+def _list_meta(page: Page) -> Raw:
+    meta: Raw = {"resourceVersion": str(page.version)}
+    if page.token:
+        meta["continue"] = page.token
+    if page.remaining is not None:
+        meta["remainingItemCount"] = page.remaining
+    if page.shards:
+        meta["shardInfo"] = {"selector": page.shards}
+    return meta
+
+
+def document(body: object, status: int = 200) -> web.Response:
+    """An answer of plain JSON."""
+    text = json.dumps(body, separators=(",", ":")).encode()
+    return web.Response(body=text, status=status, content_type="application/json")

@@ -1,0 +1,109 @@
+"""
+One watch connection: events from the store's buffer to a client, in one task for each connection.
+
+The store never waits for it. A client that is too slow to read loses its stream and lists again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from aiohttp import web
+
+from opkit._apiserver.faults import FaultPlan, Stream
+from opkit._apiserver.http import transports, views
+from opkit._apiserver.http.queries import ListQuery
+from opkit._apiserver.http.transports import Transport
+from opkit._apiserver.http.views import View
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.storage.watchers import Watcher
+from opkit._apiserver.store import Store
+from opkit._apiserver.wakeup import Wakeup
+from opkit.errors import ApiError
+
+_BOOKMARK_INTERVAL = 60.0
+# Seconds before a stream ends. A bookmark sent then lets the client go on without another list.
+_LAST_BOOKMARK = 2.0
+
+
+class WatchStream:
+    """Serves one watch until its time is over, the client goes, or the server stops."""
+
+    def __init__(self, store: Store, endpoint: Endpoint, view: View, query: ListQuery, timeout: float) -> None:
+        self._store = store
+        self._endpoint = endpoint
+        self._view = view
+        self._query = query
+        self._wakeup = Wakeup()
+        self._deadline = asyncio.get_running_loop().time() + timeout
+        self._start = query.version or store.version
+        self._is_stopping = False
+
+    def stop(self) -> None:
+        """End it cleanly: the server stops."""
+        self._is_stopping = True
+        self._wakeup.wake()
+
+    async def serve(self, request: web.BaseRequest, faults: FaultPlan) -> web.StreamResponse:
+        transport = transports.choose(request, self.stop)
+        stream = Stream(self._endpoint.kind.plural, self._wakeup.fail, self._wakeup.wake)
+        since = None if self._query.initial_events else self._start
+        try:
+            watcher = self._store.watch(self._endpoint, self._query.selection, since, self._wakeup.wake)
+        except ApiError as error:
+            # As on a real server, an expired version is reported inside the stream, where clients look for it.
+            if error.status != 410:
+                raise
+            await transport.open(request)
+            await transport.send([views.error_event(error)])
+            return await transport.close()
+        faults.opened(stream)
+        try:
+            await transport.open(request)  # clients wait for the headers before the first event
+            await self._pump(transport, watcher, stream)
+        except ApiError as error:
+            if error.status:
+                with contextlib.suppress(ConnectionError):
+                    await transport.send([views.error_event(error)])
+            elif request.transport is not None:
+                request.transport.abort()
+        except ConnectionError:
+            pass  # the client has gone, in the middle of a write: nobody is left to be told
+        finally:
+            faults.closed(stream)
+            watcher.close()
+        return await transport.close()
+
+    async def _pump(self, transport: Transport, watcher: Watcher, stream: Stream) -> None:
+        loop = asyncio.get_running_loop()
+        is_first = True
+        while True:
+            left = self._deadline - loop.time()
+            if left <= 0 or self._is_stopping:
+                return
+            is_woken = await self._wakeup.wait(self._until_next(left))
+            if stream.is_held:
+                continue
+            injected, stream.injected = stream.injected, []
+            events = [views.any_event(str(type), body) for type, body in injected]
+            events += [self._view.event(type, record) for type, record in watcher.drain()]
+            if is_first and self._query.initial_events and self._query.bookmarks:
+                events.append(views.bookmark(self._endpoint, self._store.version, is_end_of_list=True))
+            # Events carry versions of their own, so only a quiet stream needs a bookmark.
+            elif not is_woken and self._is_bookmark_due(self._deadline - loop.time()):
+                events.append(views.bookmark(self._endpoint, self._store.version))
+            is_first = False
+            if events and not stream.is_silent:
+                await transport.send(events)
+            if watcher.is_closed:
+                return
+
+    def _until_next(self, left: float) -> float:
+        if not self._query.bookmarks:
+            return left
+        return min(_BOOKMARK_INTERVAL, left - _LAST_BOOKMARK if left > _LAST_BOOKMARK else left)
+
+    def _is_bookmark_due(self, left: float) -> bool:
+        """Whether anything has happened since the client's version, selected or not."""
+        return self._query.bookmarks and left > 0 and self._store.version > self._start

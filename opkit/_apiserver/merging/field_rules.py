@@ -1,0 +1,196 @@
+"""
+How the value at some place of an object is merged: as a whole, as a set, or item by item with keys.
+
+Takes a custom resource's schema, or the type of a built-in kind; gives rules that are asked on the way down. Never
+looks at a value.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Mapping
+from typing import Any, Protocol
+
+from opkit._apiserver.builtins import types
+from opkit._apiserver.builtins.types import Field
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._core.api.body import Raw
+
+
+class Rules(Protocol):
+    """How the value at some place is merged."""
+
+    def field(self, name: str) -> Rules: ...
+
+    def item(self) -> Rules: ...
+
+    def declares(self, name: str) -> bool:
+        """Whether an object here can have this field."""
+
+    @property
+    def expects(self) -> str:
+        """What stands here: string, numeric, boolean, list or map. Empty if that is open."""
+
+    @property
+    def keys(self) -> Mapping[str, Any]:
+        """
+        The fields that tell items of this list apart, with their defaults (`None`: there is no default). Empty for a
+        list that is replaced as a whole.
+        """
+
+    @property
+    def is_set(self) -> bool:
+        """Whether this list is a set of values."""
+
+    @property
+    def is_atomic(self) -> bool:
+        """Whether this object is replaced as a whole."""
+
+
+class SchemaRules:
+    """Rules from a custom resource's schema; metadata has those of every kind."""
+
+    def __init__(self, schema: Raw, is_root: bool = False) -> None:
+        self._schema = schema
+        self._is_root = is_root
+
+    def field(self, name: str) -> Rules:
+        if self._is_root and name == "metadata":
+            return type_rules("meta.v1.ObjectMeta")
+        known = (self._schema.get("properties") or {}).get(name)
+        if known is None:
+            additional = self._schema.get("additionalProperties")
+            known = additional if isinstance(additional, dict) else None
+        return SchemaRules(known) if known else _OPEN
+
+    def item(self) -> Rules:
+        items = self._schema.get("items")
+        return SchemaRules(items if isinstance(items, dict) else {})
+
+    def declares(self, name: str) -> bool:
+        schema = self._schema
+        is_open = schema.get("x-kubernetes-preserve-unknown-fields") or schema.get("x-kubernetes-embedded-resource")
+        return bool(is_open or name in (schema.get("properties") or {}) or schema.get("additionalProperties"))
+
+    @property
+    def expects(self) -> str:
+        if self._schema.get("x-kubernetes-preserve-unknown-fields") and not self._schema.get("properties"):
+            return ""
+        return _SCHEMA_TYPES.get(self._schema.get("type") or "", "")
+
+    @property
+    def keys(self) -> Mapping[str, Any]:
+        if self._schema.get("x-kubernetes-list-type") != "map":
+            return {}
+        fields = (self._schema.get("items") or {}).get("properties") or {}
+        names = self._schema.get("x-kubernetes-list-map-keys") or ()
+        return {name: (fields.get(name) or {}).get("default") for name in names}
+
+    @property
+    def is_set(self) -> bool:
+        return self._schema.get("x-kubernetes-list-type") == "set"
+
+    @property
+    def is_atomic(self) -> bool:
+        return self._schema.get("x-kubernetes-map-type") == "atomic"
+
+
+_OPEN = SchemaRules({})
+"""The rules of fields that neither a schema nor a type describes."""
+
+
+_SCHEMA_TYPES = {
+    "array": "list",
+    "boolean": "boolean",
+    "integer": "numeric",
+    "number": "numeric",
+    "object": "map",
+    "string": "string",
+}
+_PLAIN_TYPES = {
+    "bool": "boolean",
+    "bytes": "string",
+    "float64": "numeric",
+    "int32": "numeric",
+    "int64": "numeric",
+    "string": "string",
+}
+
+
+class TypeRules:
+    """
+    Rules of built-in kinds, from the field where a value stands and its type.
+
+    `is_merged`, `merge_key` and `is_replaced` are those of strategic merge patches: whether a list is merged, by which
+    key (none: as a set), and whether an object is replaced as a whole.
+    """
+
+    __slots__ = ("_below", "_field", "_type", "is_atomic", "is_merged", "is_replaced", "is_set", "keys", "merge_key")
+
+    def __init__(self, type: str, field: Field) -> None:
+        is_list = type.startswith("[]")
+        self._type, self._field = type, field
+        self._below: dict[str, TypeRules] = {}
+        self.keys: Mapping[str, Any] = field.keys if is_list and field.list == "map" else {}
+        self.is_set = is_list and field.list == "set"
+        self.is_atomic = field.atomic and not is_list
+        self.is_merged = is_list and "merge" in field.patch
+        self.merge_key = field.patch_key
+        self.is_replaced = "replace" in field.patch
+
+    def field(self, name: str) -> Rules:
+        return self.below(name) or _OPEN
+
+    def declares(self, name: str) -> bool:
+        return self.below(name) is not None
+
+    @property
+    def expects(self) -> str:
+        if self._type.startswith("[]"):
+            return "list"
+        return "map" if "." in self._type or self._type.startswith("{}") else _PLAIN_TYPES.get(self._type, "")
+
+    def below(self, name: str) -> TypeRules | None:
+        """The rules of a field, if the type has it."""
+        if self._type.startswith("{}"):
+            return self._only("{}", _NO_FIELD)
+        if name not in self._below:
+            field = types.named(self._type).fields.get(name) if "." in self._type else None
+            if field is None:
+                return None
+            self._below[name] = TypeRules(field.type, field)
+        return self._below[name]
+
+    def item(self) -> TypeRules:
+        # The only rule of a list's field that applies to its items.
+        return self._only("[]", Field("", "", atomic=self._field.atomic))
+
+    def _only(self, start: str, field: Field) -> TypeRules:
+        """The rules of whatever is in a list or a map."""
+        if start not in self._below:
+            self._below[start] = TypeRules(self._type.removeprefix(start), field)
+        return self._below[start]
+
+
+_NO_FIELD = Field("", "")
+
+
+@functools.cache
+def type_rules(type: str) -> TypeRules:
+    """The rules of a type by its name."""
+    return TypeRules(type, _NO_FIELD)
+
+
+def rules_of(endpoint: Endpoint) -> Rules:
+    """How the fields of this kind are merged."""
+    if endpoint.version.schema is not None:
+        return SchemaRules(endpoint.version.schema.source, is_root=True)
+    return builtin_rules(endpoint.api_version, endpoint.kind.kind)
+
+
+@functools.cache
+def builtin_rules(api_version: str, kind: str) -> TypeRules:
+    """The rules of a built-in kind."""
+    type = types.kind_type(api_version, kind)
+    assert type is not None, f"the types of {api_version} {kind} are not known"
+    return type_rules(type.name)

@@ -1,0 +1,190 @@
+"""
+The merge of server-side apply: a manager's configuration becomes part of an object, but fields of others are protected.
+
+Takes the object as it is, and the configuration as decoded JSON, which may be changed; gives the merged object and who
+owns what in it. Never changes the object that it was given, and never stores anything.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from typing import Any
+
+from opkit._apiserver import errors
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.merging import fieldsets, managers, typed
+from opkit._apiserver.merging.field_rules import Rules, rules_of
+from opkit._apiserver.merging.fieldsets import Fields, Path
+from opkit._apiserver.merging.managers import APPLY, Entry
+from opkit._core.api.body import Raw, clone
+
+_METADATA = ("f:metadata",)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Applied:
+    """The object after an apply, and who owns what in it."""
+
+    body: Raw
+    entries: list[Entry]
+
+
+def merge(
+    endpoint: Endpoint, live: Raw, config: Raw, *, manager: str, subresource: str, force: bool, time: str
+) -> Applied:
+    """
+    Merge `config` into `live`.
+
+    Raises 500 for fields that the kind does not declare, 409 with a cause per field where others own fields with
+    another value, unless `force` takes them.
+    """
+    typed.check(endpoint, config, live["metadata"].get("name") or config["metadata"].get("name") or "")
+    rules = rules_of(endpoint)
+    entries = managers.read(live["metadata"])
+    wanted = fieldsets.of(config, rules)
+    mine = Entry(manager, APPLY, endpoint.api_version, subresource, wanted, time)
+    others = [entry for entry in entries if entry.owner != mine.owner]
+    before = next((entry for entry in entries if entry.owner == mine.owner), None)
+
+    body: Raw = _merged(clone(live), config, rules)
+    # Configured fields that the object lacks count, too: others may have applied them in a form that is not stored.
+    contested = _contested(live, body, rules) if others else frozenset()
+    if not force:
+        _refuse_conflicts(others, contested)
+    others = [dataclasses.replace(entry, fields=entry.fields - contested) for entry in others]
+
+    if before is not None:
+        _remove(body, before.fields, mine.fields.union(*(entry.fields for entry in others)))
+        for path, value in fieldsets.values(config, rules).items():
+            # Unlike an empty map or a null, an empty list does not keep the field that it has emptied.
+            if value == [] and _at(body, path) is None:
+                _remove_at(body, path)
+        # The old time is kept, so that a repeated apply changes nothing and makes no new version.
+        if before.fields == mine.fields and before.api_version == mine.api_version:
+            mine = dataclasses.replace(mine, time=before.time)
+    return Applied(body, managers.in_order([*others, mine]))
+
+
+def _contested(live: Raw, merged: Raw, rules: Rules) -> Fields:
+    """Return the fields that get another value, including scalars and lists that become maps."""
+    changed, gone = fieldsets.changed(live, merged, rules)
+    return changed | {
+        path for path in gone if _at(live, path) not in (None, {}, []) and isinstance(_at(merged, path), dict)
+    }
+
+
+def _refuse_conflicts(others: list[Entry], contested: Fields) -> None:
+    causes = [
+        errors.Cause(
+            "FieldManagerConflict",
+            fieldsets.show(path),
+            f"conflict with {_describe(entry)}",
+        )
+        for entry in others
+        for path in sorted(entry.fields & contested)
+    ]
+    if causes:
+        raise errors.apply_conflict(causes)
+
+
+def _describe(entry: Entry) -> str:
+    part = f' with subresource "{entry.subresource}"' if entry.subresource else ""
+    return f'"{entry.manager}"{part}' + (f" using {entry.api_version}" if entry.operation != APPLY else "")
+
+
+def _merged(live: Any, config: Any, rules: Rules) -> Any:
+    if isinstance(live, dict) and isinstance(config, dict) and not rules.is_atomic:
+        for key, value in config.items():
+            live[key] = _merged(live.get(key), value, rules.field(key))
+        return live
+    if isinstance(live, list) and isinstance(config, list) and (rules.keys or rules.is_set):
+        return _merged_items(live, config, rules)
+    # Where values are merged, null removes nothing. It replaces only an empty value.
+    is_merged = (
+        not rules.is_atomic if isinstance(live, dict) else isinstance(live, list) and (rules.keys or rules.is_set)
+    )
+    return live if config is None and is_merged and live else config
+
+
+def _merged_items(live: list[Any], config: list[Any], rules: Rules) -> list[Any]:
+    """The items of both lists: those of the configuration in its order, the others as close to the start as before."""
+    steps, wanted = [_step(item, rules) for item in live], [_step(item, rules) for item in config]
+    merged: list[Any] = []
+    added: list[Any] = []
+    position = 0
+    for step, item in zip(wanted, config, strict=True):
+        if step not in steps:
+            added.append(item)
+            continue
+        known = steps.index(step)
+        end = known if known >= position else len(live)
+        merged += [
+            other for other, name in zip(live[position:end], steps[position:end], strict=True) if name not in wanted
+        ]
+        merged += [*added, _merged(live[known], item, rules.item())]
+        added, position = [], end
+    rest = zip(live[position:], steps[position:], strict=True)
+    return [*merged, *(other for other, name in rest if name not in wanted), *added]
+
+
+def _step(item: Any, rules: Rules) -> str:
+    if rules.keys and isinstance(item, dict):
+        return fieldsets.item_step(item, rules.keys)
+    return fieldsets.value_step(item)
+
+
+def _remove(body: Raw, fields: Fields, owned: Fields) -> None:
+    """
+    Remove in place what the manager applied last time, unless it or others own it, or anything in it, now.
+
+    It goes as a whole, with what the server had added: nobody owns defaults.
+    """
+    places = {path[:length] for path in owned for length in range(1, len(path) + 1)}
+    for path in sorted(fields - owned):
+        steps = path[:-1] if path[-1] == "." else path
+        gone = next((steps[:length] for length in range(1, len(steps) + 1) if steps[:length] not in places), None)
+        # The object has more metadata than anybody owns, and an item that stays is still found by its keys.
+        if gone == _METADATA:
+            gone = steps[:2]
+        if gone is not None and not _is_key(gone):
+            _remove_at(body, gone)
+
+
+def _is_key(path: Path) -> bool:
+    """Whether this is a field by which its item is found."""
+    is_below_item = len(path) > 1 and path[-2].startswith("k:")
+    return is_below_item and path[-1][2:] in json.loads(path[-2][2:])
+
+
+def _remove_at(node: Any, path: Path) -> None:
+    """Remove what stands at a path. What becomes empty by that becomes null, as on a server."""
+    place = _place(node, path[0])
+    if place is None:
+        return
+    if len(path) == 1:
+        del node[place]
+        return
+    _remove_at(node[place], path[1:])
+    if len(path) == 2 and not node[place] and path[0] != _METADATA[0]:
+        node[place] = None
+
+
+def _at(node: Any, path: Path) -> Any:
+    """Return the value at a path, or `None`."""
+    for step in path:
+        node = None if (place := _place(node, step)) is None else node[place]
+    return node
+
+
+def _place(node: Any, step: str) -> Any:
+    """Where in a dict or a list the value is that a step names."""
+    if step.startswith("f:"):
+        return step[2:] if isinstance(node, dict) and step[2:] in node else None
+    if not isinstance(node, list):
+        return None
+    value = json.loads(step[2:])
+    for index, item in enumerate(node):
+        if item == value if step.startswith("v:") else isinstance(item, dict) and value.items() <= item.items():
+            return index
+    return None

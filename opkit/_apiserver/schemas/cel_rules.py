@@ -1,0 +1,250 @@
+"""
+Validation rules of a schema (`x-kubernetes-validations`), which are written in CEL.
+
+Takes the values that have rules; gives the causes of those that are broken. Needs opkit's extra `cel`: without
+it, or where that library lacks a function, a rule is not checked, and the log says so once. What a rule costs is not
+judged.
+"""
+
+from __future__ import annotations
+
+import base64
+import datetime
+import functools
+import ipaddress
+import logging
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from opkit._apiserver import errors
+from opkit._apiserver.errors import Cause, bad_value
+from opkit._apiserver.schemas import patterns
+from opkit._apiserver.schemas.checks import NOTHING, same
+from opkit._apiserver.schemas.structure import Structure
+from opkit._core.api import quantities
+from opkit._core.api.body import Raw
+
+logger = logging.getLogger("opkit.simulation")
+
+WORD = "x-kubernetes-validations"
+_BLOCKING = frozenset(
+    f"FieldValue{reason}" for reason in ("NotSupported", "Required", "TooLong", "TooMany", "TypeInvalid")
+)
+_NOT_CHECKED = (
+    "some validation rules were not checked because the object was invalid; "
+    "correct the existing errors to complete validation"
+)
+# Names that CEL keeps for itself, and letters that names there can't have.
+_RESERVED = re.compile(
+    "true|false|null|in|as|break|const|continue|else|for|function|if|import|let|loop|package|namespace|return|var|void"
+    "|while"
+)
+_ESCAPES = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
+_LACKING = ("Undefined variable or function", "unsupported syntax")
+# Failures of a rule for which a server refuses the object, too.
+_FAILURES = re.compile(r"index out of bounds: -?\d+|division by zero")
+_DURATION = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h)")
+_SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
+
+
+def blocked(found: list[Cause]) -> list[Cause]:
+    """What a server says instead of checking the rules, if other faults prevent that."""
+    if any(cause.reason in _BLOCKING for cause in found):
+        return [Cause("FieldValueInvalid", "<nil>", f"Invalid value: null: {_NOT_CHECKED}")]
+    return []
+
+
+def causes(place: Structure, value: Any, old: Any = NOTHING, path: str = "") -> Iterator[Cause]:
+    """The rules that are broken, from the top down. `old` is the value before an update."""
+    if value is None:
+        return
+    if place.schema.get(WORD):
+        yield from _causes_here(place, value, old, path)
+    if isinstance(value, dict):
+        for key, item in value.items():
+            if (below := place.at(key)) is not None:
+                name = f"{path}.{key}" if path else key
+                before = old.get(key, NOTHING) if isinstance(old, dict) else NOTHING
+                yield from causes(below, item, before, name)
+    elif isinstance(value, list) and (items := place.items) is not None:
+        for index, item in enumerate(value):
+            yield from causes(items, item, _counterpart(item, old, place.schema), f"{path}[{index}]")
+
+
+def _counterpart(item: Any, old: Any, schema: Raw) -> Any:
+    """An item as it was before: only those of a list with keys can be found again."""
+    keys = schema.get("x-kubernetes-list-map-keys")
+    if not keys or not isinstance(old, list) or not isinstance(item, dict):
+        return NOTHING
+    wanted = [item.get(key) for key in keys]
+    return next((other for other in old if [other.get(key) for key in keys] == wanted), NOTHING)
+
+
+def is_about_change(text: str) -> bool:
+    """Whether a rule compares a value with the one before an update."""
+    return re.search(r"\boldSelf\b", text) is not None
+
+
+def _causes_here(place: Structure, value: Any, old: Any, path: str) -> Iterator[Cause]:
+    """The rules of this one place that are broken."""
+    has_old = old is not NOTHING
+    is_new = not (has_old and same(old, value))
+    # A rule about a change needs an old value. All others are skipped where nothing has changed.
+    due = [rule for rule in place.schema[WORD] if (has_old if is_about_change(rule["rule"]) else is_new)]
+    typed = _typed(value, place) if due else None
+    for rule in due:
+        before = _typed(old, place) if is_about_change(rule["rule"]) else None
+        yield from _broken(rule, place, value, {"self": typed, "oldSelf": before}, path)
+
+
+def _broken(rule: Raw, place: Structure, value: Any, variables: Raw, path: str) -> Iterator[Cause]:
+    text = rule["rule"]
+    try:
+        if _evaluate(text, variables):
+            return
+    except KeyError as error:
+        yield bad_value(path, place.schema.get("type") or "", f"no such key: {error.args[0]} evaluating rule: {text}")
+        return
+    except Exception as error:  # the library raises many kinds, and few prove that the object is wrong
+        if found := _FAILURES.match(problem := str(error).splitlines()[0]):
+            yield bad_value(path, place.schema.get("type") or "", f"{found[0]} evaluating rule: {text}")
+        else:
+            _name_once(text, problem)
+        return
+    message = _message(rule, variables)
+    field = path + (rule.get("fieldPath") or "") if path else (rule.get("fieldPath") or "").lstrip(".")
+    yield _cause(rule.get("reason"), field or "<nil>", value, message)
+
+
+def _message(rule: Raw, variables: Raw) -> str:
+    if expression := rule.get("messageExpression"):
+        try:
+            return str(_evaluate(expression, variables))
+        except Exception as error:
+            _name_once(expression, str(error).splitlines()[0])
+    return rule.get("message") or f"failed rule: {' '.join(rule['rule'].split())}"
+
+
+def _cause(reason: str | None, field: str, value: Any, message: str) -> Cause:
+    if reason == "FieldValueForbidden":
+        return errors.forbidden_value(field, message)
+    if reason == "FieldValueRequired":
+        return errors.required(field, message)
+    what = "Duplicate value" if reason == "FieldValueDuplicate" else "Invalid value"
+    # Objects and lists are left out of messages: they can be long.
+    shown = "" if isinstance(value, (dict, list)) else f" {errors.show(value)}:"
+    if reason == "FieldValueDuplicate":
+        return Cause(reason, field, f"{what}:{shown.rstrip(':')}")
+    return Cause("FieldValueInvalid", field, f"{what}:{shown} {message}")
+
+
+def _typed(value: Any, place: Structure | None) -> Any:
+    """A value with the types that CEL has for it: times, durations, bytes and floats."""
+    if isinstance(value, dict) and place is not None:
+        named = place.schema.get("properties") or {}
+        return {escape(key) if key in named else key: _typed(item, place.at(key)) for key, item in value.items()}
+    if isinstance(value, list) and place is not None:
+        return [_typed(item, place.items) for item in value]
+    if place is None or value is None:
+        return value
+    if place.schema.get("type") == "number":
+        return float(value)
+    return _typed_text(value, place.schema.get("format")) if isinstance(value, str) else value
+
+
+def _typed_text(value: str, format: str | None) -> Any:
+    if format in ("date-time", "datetime", "date"):
+        try:
+            time = datetime.datetime.fromisoformat(value.upper())
+        except ValueError:
+            return value  # a time that Python can't hold, as of the year 0: only rules about it are not checked
+        return time if time.tzinfo else time.replace(tzinfo=datetime.UTC)
+    if format == "duration":
+        return datetime.timedelta(seconds=sum(float(n) * _SECONDS[unit] for n, unit in _DURATION.findall(value)))
+    return base64.b64decode(value) if format == "byte" else value
+
+
+def escape(name: str) -> str:
+    """A field's name as rules write it: `__namespace__` for `namespace`."""
+    if _RESERVED.fullmatch(name):
+        return f"__{name}__"
+    return re.sub(r"__|[./-]", lambda found: _ESCAPES[found[0]], name)
+
+
+def syntax_problem(text: str) -> str | None:
+    """What is wrong with an expression; `None` for a good one, and where the library can't tell."""
+    try:
+        if (library := _library()) is not None:
+            library.compile(text)
+    except ValueError as error:
+        _, _, problem = str(error).partition("ERROR: ")
+        return f"compilation failed: ERROR: {problem}" if problem and _LACKING[1] not in problem else None
+    return None
+
+
+def _evaluate(text: str, variables: Raw) -> Any:
+    if _library() is None:
+        return True
+    program, context = _program(text), _context()
+    for name, value in variables.items():
+        context.add_variable(name, value)
+    return program.execute(context)
+
+
+@functools.lru_cache(maxsize=4096)
+def _program(text: str) -> Any:
+    return _library().compile(text)
+
+
+@functools.cache
+def _library() -> Any:
+    try:
+        import cel
+    except ImportError:
+        logger.warning("Validation rules (%s) are not checked: install opkit with the extra `cel` to check them.", WORD)
+        return None
+    return cel
+
+
+@functools.cache
+def _context() -> Any:
+    """The variables and functions of all rules: what Kubernetes has beside the language, as far as it is known here."""
+    import cel.stdlib
+
+    context = cel.Context()
+    cel.stdlib.add_stdlib_to_context(context)
+    context.add_function("isSorted", lambda items: list(items) == sorted(items))
+    context.add_function("quantity", quantities.value)
+    context.add_function("isQuantity", _is_quantity)
+    context.add_function("isLessThan", lambda one, other: one < other)
+    context.add_function("isGreaterThan", lambda one, other: one > other)
+    context.add_function("compareTo", lambda one, other: (one > other) - (one < other))
+    context.add_function("isIP", lambda text: _is_network(f"{text}/0"))
+    context.add_function("isCIDR", _is_network)
+    context.add_function("find", lambda text, pattern: patterns.find(pattern, text))
+    return context
+
+
+def _is_quantity(text: str) -> bool:
+    try:
+        quantities.value(text)
+    except ValueError:
+        return False
+    return True
+
+
+def _is_network(text: str) -> bool:
+    address, slash, length = text.partition("/")
+    try:
+        parsed = ipaddress.ip_address(address)
+    except ValueError:
+        return False
+    is_mixed = isinstance(parsed, ipaddress.IPv6Address) and (parsed.ipv4_mapped or parsed.scope_id)
+    is_length = re.fullmatch(r"0|[1-9]\d{0,2}", length) is not None and int(length) <= parsed.max_prefixlen
+    return bool(slash) and is_length and not is_mixed
+
+
+@functools.cache
+def _name_once(text: str, problem: str) -> None:
+    logger.warning("A validation rule is not checked: %s (%s)", " ".join(text.split()), problem)

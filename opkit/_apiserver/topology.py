@@ -1,0 +1,67 @@
+"""What a store serves of what an operator asks for: resources by their names, namespaces by patterns."""
+
+from __future__ import annotations
+
+import weakref
+from collections.abc import Collection
+
+from opkit._apiserver.kinds import crds
+from opkit._apiserver.kinds.kind import Kind
+from opkit._apiserver.store import Store
+from opkit._core.api import namespace_patterns
+from opkit._core.api.protocol import Topology
+from opkit._core.api.resolution import unresolved
+from opkit._core.api.resource import Resource, ResourceSelector
+
+WATCHED = ((crds.GROUP, "v1", crds.PLURAL), ("", "v1", "namespaces"))
+"""Whatever changes the topology is a change of these."""
+
+
+# Asked for all the time, and hardly ever different.
+_known: weakref.WeakKeyDictionary[Store, tuple[list[Kind], list[Resource]]] = weakref.WeakKeyDictionary()
+
+
+def resources(store: Store) -> list[Resource]:
+    """All resources that are served now, in every version."""
+    kinds, known = store.kinds(), _known.get(store)
+    if known is not None and known[0] == kinds:  # kinds are values: a definition that changes makes another
+        return known[1]
+    found = [
+        endpoint.resource()
+        for kind in kinds
+        for version in kind.served_versions
+        if (endpoint := kind.endpoint(version)) is not None
+    ]
+    _known[store] = (kinds, found)
+    return found
+
+
+def of(
+    store: Store,
+    selectors: Collection[ResourceSelector],
+    patterns: frozenset[str],
+    clusterwide: bool,
+    before: Topology | None = None,
+) -> Topology:
+    """The topology as it is now, after another one or none. Without patterns all namespaces are meant."""
+    served = resources(store)
+    claims = {}
+    for selector in selectors:
+        last = before.claims.get(selector) if before is not None else None
+        # An operator stays with the kind that it has found, even if another one with that name turns up.
+        found = (selector.follow(served, last) if last is not None else None) or _only(selector.select(served))
+        if found is not None:
+            claims[selector] = found
+    reasons = unresolved([one for one in selectors if one not in claims], served)
+    if clusterwide or not patterns:
+        return Topology.of(claims, {None}, reasons)
+    names = [record.name for record in store.records(store.endpoint("", "v1", "namespaces"))]
+    return Topology.of(
+        claims,
+        (name for name in names if any(namespace_patterns.matches(name, pattern) for pattern in patterns)),
+        reasons,
+    )
+
+
+def _only(found: list[Resource]) -> Resource | None:
+    return found[0] if len(found) == 1 else None

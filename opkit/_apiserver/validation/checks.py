@@ -1,0 +1,125 @@
+"""
+All that is wrong with a value of a built-in type, and with what is in it.
+
+Takes a value that is read and completed; gives causes. Required fields and closed lists of values are known from the
+types; all else is in the tables of the other modules. Never looks at an older state: that is up to
+`admission.builtin_changes`.
+
+For each type a plan is made when it is first needed: the fields that have rules, and those that have any below them. So
+most of a body is not visited.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+from typing import Any
+
+from opkit._apiserver.builtins.formats import Format
+from opkit._apiserver.builtins.types import Field, named
+from opkit._apiserver.errors import bad_value, duplicate, required
+from opkit._apiserver.validation import containers, fields, objects, pods, services, workloads
+from opkit._apiserver.validation.field_errors import Check, Found, unsupported
+from opkit._core.api.body import Raw
+
+_CHECKS: dict[str, Check] = {
+    **containers.CHECKS,
+    **objects.CHECKS,
+    **pods.CHECKS,
+    **services.CHECKS,
+    **workloads.CHECKS,
+}
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class _Plan:
+    """What there is to check of one type."""
+
+    values: tuple[tuple[str, bool, tuple[str, ...], Format | None], ...]
+    below: tuple[tuple[str, str, str], ...]
+    items: tuple[tuple[str, Format], ...]
+    unique: tuple[tuple[str, str], ...]
+    check: Check | None
+
+    def __bool__(self) -> bool:
+        return bool(self.values or self.below or self.items or self.unique or self.check)
+
+
+def check(type: str, value: Raw, at: str, found: Found) -> None:
+    """Add all that is wrong with a value of this type. `at` is its path, with a dot at its end."""
+    plan = _plan(type)
+    for name, is_required, supported, problem in plan.values:
+        item = value.get(name)
+        if is_required and not item:
+            found.append(required(at + name))
+        elif item is None:
+            continue
+        elif supported and item not in supported:
+            found.append(unsupported(at + name, item, supported))
+        elif problem is not None:
+            found += [bad_value(at + name, item, text) for text in problem(item)]
+    for name, form, below in plan.below:
+        if (item := value.get(name)) is not None:
+            _check_below(form, below, item, at + name, found)
+    for name, problem in plan.items:
+        for index, item in enumerate(value.get(name) or ()):
+            found += [bad_value(f"{at}{name}[{index}]", item, text) for text in problem(item)]
+    for name, key in plan.unique:
+        _check_unique(value.get(name) or (), f"{at}{name}", key, found)
+    if plan.check is not None:
+        plan.check(value, at, found)
+
+
+def _check_below(form: str, type: str, value: Any, at: str, found: Found) -> None:
+    if form == "[]":
+        for index, item in enumerate(value):
+            check(type, item, f"{at}[{index}].", found)
+    elif form == "{}":
+        for key, item in value.items():
+            check(type, item, f"{at}[{key}].", found)
+    else:
+        check(type, value, f"{at}.", found)
+
+
+def _check_unique(items: Any, at: str, key: str, found: Found) -> None:
+    seen = set()
+    for index, item in enumerate(items):
+        if name := item.get(key):
+            if name in seen:
+                found.append(duplicate(f"{at}[{index}].{key}", name))
+            seen.add(name)
+
+
+@functools.cache
+def _plan(type: str) -> _Plan:
+    known = named(type)
+    values = [
+        (name, is_required, fields.SUPPORTED.get(f"{type}.{name}", field.enum), problem)
+        for name, field in known.fields.items()
+        if any(
+            (
+                is_required := _is_required(type, field),
+                field.enum,
+                problem := fields.PROBLEMS.get(f"{type}.{name}"),
+                f"{type}.{name}" in fields.SUPPORTED,
+            )
+        )
+    ]
+    below = [
+        (name, field.type[:2] if field.type.startswith(("[]", "{}")) else "", inner)
+        for name, field in known.fields.items()
+        if "." in (inner := field.type.removeprefix("[]").removeprefix("{}")) and _is_checked(inner) and _plan(inner)
+    ]
+    unique = [(name, key) for name in known.fields if (key := fields.UNIQUE.get(f"{type}.{name}"))]
+    items = [(name, problem) for name in known.fields if (problem := fields.ITEMS.get(f"{type}.{name}"))]
+    return _Plan(tuple(values), tuple(below), tuple(items), tuple(unique), _CHECKS.get(type))
+
+
+def _is_required(type: str, field: Field) -> bool:
+    name = f"{type}.{field.name}"
+    return name in fields.REQUIRED or (field.required and field.type == "string" and name not in fields.OPTIONAL)
+
+
+def _is_checked(type: str) -> bool:
+    """Statuses are the controllers' own, metadata and definitions have checks of their own."""
+    return not type.endswith("Status") and not type.startswith(("meta.v1.ObjectMeta", "apiextensions."))

@@ -1,0 +1,84 @@
+"""
+Server-side apply: a manager's configuration becomes part of an object, which is created if it is not there.
+
+Takes a client's body, which is the server's own from then on; gives the record. The merge is made by
+`server_side_apply`, and stored by the ordinary create or update, which keep all other rules. Never stores by itself.
+"""
+
+from __future__ import annotations
+
+from opkit._apiserver import errors
+from opkit._apiserver.admission import bodies, metadata
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.merging import server_side_apply
+from opkit._apiserver.schemas import structure
+from opkit._apiserver.storage.records import Record
+from opkit._apiserver.writes.backend import Backend
+from opkit._apiserver.writes.create import create
+from opkit._apiserver.writes.options import Options
+from opkit._apiserver.writes.update import check_subresource, require_version, update
+from opkit._core.api.body import Raw
+
+
+def apply(
+    backend: Backend, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
+) -> tuple[Record, bool]:
+    """Apply a body. Tells whether the object was created. Raises 409 with a cause for each contested field."""
+    check_subresource(endpoint, name, options)
+    bodies.check_type(endpoint, body)
+    with errors.reading(endpoint):
+        meta = metadata.clean(body, [])
+    record = backend.find(endpoint, name, namespace)
+    _check_target(endpoint, name, meta, record, options)
+    result = server_side_apply.merge(
+        endpoint,
+        endpoint.decode(record) if record is not None else {"metadata": {}},
+        # Unlike other writes, an apply takes 1.0 and 1 for the same.
+        structure.stored(_config(endpoint, body, meta, options)),
+        manager=options.manager,
+        subresource=options.subresource,
+        force=options.force,
+        time=backend.stamps.time(),
+    )
+    applied = {**result.body, "apiVersion": endpoint.api_version, "kind": endpoint.kind.kind}
+    # A version locks only if the client gave one; that of the object came along with the merge.
+    if record is None or "resourceVersion" not in meta:
+        applied["metadata"].pop("resourceVersion", None)
+    if record is not None and (body.get("metadata") or {}).get("resourceVersion", "") is None:
+        require_version(endpoint, name)  # the null replaces the version of the object
+    if record is None:
+        return create(backend, endpoint, applied, namespace, options, result.entries), True
+    # Like a patch it says only what is wanted: it may leave out the name and the version.
+    return update(backend, endpoint, record, applied, options, is_patch=True, entries=result.entries), False
+
+
+def _check_target(endpoint: Endpoint, name: str, meta: Raw, record: Record | None, options: Options) -> None:
+    if "managedFields" in meta:
+        raise errors.bad_request("metadata.managedFields must be nil")
+    if meta.get("name", name) != name:
+        raise errors.other_name(meta["name"], name)
+    if record is not None and meta.get("uid", record.uid) != record.uid:
+        raise errors.conflict(endpoint.kind, name, "Precondition failed: the UID is another one")
+    # An apply with a UID means that very object, and must not create another one with its name.
+    if record is None and "uid" in meta:
+        raise errors.conflict(
+            endpoint.kind,
+            name,
+            f"uid mismatch: the provided object specified uid {meta['uid']}, and no existing object was found",
+        )
+    if record is None and options.subresource:
+        raise errors.not_found(endpoint.kind, name)
+    if record is None and "name" not in meta:
+        raise errors.unnamed(name)
+
+
+def _config(endpoint: Endpoint, body: Raw, meta: Raw, options: Options) -> Raw:
+    """What of a body counts here: the status at the status subresource, all else at the object."""
+    if endpoint.version.schema is not None:
+        body = structure.plain(body)  # numbers are compared as such here, whatever their form is
+    if options.subresource:
+        return {"metadata": {}, **{key: value for key, value in body.items() if key == options.subresource}}
+    dropped = ("metadata", "status") if endpoint.version.has_status else ("metadata",)
+    # Reading the metadata has turned null items into empty ones, but the merge rejects them.
+    nulls = {key: one for key, one in (body.get("metadata") or {}).items() if isinstance(one, list) and None in one}
+    return {"metadata": {**meta, **nulls}, **{key: value for key, value in body.items() if key not in dropped}}

@@ -1,0 +1,141 @@
+"""
+Create an object.
+
+Takes a client's body, which is the server's own from then on; gives the record that is stored, or that would be. Raises
+`ApiError` and changes nothing, or commits once. Never replaces what is there.
+"""
+
+from __future__ import annotations
+
+from opkit._apiserver import errors
+from opkit._apiserver.admission import bodies, metadata
+from opkit._apiserver.errors import bad_value
+from opkit._apiserver.kinds.kind import Endpoint, Kind
+from opkit._apiserver.merging import managers
+from opkit._apiserver.merging.managers import Entry
+from opkit._apiserver.storage.records import Record, encode
+from opkit._apiserver.writes.backend import NAMESPACES, Backend
+from opkit._apiserver.writes.options import Options
+from opkit._core.api.body import Raw
+from opkit.errors import ApiError
+
+# With the five letters that follow, the name fits into a label.
+_NAME_BASE_LIMIT = 58
+
+
+def create(
+    backend: Backend,
+    endpoint: Endpoint,
+    body: Raw,
+    namespace: str | None,
+    options: Options,
+    entries: list[Entry] | None = None,
+) -> Record:
+    """Create an object. `entries` are given by an apply, which knows its managers already."""
+    kind = endpoint.kind
+    bodies.check_type(endpoint, body)
+    unknown: list[str] = []
+    with errors.reading(endpoint):
+        meta = metadata.clean(body, unknown)
+    if "resourceVersion" in meta:
+        # A real server takes this for a fault of its own.
+        raise ApiError.of(500, "", "resourceVersion should not be set on objects to be created")
+    if kind.verbs == ("create",):
+        return _review(endpoint, body)
+    namespace = _namespace_of(endpoint, meta, namespace)
+    if kind.namespaced:
+        _require_namespace(backend, kind, namespace or "", meta.get("name") or "")
+    new = _new_state(backend, endpoint, meta, body, namespace, options, unknown, is_apply=entries is not None)
+    # Checked last, as on a real server, which notices when it stores: an invalid body is reported first.
+    if backend.find(endpoint, meta["name"], namespace) is not None:
+        raise errors.already_exists(kind, meta["name"])
+    if entries is None:
+        entries = managers.created(endpoint, new, options.manager, backend.stamps.time())
+    managers.write(meta, entries)
+    new = endpoint.kept(new)
+    if options.dry_run:
+        return Record.preview(new)
+    return backend.storage.commit(kind.key, new, None)
+
+
+def _namespace_of(endpoint: Endpoint, meta: Raw, namespace: str | None) -> str | None:
+    if not endpoint.kind.namespaced:
+        if meta.pop("namespace", None):
+            raise errors.bad_request("namespace may not be set for objects that are not in a namespace")
+        return None
+    namespace = namespace or meta.get("namespace")
+    if not namespace:
+        raise errors.bad_request("an object of this kind needs a namespace")
+    if meta.get("namespace", namespace) != namespace:
+        raise errors.other_namespace()
+    return str(namespace)
+
+
+def _require_namespace(backend: Backend, kind: Kind, namespace: str, name: str) -> None:
+    """Raises 404 if it does not exist, 403 if it is being deleted."""
+    record = backend.namespace(namespace)
+    if record is None:
+        raise errors.not_found(backend.catalog[NAMESPACES], namespace)
+    # Looked for in the text first: namespaces are asked for with every create, and hardly ever on their way out.
+    if b'"deletionTimestamp"' in record.data and record.body()["metadata"].get("deletionTimestamp"):
+        message = f"namespace {namespace} is being terminated"
+        cause = {"reason": "NamespaceTerminating", "message": message, "field": "metadata.namespace"}
+        text = f"unable to create new content in namespace {namespace} because it is being terminated"
+        raise errors.forbidden(kind, name, text, [cause])
+
+
+def _new_state(
+    backend: Backend,
+    endpoint: Endpoint,
+    meta: Raw,
+    body: Raw,
+    namespace: str | None,
+    options: Options,
+    unknown: list[str],
+    is_apply: bool,
+) -> Raw:
+    """The whole object, completed and without fault. `meta` becomes its metadata."""
+    _complete_metadata(backend, endpoint, meta, namespace)
+    new = {"metadata": meta, **bodies.rest(endpoint.to_storage(body))}
+    if endpoint.version.has_status:
+        # It is written through its subresource only.
+        new.pop("status", None)
+    given = new
+    with errors.reading(endpoint):
+        new = bodies.complete(endpoint, new, None, unknown)
+    options.heed(endpoint, unknown)
+    options.heed_finalizers(endpoint, meta)
+    checked = bodies.with_applied_nulls(endpoint, given, new) if is_apply and not options.drops_nulls else new
+    bodies.refuse(endpoint, meta, bodies.causes(endpoint, checked, None))
+    return new
+
+
+def _complete_metadata(backend: Backend, endpoint: Endpoint, meta: Raw, namespace: str | None) -> None:
+    """What a client may choose, and the server's own for a new object."""
+    # Dropped silently: clients send them along when they copy an object.
+    for field in (*metadata.SYSTEM_FIELDS, "managedFields"):
+        meta.pop(field, None)
+    if "name" not in meta and "generateName" in meta:
+        meta["name"] = meta["generateName"][:_NAME_BASE_LIMIT] + backend.stamps.name_suffix()
+    if namespace is not None:
+        meta["namespace"] = namespace
+    meta["uid"] = backend.stamps.uid()
+    meta["creationTimestamp"] = backend.stamps.time()
+    if endpoint.kind.has_generation:
+        meta["generation"] = 1
+
+
+def _review(endpoint: Endpoint, body: Raw) -> Record:
+    """Access reviews are answered, not stored: whoever has the token may do everything."""
+    spec = body.get("spec")
+    if not isinstance(spec, dict):
+        raise errors.invalid(endpoint.kind, "", [errors.required("spec")])
+    if bool(spec.get("resourceAttributes")) == bool(spec.get("nonResourceAttributes")):
+        cause = bad_value("spec.resourceAttributes", None, "exactly one of resource and nonResource is needed")
+        raise errors.invalid(endpoint.kind, "", [cause])
+    answer = {
+        "metadata": {},
+        "spec": spec,
+        "status": {"allowed": True, "reason": "everything is allowed here"},
+    }
+    return Record("", "", "", 0, None, encode(answer))

@@ -1,0 +1,104 @@
+"""
+Delete an object: at once, or by a mark if something has to be done before it goes.
+
+Takes a record as it is now; gives what became of it. Raises `ApiError` and changes nothing, or commits once. Never
+touches another object: what goes along with this one is left to controllers.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+
+from opkit._apiserver import errors
+from opkit._apiserver.kinds import crds
+from opkit._apiserver.kinds.kind import Endpoint, Kind
+from opkit._apiserver.storage.records import Record
+from opkit._apiserver.writes.backend import NAMESPACES, Backend
+from opkit._apiserver.writes.options import DeleteOptions
+from opkit._core.api.body import Raw
+
+ORPHAN, FOREGROUND = "orphan", "foregroundDeletion"
+# Whoever deletes one of these has to ask for its Pods to go along, or they stay.
+_ORPHANING = frozenset({("batch", "jobs"), ("", "replicationcontrollers")})
+# As on a real server, which does let kube-node-lease go.
+_LASTING_NAMESPACES = frozenset({"default", "kube-public", "kube-system"})
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Deleted:
+    """What became of it: `is_gone`, or only marked and waiting for finalizers."""
+
+    record: Record
+    is_gone: bool
+
+
+def delete(backend: Backend, endpoint: Endpoint, record: Record, options: DeleteOptions) -> Deleted:
+    """Ask for an object's deletion. Raises 409 if a precondition does not hold."""
+    kind = endpoint.kind
+    _check_preconditions(kind, record, options)
+    if _is_namespace(kind) and record.name in _LASTING_NAMESPACES:
+        raise errors.forbidden(kind, record.name, "this namespace may not be deleted")
+    body = record.body()
+    meta = body["metadata"]
+    if meta.get("deletionTimestamp"):
+        return Deleted(record, is_gone=False)
+    finalizers = list(meta.get("finalizers") or ())
+    finalizers += _added_finalizers(kind, options.propagation, finalizers)
+    # A namespace waits until it is empty, even without finalizers in its metadata.
+    is_guarded = bool(finalizers) or _is_namespace(kind)
+    if options.dry_run:
+        return Deleted(record, is_gone=not is_guarded)
+    if not is_guarded:
+        return Deleted(backend.storage.remove(kind.key, record), is_gone=True)
+    meta["finalizers"] = finalizers
+    if not finalizers:
+        del meta["finalizers"]
+    return Deleted(_mark(backend, kind, body, record), is_gone=False)
+
+
+def _mark(backend: Backend, kind: Kind, body: Raw, record: Record) -> Record:
+    meta = body["metadata"]
+    time = backend.stamps.time()
+    meta["deletionTimestamp"] = time
+    if not _is_namespace(kind):
+        meta["deletionGracePeriodSeconds"] = 0
+    else:
+        body["status"] = {**(body.get("status") or {}), "phase": "Terminating"}
+    # As on a real server. Operators that filter by generation notice the deletion by this.
+    if meta.get("generation"):
+        meta["generation"] += 1
+    if crds.is_definition(kind):
+        status = body.setdefault("status", {})
+        message = "CustomResource deletion is in progress"
+        mark = crds.condition("Terminating", True, "InstanceDeletionInProgress", message, time)
+        status["conditions"] = [*(status.get("conditions") or ()), mark]
+    return backend.storage.commit(kind.key, body, record)
+
+
+def _added_finalizers(kind: Kind, propagation: str | None, finalizers: list[str]) -> list[str]:
+    if crds.is_definition(kind):
+        # The definition has to outlive its objects: without it, nobody could remove their finalizers.
+        return [crds.CLEANUP_FINALIZER]
+    if propagation is None and kind.key in _ORPHANING and FOREGROUND not in finalizers:
+        propagation = "Orphan"
+    added = {"Orphan": ORPHAN, "Foreground": FOREGROUND}.get(propagation or "")
+    return [added] if added and added not in finalizers else []
+
+
+def _is_namespace(kind: Kind) -> bool:
+    return kind.key == NAMESPACES
+
+
+def _check_preconditions(kind: Kind, record: Record, options: DeleteOptions) -> None:
+    for word, asked, actual, guess in (
+        ("UID", options.uid, record.uid, "deleted and then recreated"),
+        ("ResourceVersion", options.version, str(record.version), "modified"),
+    ):
+        if asked is not None and asked != actual:
+            # Here a real server names the kind, and not the resource.
+            named = dataclasses.replace(kind, plural=kind.kind)
+            message = (
+                f"the {word} in the precondition ({asked}) does not match the {word} in record ({actual})."
+                f" The object might have been {guess}"
+            )
+            raise errors.conflict(named, record.name, message)

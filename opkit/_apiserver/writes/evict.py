@@ -1,0 +1,106 @@
+"""Evict a Pod: delete it, unless a PodDisruptionBudget forbids that."""
+
+from __future__ import annotations
+
+import dataclasses
+
+from opkit._apiserver import errors
+from opkit._apiserver.admission import metadata
+from opkit._apiserver.kinds.kind import Endpoint, Kind, Version
+from opkit._apiserver.writes.backend import Backend
+from opkit._apiserver.writes.delete import delete
+from opkit._apiserver.writes.options import DeleteOptions, Options
+from opkit._apiserver.writes.update import patch
+from opkit._core.api.body import Raw
+from opkit._core.api.selector import LabelSelector
+from opkit.errors import ApiError
+
+_KIND = Kind(group="policy", plural="evictions", kind="Eviction", versions=(Version("v1"), Version("v1beta1")))
+EVICTION = _KIND.preferred
+"""The type of the request body. No URL serves it."""
+
+_STATUS = Options(manager="kube-apiserver", subresource="status")
+
+
+def evict(backend: Backend, pods: Endpoint, name: str, namespace: str | None, body: Raw, options: Options) -> Raw:
+    """Evict a Pod and return the Status. Raises 429 if its budget allows no disruption."""
+    deletion = _read(body, name, namespace)
+    deletion = dataclasses.replace(deletion, dry_run=deletion.dry_run or options.dry_run)
+    record = backend.get(pods, name, namespace)
+    pod = record.body()
+    status = pod.get("status") or {}
+    if status.get("phase") not in ("Pending", "Succeeded", "Failed") and not pod["metadata"].get("deletionTimestamp"):
+        _charge_budget(backend, pod, deletion.dry_run)
+    # A dry run checks the preconditions before the condition changes the resource version.
+    delete(backend, pods, record, dataclasses.replace(deletion, dry_run=True))
+    if not deletion.dry_run:
+        if not _has_condition(pod, "DisruptionTarget"):
+            mark = {
+                "type": "DisruptionTarget",
+                "status": "True",
+                "lastTransitionTime": backend.stamps.time(),
+                "reason": "EvictionByEvictionAPI",
+                "message": "Eviction API: evicting",
+            }
+            record = patch(backend, pods, name, namespace, {"status": {"conditions": [mark]}}, "strategic", _STATUS)
+        delete(backend, pods, record, dataclasses.replace(deletion, version=None))
+    return {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}
+
+
+def _read(body: Raw, name: str, namespace: str | None) -> DeleteOptions:
+    """Check an Eviction and return its options. Raises 400."""
+    version, kind = body.get("apiVersion") or EVICTION.api_version, body.get("kind") or _KIND.kind
+    if kind != _KIND.kind or version not in ("policy/v1", "policy/v1beta1"):
+        raise errors.bad_request(f'{kind} in version "{version}" cannot be handled as a Eviction')
+    with errors.reading(EVICTION):
+        meta = metadata.clean(body, [])
+    if meta.get("namespace", namespace) != namespace:
+        raise errors.other_namespace()
+    if meta.get("name") != name:
+        raise errors.bad_request("name in URL does not match name in Eviction object")
+    return DeleteOptions.parse(body.get("deleteOptions"))
+
+
+def _charge_budget(backend: Backend, pod: Raw, dry_run: bool) -> None:
+    """Count the disruption in the status of the Pod's budget, which no controller updates here. Raises 429."""
+    endpoint, meta = backend.catalog["policy", "poddisruptionbudgets"].preferred, pod["metadata"]
+    budgets = [record.body() for record in backend.records(endpoint, meta["namespace"])]
+    budgets = [one for one in budgets if _selects(one, meta.get("labels"))]
+    if len(budgets) > 1:
+        message = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support."
+        raise ApiError.of(500, "", message)
+    if not budgets:
+        return
+    (budget,) = budgets
+    name, status = budget["metadata"]["name"], budget.get("status") or {}
+    healthy, desired = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
+    always_allows = budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow"
+    if not _has_condition(pod, "Ready") and (always_allows or healthy >= desired > 0):
+        return
+    if status.get("observedGeneration", 0) < budget["metadata"]["generation"]:
+        raise _violation(f"The disruption budget {name} is still being processed by the server.", retry_after=10)
+    if status.get("disruptionsAllowed", 0) <= 0:
+        if healthy <= desired:
+            raise _violation(f"The disruption budget {name} needs {desired} healthy pods and has {healthy} currently")
+        raise _violation(f"The disruption budget {name} does not allow evicting pods currently")
+    if not dry_run:
+        left, disrupted = status["disruptionsAllowed"] - 1, {meta["name"]: backend.stamps.time()}
+        change = {"status": {"disruptionsAllowed": left, "disruptedPods": disrupted}}
+        patch(backend, endpoint, name, meta["namespace"], change, "merge", _STATUS)
+
+
+def _selects(budget: Raw, labels: Raw | None) -> bool:
+    """Return whether a budget covers a Pod. An empty selector matches all Pods, and a missing one none."""
+    selector = (budget.get("spec") or {}).get("selector")
+    return selector is not None and LabelSelector.parse(selector).matches(labels)
+
+
+def _has_condition(pod: Raw, type: str) -> bool:
+    conditions = (pod.get("status") or {}).get("conditions") or ()
+    return any((one.get("type"), one.get("status")) == (type, "True") for one in conditions)
+
+
+def _violation(cause: str, retry_after: float | None = None) -> ApiError:
+    message = "Cannot evict pod as it would violate the pod's disruption budget."
+    details = {"causes": [{"reason": "DisruptionBudget", "message": cause}]}
+    return ApiError.of(429, "TooManyRequests", message, details=details, retry_after=retry_after)

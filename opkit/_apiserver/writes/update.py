@@ -1,0 +1,241 @@
+"""
+Replace and patch an object: from what a client sent to the next state.
+
+Takes a body or a patch, which is the server's own from then on; gives the record that is stored, or that would be.
+Raises `ApiError` and changes nothing, or commits once. Never creates an object.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Any
+
+from opkit._apiserver import errors
+from opkit._apiserver.admission import bodies, metadata
+from opkit._apiserver.errors import Cause, bad_value
+from opkit._apiserver.kinds.builtin_kinds import COUNTED_METADATA, LOCKED
+from opkit._apiserver.kinds.kind import Endpoint
+from opkit._apiserver.merging import managers, patches, strategic
+from opkit._apiserver.merging.field_rules import builtin_rules
+from opkit._apiserver.merging.managers import Entry
+from opkit._apiserver.schemas.checks import same
+from opkit._apiserver.storage.records import Record
+from opkit._apiserver.writes.backend import Backend
+from opkit._apiserver.writes.options import Options
+from opkit._core.api.body import Raw
+
+
+def replace(
+    backend: Backend, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
+) -> Record:
+    """Replace an object. A version in the body is a lock; custom resources need one."""
+    check_subresource(endpoint, name, options)
+    return update(backend, endpoint, backend.get(endpoint, name, namespace), body, options)
+
+
+def patch(
+    backend: Backend,
+    endpoint: Endpoint,
+    name: str,
+    namespace: str | None,
+    change: Any,
+    type: str,
+    options: Options,
+) -> Record:
+    """Patch an object. `type` is merge, json or strategic. A version in the patch is a lock."""
+    check_subresource(endpoint, name, options)
+    record = backend.get(endpoint, name, namespace)
+    patched = _patched(endpoint, endpoint.decode(record), change, type)
+    return update(backend, endpoint, record, patched, options, is_patch=True)
+
+
+def _patched(endpoint: Endpoint, document: Raw, change: Any, type: str) -> Raw:
+    if type == "json":
+        return patches.apply_json_patch(document, change)
+    if type == "merge":
+        return patches.apply_merge_patch(document, change)
+    # The keys by which lists are merged are known of built-in kinds only.
+    if type == "strategic" and endpoint.kind.is_builtin:
+        return strategic.apply_strategic_patch(
+            document, change, builtin_rules(endpoint.api_version, endpoint.kind.kind)
+        )
+    raise errors.unsupported_media(f"{type} patches are not supported for {endpoint.kind.qualified}")
+
+
+def check_subresource(endpoint: Endpoint, name: str, options: Options) -> None:
+    """Raises 404 for one that the kind does not have in this version."""
+    if options.subresource:
+        endpoint.require_subresource(options.subresource, name)
+
+
+def update(
+    backend: Backend,
+    endpoint: Endpoint,
+    record: Record,
+    body: Raw,
+    options: Options,
+    *,
+    is_patch: bool = False,
+    entries: list[Entry] | None = None,
+) -> Record:
+    """
+    Put a body in the place of an object's state.
+
+    A write that changes nothing gives the stored record and tells nobody. Removing the last finalizer of an object that
+    is being deleted deletes it. `entries` are given by an apply, which knows its managers already.
+    """
+    bodies.check_type(endpoint, body)
+    stored = record.body()
+    # Built-in kinds with words of their own for a version are changed in the words in which they are stored.
+    old = stored if endpoint.version.from_storage is not None else endpoint.view(stored, record.version)
+    unknown: list[str] = []
+    patched = body if is_patch else None
+    with errors.reading(endpoint, patched):
+        meta = metadata.clean(body, unknown)
+    _check_identity(endpoint, record, meta, is_patch)
+    _check_version(endpoint, record, meta, is_patch)
+    new = _next_state(endpoint, old, meta, body, options, unknown, patched, is_apply=entries is not None)
+    # 1.0 counts as a change of 1, though 1 is what is kept: who writes it again raises the generation again.
+    if endpoint.kind.has_generation and not same(_counted(endpoint, old), _counted(endpoint, new)):
+        new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
+    # As on a real server: no new version and no event, so an operator that repeats a write wakes nobody.
+    if same(stored, endpoint.kept(new)) and (entries is None or entries == managers.read(old["metadata"])):
+        return record
+    if entries is None:
+        time = backend.stamps.time()
+        entries = managers.updated(endpoint, old, new, options.manager, options.subresource, time)
+    managers.write(new["metadata"], entries)
+    return _keep(backend, endpoint, record, new, options)
+
+
+def _check_identity(endpoint: Endpoint, record: Record, meta: Raw, is_patch: bool) -> None:
+    name = meta.get("name")
+    if not name and not is_patch:
+        raise errors.unnamed(record.name)
+    if name and name != record.name:
+        raise errors.other_name(name, record.name)
+    if meta.get("namespace", record.namespace) != record.namespace:
+        raise errors.other_namespace()
+    # A patch with another UID is refused as well, but as a change of a field that may not change: see `change_causes`.
+    if not is_patch and meta.get("uid", record.uid) != record.uid:
+        raise errors.conflict(
+            endpoint.kind,
+            record.name,
+            f"Precondition failed: UID in precondition: {meta['uid']}, UID in object meta: {record.uid}",
+        )
+
+
+def require_version(endpoint: Endpoint, name: str) -> None:
+    """Raise 422 for an update without a resource version, which only some built-in kinds allow."""
+    if not endpoint.kind.is_builtin or endpoint.kind.plural in LOCKED:
+        cause = bad_value("metadata.resourceVersion", 0, "must be specified for an update")
+        # Here a real server names the resource, and not the kind.
+        called = dataclasses.replace(endpoint.kind, kind=endpoint.kind.plural)
+        raise errors.invalid(called, name, [cause])
+
+
+def _check_version(endpoint: Endpoint, record: Record, meta: Raw, is_patch: bool) -> None:
+    version = meta.get("resourceVersion")
+    if version is None:
+        if not is_patch:
+            require_version(endpoint, record.name)
+        return
+    if not (version.isascii() and version.isdigit()):
+        raise errors.bad_request(f"metadata.resourceVersion: Invalid value: {errors.show(version)}")
+    # Zero means "whatever there is", as for built-in kinds on a real server.
+    if version != str(record.version) and version != "0":
+        raise errors.conflict(endpoint.kind, record.name)
+
+
+def _next_state(
+    endpoint: Endpoint,
+    old: Raw,
+    meta: Raw,
+    body: Raw,
+    options: Options,
+    unknown: list[str],
+    patched: Raw | None,
+    is_apply: bool,
+) -> Raw:
+    """The whole object after the write, completed and without fault."""
+    given = endpoint.to_storage(body)
+    found: list[Cause] = []
+    if options.subresource:
+        new = _with_subresource(old, given, options.subresource)
+    else:
+        found += metadata.change_causes(old["metadata"], meta)
+        metadata.restore(old["metadata"], meta)
+        new = _with_body(endpoint, old, meta, given)
+    # A client may replace the field managers, but not through a subresource, and not with invalid entries.
+    if not managers.are_valid(new["metadata"].get("managedFields")) and "managedFields" in old["metadata"]:
+        new["metadata"]["managedFields"] = old["metadata"]["managedFields"]
+    merged = new
+    # The rules of a Namespace put its finalizers back; this is the one request that may change them.
+    if options.subresource != "finalize":
+        with errors.reading(endpoint, patched):
+            new = bodies.complete(endpoint, new, old, unknown)
+        options.heed(endpoint, unknown, patched)
+        options.heed_finalizers(endpoint, new["metadata"], old["metadata"])
+    checked = bodies.with_applied_nulls(endpoint, merged, new) if is_apply and not options.drops_nulls else new
+    bodies.refuse(endpoint, meta, [*found, *bodies.causes(endpoint, checked, old, options.subresource)])
+    return new
+
+
+def _with_subresource(old: Raw, given: Raw, subresource: str) -> Raw:
+    """A subresource changes its own part only, whatever else the body says."""
+    new = {**old, "metadata": dict(old["metadata"])}
+    if subresource == "finalize":
+        spec = given.get("spec")
+        finalizers = spec.get("finalizers") if isinstance(spec, dict) else None
+        new["spec"] = {
+            **(old.get("spec") or {}),
+            "finalizers": finalizers if isinstance(finalizers, list) else [],
+        }
+    elif given.get("status") is not None:
+        new["status"] = given["status"]
+    else:
+        new.pop("status", None)
+    return new
+
+
+def _with_body(endpoint: Endpoint, old: Raw, meta: Raw, given: Raw) -> Raw:
+    """The object itself changes all but the status, where that has a subresource of its own."""
+    new = {"metadata": meta, **bodies.rest(given)}
+    if endpoint.version.has_status:
+        new.pop("status", None)
+        if "status" in old:
+            new["status"] = old["status"]
+    return new
+
+
+def _keep(backend: Backend, endpoint: Endpoint, record: Record, new: Raw, options: Options) -> Record:
+    """Store a state that differs, or delete what was only waiting for this."""
+    kind = endpoint.kind
+    new = endpoint.kept(new)
+    if options.dry_run:
+        return Record.preview(new, str(record.version))
+    if _is_finished(new):
+        # Watches are shown the last state that was stored; only the client is shown the one without the finalizer.
+        backend.storage.remove(kind.key, record)
+        return Record.preview(new, str(record.version))
+    return backend.storage.commit(kind.key, new, record)
+
+
+def _counted(endpoint: Endpoint, body: Raw) -> Raw:
+    """All that counts for the generation."""
+    # Without the subresource, the status is a field like any other, and an operator that writes it wakes itself.
+    ignored = ("metadata", "status") if endpoint.version.has_status else ("metadata",)
+    counted = {key: value for key, value in body.items() if key not in ignored}
+    if mark := COUNTED_METADATA.get(endpoint.kind.key):
+        counted["metadata"] = body["metadata"].get(mark) or {}
+    return counted
+
+
+def _is_finished(body: Raw) -> bool:
+    """Whether an object that is being deleted has nothing left to wait for."""
+    meta = body["metadata"]
+    if not meta.get("deletionTimestamp") or meta.get("finalizers"):
+        return False
+    # A Namespace has finalizers of its own in its spec, which stand until it is empty.
+    spec = body.get("spec")
+    return not (isinstance(spec, dict) and "finalizers" in spec and spec["finalizers"] == ["kubernetes"])

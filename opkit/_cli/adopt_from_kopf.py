@@ -1,0 +1,162 @@
+"""`opkit adopt-from-kopf`: removes what a kopf operator has left on objects."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Collection, Sequence
+
+import click
+
+from opkit._cli.connection_options import chosen_cluster
+from opkit._cli.failure import told_plainly
+from opkit._cli.kopf_traces import FINALIZER, PREFIXES, Names, Traces, other_prefixes
+from opkit._cli.namespaces import namespace_names
+from opkit._cli.output import echo, echo_lines
+from opkit._cli.status_client import Unknown
+from opkit._client.remote import RemoteCluster
+from opkit._core.api.body import Raw, is_deleting, metadata, reference
+from opkit._core.api.resource import Resource, ResourceSelector
+from opkit.errors import ApiError, NotFound
+
+# Tries for one object that others keep writing to.
+_TRIES = 10
+
+
+@click.command("adopt-from-kopf")
+@click.argument("resource")
+@click.argument("names", metavar="[NAME]...", nargs=-1)
+@click.option(
+    "-n",
+    "--namespace",
+    "namespaces",
+    multiple=True,
+    callback=namespace_names,
+    help="Namespaces, separated by commas. May be repeated.",
+)
+@click.option("-A", "--all-namespaces", "everywhere", is_flag=True, help="The objects of all namespaces.")
+@click.option("--yes", is_flag=True, help="Remove it. Without this, it is only shown.")
+@click.option("--finalizer", "finalizers", multiple=True, help="Another finalizer, if settings.persistence had one.")
+@click.option("--prefix", "prefixes", multiple=True, help="Another prefix of annotations, if the storages had one.")
+@click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
+@click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
+def adopt_from_kopf(
+    resource: str,
+    names: tuple[str, ...],
+    namespaces: tuple[str, ...],
+    everywhere: bool,
+    yes: bool,
+    finalizers: tuple[str, ...],
+    prefixes: tuple[str, ...],
+    kubeconfig: str | None,
+    context: str | None,
+) -> int:
+    """
+    Remove the finalizer and the notes of a kopf operator from objects, so that opkit can take over.
+
+    Stop that operator first: it would put them on again. Without --yes nothing is changed. The exit status is 1 if an
+    object could not be changed, 3 if one of the names is unknown.
+    """
+    if namespaces and everywhere:
+        raise click.UsageError("either --namespace or --all-namespaces can be used, not both")
+    known = Names((FINALIZER, *finalizers), (*PREFIXES, *prefixes))
+
+    async def adopt() -> int:
+        cluster = RemoteCluster(kubeconfig=kubeconfig, context=context)
+        try:
+            await cluster.open()
+            kind = await _resolved(cluster, resource)
+            found = [one async for one in _objects(cluster, kind, names, namespaces, everywhere)]
+            return await _Adoption(cluster, kind, known).run(found, yes)
+        finally:
+            await cluster.close()
+
+    with told_plainly(), chosen_cluster(kubeconfig, context):
+        return asyncio.run(adopt())
+
+
+async def _resolved(cluster: RemoteCluster, resource: str) -> Resource:
+    try:
+        return await cluster.resolve(ResourceSelector.parse(resource))
+    except TypeError as error:
+        raise click.UsageError(str(error)) from None
+
+
+async def _objects(
+    cluster: RemoteCluster, kind: Resource, names: Sequence[str], namespaces: Collection[str], everywhere: bool
+) -> AsyncIterator[Raw]:
+    """The objects that are meant. Raises `Unknown` for a name that none of them has."""
+    missing = set(names)
+    places: Collection[str | None] = namespaces
+    if everywhere or not kind.namespaced:
+        places = [None]
+    elif not namespaces:
+        places = [cluster.credentials().current().default_namespace or "default"]
+    for place in places:
+        for raw in await cluster.list(kind, place):
+            if not names or metadata(raw)["name"] in names:
+                missing.discard(metadata(raw)["name"])
+                yield raw
+    if missing:
+        raise Unknown(f"there is no {kind.kind} {', '.join(sorted(missing))} in {_shown(places)}")
+
+
+def _shown(places: Collection[str | None]) -> str:
+    named = [place for place in places if place is not None]
+    return f"the namespace{'s' if len(named) > 1 else ''} {', '.join(named)}" if named else "the cluster"
+
+
+class _Adoption:
+    """Objects of one resource, one after the other."""
+
+    def __init__(self, cluster: RemoteCluster, kind: Resource, names: Names) -> None:
+        self._cluster = cluster
+        self._kind = kind
+        self._names = names
+
+    async def run(self, objects: Sequence[Raw], is_meant: bool) -> int:
+        """Show what there is, or remove it; the exit status."""
+        count = failures = 0
+        for raw in objects:
+            if not (traces := Traces.of(raw, self._names)):
+                continue
+            count += 1
+            ends = " It is being deleted, and will be gone without its cleanup." if is_deleting(raw) else ""
+            try:
+                if is_meant:
+                    await self._remove(raw)
+            except ApiError as error:
+                failures += 1
+                echo_lines([f"{self._kind.plural} {reference(raw)}: {error}"], err=True)
+            else:
+                echo_lines([f"{self._kind.plural} {reference(raw)}: {traces}.{ends}"])
+        self._summarize(len(objects), count, failures, is_meant)
+        for prefix in sorted({one for raw in objects for one in other_prefixes(raw, self._names)}):
+            echo(f"Note: an operator has annotations with a prefix of its own; add --prefix {prefix}", err=True)
+        return 1 if failures else 0
+
+    def _summarize(self, total: int, count: int, failures: int, is_meant: bool) -> None:
+        if not count:
+            echo(f"kopf has left nothing on {total} {'object' if total == 1 else 'objects'}.", err=True)
+        elif is_meant:
+            echo(f"Removed from {count - failures} of {total}.", err=True)
+        else:
+            echo(f"Nothing is changed yet. To remove this from {count} of {total}, add --yes.", err=True)
+
+    async def _remove(self, raw: Raw) -> None:
+        """Remove what is left; again with what there is by then, if somebody has written in between."""
+        name, namespace = metadata(raw)["name"], metadata(raw).get("namespace")
+        has_status = "status" in self._kind.subresources
+        for tries_left in reversed(range(_TRIES)):
+            try:
+                for subresource, patch in Traces.of(raw, self._names).patches(has_status=has_status):
+                    await self._cluster.patch(
+                        self._kind, name, namespace, patch, type="json", subresource=subresource, manager="opkit"
+                    )
+                return
+            except NotFound:
+                return
+            except ApiError as error:
+                # 422 is a failed test to real servers, and 409 a writer in between.
+                if error.status not in (409, 422) or not tries_left:
+                    raise
+            raw = await self._cluster.get(self._kind, name, namespace)

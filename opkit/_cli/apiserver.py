@@ -1,0 +1,80 @@
+"""`opkit apiserver`: the embedded API server alone, for kubectl."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import signal
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import click
+
+from opkit.errors import ApiError, OpkitError
+
+
+@click.command()
+@click.option("--port", type=click.IntRange(0, 65535), default=0, help="The port to listen on; 0 picks a free one.")
+@click.option(
+    "--kubeconfig",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Where to write the kubeconfig. By default, to a temporary file that is removed at the end.",
+)
+@click.option(
+    "--apply",
+    "manifests",
+    type=click.Path(exists=True, path_type=Path),
+    multiple=True,
+    help="A file or folder with initial objects, definitions first. May be repeated.",
+)
+@click.option(
+    "--data",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="A file that keeps the state between runs.",
+)
+@click.option(
+    "--garbage-collection/--no-garbage-collection",
+    default=True,
+    help="Whether to delete objects with their owners, and the contents of deleted namespaces.",
+)
+def apiserver(
+    port: int, kubeconfig: Path | None, manifests: Sequence[Path], data: Path | None, garbage_collection: bool
+) -> None:
+    """Run the embedded API server until it is interrupted. It listens on this machine only."""
+    try:
+        asyncio.run(_serve(port, kubeconfig, manifests, data, garbage_collection))
+    except (ApiError, OpkitError) as error:
+        raise click.ClickException(str(error)) from None
+    except OSError as error:
+        raise click.ClickException(f"can't listen on port {port}: {error.strerror or error}") from None
+
+
+async def _serve(
+    port: int, kubeconfig: Path | None, manifests: Sequence[Path], data: Path | None, garbage_collection: bool
+) -> None:
+    # Loaded here: the other commands need no server.
+    from opkit._apiserver.http.embedded import embedded_server
+
+    async with embedded_server(
+        manifests, data=data, port=port, kubeconfig=kubeconfig, collect_garbage=garbage_collection
+    ) as embedded:
+        with _signals() as interrupted:
+            click.echo(
+                f"The embedded API server listens on {embedded.server.url}. To use it:\n\n"
+                f"    export KUBECONFIG={embedded.kubeconfig}\n"
+            )
+            await interrupted.wait()
+
+
+@contextlib.contextmanager
+def _signals() -> Iterator[asyncio.Event]:
+    """An event that is set by the first signal that asks to end."""
+    loop = asyncio.get_running_loop()
+    asked = asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        loop.add_signal_handler(number, asked.set)
+    try:
+        yield asked
+    finally:
+        for number in (signal.SIGINT, signal.SIGTERM):
+            loop.remove_signal_handler(number)

@@ -1,0 +1,175 @@
+"""`opkit generate`: the manifests and the Dockerfile of an operator, from its handlers. Needs no network."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+import click
+
+from opkit._cli.failure import Failure
+from opkit._cli.install_options import installation_options, known_kinds, opkit_source_option
+from opkit._cli.manifests import folder
+from opkit._cli.manifests.image import Image, Source
+from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.manifests import Manifests, Part
+from opkit._cli.manifests.opkit_source import OpkitSource
+from opkit._cli.manifests.rules import assumptions, not_allowed, rules_for
+from opkit._cli.manifests.serialization import as_json, as_yaml
+from opkit._cli.manifests.usage import Usage
+from opkit._registry.plan.plan import Plan
+
+_FOLDER = "config"
+
+# The parts with all definitions: what else is in their folder belongs to no class any more.
+_WHOLE = (Part.CRD, Part.ALL)
+
+
+def _part_first(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Take the part to generate from the front of the paths, where it may be left out."""
+
+    @functools.wraps(function)
+    def wrapper(paths: tuple[str, ...], **options: Any) -> Any:
+        part = Part.ALL
+        if paths and paths[0] in tuple(Part):
+            part, *rest = Part(paths[0]), *paths[1:]
+            paths = tuple(rest)
+        return function(paths=paths, part=part, **options)
+
+    return wrapper
+
+
+@click.command()
+@click.argument("paths", nargs=-1, metavar=f"[{'|'.join(Part)}] [PATHS]...")
+@_part_first
+@installation_options
+@click.option("--image", help="The image with the handlers.  [default: the operator's name]")
+@click.option(
+    "--metrics-tls", metavar="DIR", help="Serve metrics by HTTPS, with a certificate mounted into this folder."
+)
+@click.option("--out", metavar="DIR", help="The folder for the files, or - for the standard output, as by default.")
+@click.option("--check", is_flag=True, help="Write nothing: fail if files in --out are not as they would be written.")
+@click.option("--format", "form", type=click.Choice(["yaml", "json"]), default="yaml", show_default=True)
+@click.option("--observed", metavar="FILE", help="Restrict RBAC to the calls that `pytest --opkit-rbac FILE` recorded.")
+@click.option("--monitoring", "monitored", is_flag=True, help="Include the ServiceMonitor and the PrometheusRule.")
+@click.option("--no-create-namespace", is_flag=True, help="Leave out the Namespace, for one that exists already.")
+@opkit_source_option
+@click.option("--force", is_flag=True, help="Replace an existing Dockerfile, .dockerignore and wheel of opkit.")
+@click.option("--allow-breaking", is_flag=True, help="Accept CRD changes that break existing objects or clients.")
+def generate(
+    plan: Plan,
+    source: Source,
+    installation: Installation,
+    part: Part,
+    out: str | None,
+    check: bool,
+    form: str,
+    observed: str | None,
+    monitored: bool,
+    force: bool,
+    allow_breaking: bool,
+    opkit_source: OpkitSource | None,
+) -> int:
+    """
+    Generate manifests for the operator in PATHS: CRDs, RBAC, a Deployment, monitoring, a Dockerfile.
+
+    `opkit generate handlers.py | kubectl apply -f -` installs it. With `--out config`, there is a file for each part,
+    and one for kustomize. With `--check`, the exit status is 1 if these files are out of date.
+    """
+    if check and (part is Part.DOCKERFILE or out == "-"):
+        raise click.UsageError("--check is for the files in --out; a Dockerfile is yours once it is made")
+    if part is Part.DOCKERFILE:
+        _make_image(source, Image(source, plan, opkit_source), out, force=force)
+        return 0
+    usage = Usage.read(observed) if observed is not None else None
+    kinds = known_kinds(plan, source)
+    rules = rules_for(plan, installation, usage, kinds)
+    if part in (Part.RBAC, Part.ALL):
+        _told(assumptions(kinds, installation))
+    is_missing = usage is not None and _told(not_allowed(usage, rules))
+    manifests = Manifests(plan, installation, rules, kinds)
+    _told(_singulars(manifests))
+    if not check and out in (None, "-"):
+        _print(manifests, part, form, monitored=monitored)
+        return 0
+    if form == "json":
+        raise click.UsageError("--format json is for the standard output: files are YAML")
+    if Path(out or _FOLDER).is_file() or Path(out or _FOLDER).suffix in (".yaml", ".yml"):
+        raise click.UsageError(f"--out names a folder; for one file, write `opkit generate ... > {out}`")
+    target, files, has_definitions = Path(out or _FOLDER), manifests.files(part, monitored=monitored), part in _WHOLE
+    is_broken = has_definitions and not allow_breaking and _told(folder.broken(target, manifests.definitions))
+    if check:
+        is_different = _told(folder.differences(target, files, whole=has_definitions), err=False)
+        return int(is_different or is_broken or is_missing)
+    if is_broken:
+        raise Failure("the CRDs have breaking changes, so no files were written; pass --allow-breaking to override")
+    image = Image(source, plan, opkit_source) if part is Part.ALL else None
+    _told(folder.write(target, files, whole=has_definitions), err=False)
+    if image is not None:
+        if opkit_source is not None and not force and (source.folder / "Dockerfile").exists():
+            click.echo("--opkit-source has no effect on the existing Dockerfile; --force replaces it", err=True)
+        _write_image(source, image, source.folder, force=force)
+    return 0
+
+
+def _singulars(manifests: Manifests) -> Iterator[str]:
+    """A warning for each resource that is probably not named by its plural, which only a server could tell."""
+    for kind in manifests.undefined:
+        if not kind.is_known and not kind.plural.endswith("s"):
+            yield f"{kind} is taken for a plural, which rules need: if it is none, name the resource by its plural"
+
+
+def _told(lines: Iterable[str], *, err: bool = True) -> bool:
+    """Print lines as they come; whether there was any."""
+    found = False
+    for line in lines:
+        click.echo(line, err=err)
+        found = True
+    return found
+
+
+def _print(manifests: Manifests, part: Part, form: str, *, monitored: bool) -> None:
+    objects = manifests.in_order(part, monitored=monitored)
+    if form == "json":
+        click.echo(as_json(objects), nl=False)
+        return
+    comment = manifests.comment() if part in (Part.CRD, Part.ALL) else ""
+    click.echo(comment + as_yaml(objects), nl=False)
+
+
+def _make_image(source: Source, image: Image, out: str | None, *, force: bool) -> None:
+    target = Path(out) if out else source.folder
+    if out == "-":
+        click.echo(image.files()["Dockerfile"], nl=False)
+        _vendor(source, image, force=force, err=True)
+    elif (target / "Dockerfile").exists() and not force:
+        raise Failure(f"{target / 'Dockerfile'} is there already, and yours: --force replaces it")
+    else:
+        _write_image(source, image, target, force=force)
+
+
+def _write_image(source: Source, image: Image, target: Path, *, force: bool) -> None:
+    """Write the Dockerfile and its ignore file into `target`, and the wheel into the build context."""
+    # An existing Dockerfile may get opkit in another way.
+    needs_wheel = force or not (target / "Dockerfile").exists()
+    _told(folder.write(target, image.files(), replace=force), err=False)
+    if needs_wheel:
+        _vendor(source, image, force=force, err=False)
+
+
+def _vendor(source: Source, image: Image, *, force: bool, err: bool) -> None:
+    if image.opkit is None:
+        return
+    try:
+        written = image.opkit.vendor(source.folder, replace=force)
+    except OSError as error:
+        raise Failure(
+            f"cannot write {source.folder / str(image.opkit.wheel)}: {error.strerror}; "
+            "make the directory writable, or pass a URL with --opkit-source"
+        ) from error
+    if written is not None:
+        click.echo(f"wrote {written}", err=err)
+    if image.hides_wheel():
+        click.echo(f".dockerignore hides the wheel from the build; add the line !{image.opkit.wheel}", err=True)

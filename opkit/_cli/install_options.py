@@ -1,0 +1,135 @@
+"""
+The options that say how an operator is installed: for `opkit generate` and `opkit rbac-check`.
+
+Takes the command line; gives the plan of the handlers and an `Installation`. What `opkit run` has as well is called as
+it is there.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import click
+
+from opkit._cli.failure import told_plainly
+from opkit._cli.manifests.image import Source
+from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.kinds import Kinds, kinds_in_files
+from opkit._cli.manifests.opkit_source import OpkitSource
+from opkit._cli.namespaces import namespace_list
+from opkit._core.config.choices import LeaderElectionMode
+from opkit._core.config.operator_name import lease_name
+from opkit._registry.loader import checked_plan, load
+from opkit._registry.loader.source_files import handlers_here
+from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.resource_names import singular_of
+
+_MODES = [LeaderElectionMode.NONE.value, LeaderElectionMode.SINGLE.value, LeaderElectionMode.SCOPED.value]
+
+_NAME = re.compile(r"(?=.{1,63}\Z)[a-z0-9]([-a-z0-9]*[a-z0-9])?")
+
+
+def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    """The options, given to the command as `plan`, `source` and `installation`."""
+
+    @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
+    @click.option("--name", help="The operator's name in the cluster.  [default: that of its resource, with -operator]")
+    @click.option("--namespace", metavar="NS", help="The operator's own namespace.  [default: its name, with -system]")
+    @click.option(
+        "-n",
+        "served",
+        metavar="NS",
+        multiple=True,
+        callback=namespace_list,
+        help="Namespaces or patterns to serve, separated by commas. May be repeated.",
+    )
+    @click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Serve all namespaces, as without -n.")
+    @click.option("--leader-election", "mode", type=click.Choice(_MODES), help="The leader election mode.")
+    @click.option(
+        "--lease", metavar="NAME", help="The Lease that replicas compete for.  [default: the operator's name]"
+    )
+    @click.option("--lease-namespace", metavar="NS", help="Its namespace.  [default: the operator's]")
+    @click.option("-d", "--debug", is_flag=True, help="Show tracebacks.")
+    @functools.wraps(function)
+    def wrapper(
+        paths: tuple[str, ...],
+        modules: tuple[str, ...],
+        name: str | None,
+        namespace: str | None,
+        served: tuple[str, ...],
+        clusterwide: bool,
+        mode: str | None,
+        lease: str | None,
+        lease_namespace: str | None,
+        debug: bool,
+        image: str | None = None,
+        metrics_tls: str | None = None,
+        no_create_namespace: bool = False,
+        **options: Any,
+    ) -> Any:
+        if served and clusterwide:
+            raise click.UsageError("either -n or --all-namespaces can be used, not both")
+        if lease is not None and mode is None:
+            mode = LeaderElectionMode.SINGLE.value
+        with told_plainly(debug=debug):
+            places = paths or (() if modules else (str(handlers_here()),))
+            plan = checked_plan(load(places, modules))
+            source = Source.of(places, modules)
+            name = _checked("--name", name or _name_of(plan))
+            if lease is not None and lease_name(lease) != lease:
+                raise click.UsageError(f"--lease {lease!r} is not a valid name: use lowercase letters, digits, - and .")
+            installation = Installation(
+                name=name,
+                namespace=_checked("--namespace", namespace or f"{name}-system"),
+                image=image or f"{name}:latest",
+                handlers=source.handlers,
+                served=served,
+                election=LeaderElectionMode(mode or LeaderElectionMode.NONE),
+                lease=lease,
+                lease_namespace=lease_namespace and _checked("--lease-namespace", lease_namespace),
+                metrics_tls=metrics_tls,
+                is_namespace_named=bool(namespace),
+                create_namespace=not no_create_namespace,
+            )
+            return function(plan=plan, source=source, installation=installation, **options)
+
+    return wrapper
+
+
+def opkit_source_option(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Add `--opkit-source`, which the command receives as `opkit_source`."""
+
+    def parse(context: click.Context, parameter: click.Parameter, text: str | None) -> OpkitSource | None:
+        try:
+            return None if text is None else OpkitSource.parse(text)
+        except ValueError as error:
+            raise click.BadParameter(str(error)) from error
+
+    return click.option(
+        "--opkit-source",
+        metavar="URL|WHEEL",
+        callback=parse,
+        help="Where the image gets opkit.  [default: a wheel of this opkit, written into the project]",
+    )(function)
+
+
+def known_kinds(plan: Plan, source: Source) -> Kinds:
+    """Return the kinds that are built in, typed, or defined in CRD files beside the handlers."""
+    own = (Path(handler.file).absolute().parent for handler in plan.handlers())
+    folders = [*sorted({folder for folder in own if folder.is_relative_to(source.folder)}), source.folder]
+    return Kinds(plan.definitions, kinds_in_files(folders, functools.partial(click.echo, err=True)))
+
+
+def _name_of(plan: Plan) -> str:
+    """The name of an operator that was given none: what it is for."""
+    return f"{singular_of(plan.resources[0].resource.name.lower())}-operator"
+
+
+def _checked(option: str, name: str) -> str:
+    if not _NAME.fullmatch(name):
+        raise click.UsageError(f"{option} {name!r} can't be a name: use up to 63 lower-case letters, digits and '-'")
+    return name

@@ -1,0 +1,103 @@
+"""
+Breaking changes: what an API server would refuse, drop or stop to serve after a definition has changed.
+
+Takes two bodies of a CustomResourceDefinition, the one in use and the next; gives a line for each change that objects
+or clients of today may not survive. Pure.
+"""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+from opkit._core.api.body import Raw
+
+Schema = Mapping[str, Any]
+
+# Limits, and when the new one is the narrower.
+_LIMITS: Mapping[str, Callable[[Any, Any], bool]] = {
+    **dict.fromkeys(("minimum", "minLength", "minItems", "minProperties"), operator.gt),
+    **dict.fromkeys(("maximum", "maxLength", "maxItems", "maxProperties"), operator.lt),
+    **dict.fromkeys(("pattern", "format", "multipleOf"), operator.ne),
+}
+
+# Without them, anything goes.
+_FLAGS = ("exclusiveMinimum", "exclusiveMaximum", "uniqueItems")
+
+
+def breaking_changes(old: Raw, new: Raw) -> Iterator[str]:
+    """Each breaking change in one line, with the version and the path of the field."""
+    before, after = old["spec"], new["spec"]
+    for what, was, now in (
+        ("scope", before["scope"], after["scope"]),
+        ("kind", before["names"]["kind"], after["names"]["kind"]),
+    ):
+        if was != now:
+            yield f"the {what} is {now}, and was {was}"
+    served = {version["name"]: version for version in after["versions"] if version["served"]}
+    for version in before["versions"]:
+        name = version["name"]
+        if not version["served"]:
+            continue
+        if name not in served:
+            yield f"{name} is not served any more"
+            continue
+        for resource in sorted((version.get("subresources") or {}).keys() - (served[name].get("subresources") or {})):
+            yield f"{name} has no subresource {resource} any more"
+        for change in _narrowed(_schema(version), _schema(served[name]), ""):
+            yield f"{name}: {change}"
+
+
+def _schema(version: Raw) -> Schema:
+    return (version.get("schema") or {}).get("openAPIV3Schema") or {}
+
+
+def _narrowed(old: Schema, new: Schema, path: str) -> Iterator[str]:
+    """What is narrower in the new schema of one field, and in those below."""
+    where = path or "the object"
+    if old.get("type") != new.get("type") and not new.get("x-kubernetes-int-or-string"):
+        yield f"{where} is {_type(new)}, and was {_type(old)}"
+        return
+    yield from _values(old, new, where)
+    fields, kept = old.get("properties") or {}, new.get("properties") or {}
+    for name in sorted(set(new.get("required") or ()) - set(old.get("required") or ())):
+        if "default" not in kept.get(name, {}):
+            yield f"{_below(path, name)} is required now"
+    for name, schema in fields.items():
+        if name in kept:
+            yield from _narrowed(schema, kept[name], _below(path, name))
+        elif not new.get("x-kubernetes-preserve-unknown-fields"):
+            yield f"{_below(path, name)} is gone"
+    for word, mark in (("items", "[]"), ("additionalProperties", ".*")):
+        if isinstance(old.get(word), Mapping) and isinstance(new.get(word), Mapping):
+            yield from _narrowed(old[word], new[word], path + mark)
+
+
+def _values(old: Schema, new: Schema, where: str) -> Iterator[str]:
+    if "enum" in new:
+        lost = [value for value in old["enum"] if value not in new["enum"]] if "enum" in old else None
+        if lost is None:
+            yield f"{where} must be one of {_listed(new['enum'])} now"
+        elif lost:
+            yield f"{where} can't be {_listed(lost)} any more"
+    for word, is_narrower in _LIMITS.items():
+        if word in new and (word not in old or is_narrower(new[word], old[word])):
+            yield f"{where} has the {word} {new[word]} now" + (f", and had {old[word]}" if word in old else "")
+    for word in _FLAGS:
+        if new.get(word) and not old.get(word):
+            yield f"{where} has {word} now"
+    if old.get("nullable") and not new.get("nullable"):
+        yield f"{where} can't be null any more"
+
+
+def _type(schema: Schema) -> str:
+    return str(schema.get("type") or "of any type")
+
+
+def _below(path: str, name: str) -> str:
+    return f"{path}.{name}" if path else name
+
+
+def _listed(values: list[Any]) -> str:
+    return ", ".join(map(str, values))

@@ -1,0 +1,92 @@
+"""
+A folder of generated files: written, or compared with what should be there.
+
+Takes texts by file names. Files without the mark of generated ones are somebody else's: they are never deleted, and
+never missed.
+"""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+
+from opkit._cli.manifests.breaking import breaking_changes
+from opkit._cli.manifests.manifests import DEFINITIONS, MARK, file_of
+from opkit._core.api.body import Raw
+from opkit._core.files import reader
+from opkit.errors import OpkitError
+
+
+def write(folder: Path, files: Mapping[str, str], *, whole: bool = False, replace: bool = True) -> Iterator[str]:
+    """
+    Write the files that differ, and delete what is left over; a line for each.
+
+    `whole`: definitions that are not among the files belong to no class any more. `replace`: also files that are there.
+    """
+    for name, text in files.items():
+        there = _read(folder / name)
+        if there is None or (replace and there != text):
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name).write_text(text, encoding="utf-8", newline="\n")
+            yield f"wrote {folder / name}"
+    for path in _left_over(folder, files) if whole else ():
+        path.unlink()
+        yield f"deleted {path}"
+
+
+def differences(folder: Path, files: Mapping[str, str], *, whole: bool) -> Iterator[str]:
+    """A unified diff for each file that is not as it should be, from what is there to what should be."""
+    wanted = {folder / name: text for name, text in files.items()}
+    if whole:
+        wanted |= dict.fromkeys(_left_over(folder, files), "")
+    for path, text in wanted.items():
+        there = _read(path)
+        if there != text:
+            lines = difflib.unified_diff(
+                (there or "").splitlines(keepends=True),
+                text.splitlines(keepends=True),
+                str(path) if there is not None else "/dev/null",
+                str(path) if text else "/dev/null",
+            )
+            yield "".join(lines).removesuffix("\n")
+
+
+def broken(folder: Path, definitions: Iterable[Raw]) -> Iterator[str]:
+    """What these definitions would break for those who use the ones in the folder."""
+    definitions = list(definitions)
+    for path in _left_over(folder, {file_of(one): "" for one in definitions}):
+        yield f"{path.stem}: no class defines it any more"
+    for definition in definitions:
+        name = definition["metadata"]["name"]
+        path = folder / file_of(definition)
+        try:
+            there = next(filter(None, reader.read_documents(path)), None) if path.exists() else None
+            changes = list(breaking_changes(there, definition)) if there else []
+        except reader.FileError as error:
+            changes = [f"cannot be compared with the previous CRD: {error}"]
+        except (KeyError, TypeError, AttributeError):
+            changes = [f"cannot be compared with the previous CRD: {path} does not contain one"]
+        except OSError as error:
+            raise OpkitError(f"cannot read {path}: {error.strerror}") from error
+        yield from (f"{name}: {change}" for change in changes)
+
+
+def _read(path: Path) -> str | None:
+    """Return the text of a file, or `None` if it is missing. Line endings and a byte order mark make no difference."""
+    try:
+        return reader.read_text(path)
+    except FileNotFoundError:
+        return None
+    except reader.FileError as error:
+        return f"{error}\n"  # differs from every generated file, and a diff shows why
+    except OSError as error:
+        raise OpkitError(f"cannot read {path}: {error.strerror}") from error
+
+
+def _left_over(folder: Path, files: Mapping[str, str]) -> list[Path]:
+    """Generated definitions that are not among the files."""
+    there = sorted((folder / DEFINITIONS).glob("*.yaml"))
+    return [
+        path for path in there if f"{DEFINITIONS}/{path.name}" not in files and (_read(path) or "").startswith(MARK)
+    ]

@@ -1,0 +1,194 @@
+"""
+Write the Dockerfile of an operator, and locate the handlers in its image.
+
+`uv.lock`, `requirements.txt` or `pyproject.toml` beside the handlers lists what is installed. opkit itself comes from
+an `OpkitSource`, unless that file names a source for it.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import fnmatch
+import json
+import os
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from opkit._cli.manifests.opkit_source import OpkitSource
+from opkit._cli.manifests.wheel import DISTRIBUTION
+from opkit._core.files import reader
+from opkit._registry.plan.plan import Plan
+from opkit.errors import OpkitError
+
+_HOME = "/app"
+
+# 65532 is the unprivileged user of distroless images.
+_DOCKERFILE = """\
+# Made by opkit generate, once: it is yours from here on.
+# Build it in this folder: docker build -t IMAGE .
+ARG PYTHON=python:3.13-slim
+
+FROM ${{PYTHON}} AS build
+WORKDIR {home}
+RUN ["python", "-m", "venv", "/venv"]
+{install}
+
+FROM ${{PYTHON}}
+ENV PATH=/venv/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
+COPY --from=build /venv /venv
+WORKDIR {home}
+COPY . {home}
+# OpenShift assigns its own user ID, and runAsNonRoot needs a numeric USER elsewhere.
+RUN ["chmod", "-R", "a+rX", "{home}"]
+ENV HOME=/tmp
+USER 65532:65532
+ENTRYPOINT ["/venv/bin/opkit"]
+CMD {command}
+"""
+
+_IGNORED = """\
+# Made by opkit generate, once: it is yours from here on.
+.*
+**/__pycache__
+**/.venv
+**/venv
+"""
+
+_PIP = ("/venv/bin/pip", "install", "--no-cache-dir")
+_GIT = "command -v git || (apt-get update && apt-get install -y --no-install-recommends git openssh-client)"
+
+# The first one that exists is used.
+_LOCK, _REQUIREMENTS, _PROJECT = _DEPENDENCY_FILES = ("uv.lock", "requirements.txt", "pyproject.toml")
+
+# A source of opkit that an image build can reach: a URL, or a file inside the project.
+_NAME = r"(?<![\w.-])opkit[-_.]k8s"
+_REMOTE = r"(?:git\+)?(?:https?|ssh)://"
+_WHEEL_INSIDE = r"(?![/~]|\.\./)[\w./-]*opkit_k8s-[^/\s]*\.(?:whl|tar\.gz)"
+_LISTED_SOURCE = re.compile(
+    rf"{_NAME}\s*(?:\[[^\]]*\])?\s*@\s*(?:{_REMOTE}|git\+file://)"
+    rf"|^\s*(?:-e\s+)?{_REMOTE}\S*(?:#egg={_NAME}|/opkit\.git\b|/opkit_k8s-)|^\s*{_WHEEL_INSIDE}",
+    re.IGNORECASE | re.MULTILINE,
+)
+_LOCKED = re.compile(rf'^name = "{DISTRIBUTION}"\n(?:version = .*\n)?source = (.*)', re.MULTILINE)
+_LOCKED_SOURCE = re.compile(rf'\{{ (?:git = |url = |registry = "{_REMOTE}|path = "{_WHEEL_INSIDE})')
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Source:
+    """The folder that becomes `/app` in the image, and what `opkit run` is given there."""
+
+    folder: Path
+    handlers: tuple[str, ...]
+
+    @classmethod
+    def of(cls, paths: Iterable[str], modules: Iterable[str]) -> Source:
+        """That of the handlers on a command line. Modules are looked for in the current folder."""
+        places = [_meant(Path(path).absolute()) for path in paths]
+        modules = tuple(modules)
+        roots = [*map(_root, places), *([Path.cwd()] if modules else [])]
+        folder = Path(os.path.commonpath(roots))
+        found = [(Path(_HOME) / place.relative_to(folder)).as_posix() for place in places]
+        return cls(folder, (*found, *(f"--module={module}" for module in modules)))
+
+
+class Image:
+    """Describe the image of one operator."""
+
+    def __init__(self, source: Source, plan: Plan, opkit: OpkitSource | None) -> None:
+        """Read the project's dependencies. `opkit` is the source that the user named. Raises `OpkitError`."""
+        self._source = source
+        self._extras = _extras(plan)
+        self._file = next((name for name in _DEPENDENCY_FILES if (source.folder / name).is_file()), None)
+        self._dependencies = _without_comments(source.folder / self._file) if self._file else ""
+        self._locked = _LOCKED.search(self._dependencies) if self._file == _LOCK else None
+        if self._file == _LOCK:
+            is_listed = bool(self._locked and _LOCKED_SOURCE.match(self._locked[1]))
+        else:
+            is_listed = bool(_LISTED_SOURCE.search(self._dependencies))
+        if is_listed and opkit is not None:
+            raise OpkitError(f"{self._file} names a source of opkit already; change it there, or omit --opkit-source")
+        self.opkit = None if is_listed else opkit or OpkitSource()
+        """Where the Dockerfile installs opkit from; `None` if the project's dependencies include it."""
+
+    def files(self) -> dict[str, str]:
+        """Return the Dockerfile and its ignore file by name."""
+        command = json.dumps(["run", *self._source.handlers])
+        dockerfile = _DOCKERFILE.format(home=_HOME, install="\n".join(self._install()), command=command)
+        return {"Dockerfile": dockerfile, ".dockerignore": _IGNORED}
+
+    def hides_wheel(self) -> bool:
+        """Return whether the project's `.dockerignore` keeps the wheel out of the build."""
+        file = self._source.folder / ".dockerignore"
+        if self.opkit is None or self.opkit.wheel is None or not file.is_file():
+            return False
+        parts, is_hidden = self.opkit.wheel.split("/"), False
+        for line in _without_comments(file).split():
+            pattern = Path(line.removeprefix("!").lstrip("/")).parts
+            # The wheel is in a top-level directory, so a leading ** stands for that directory or for nothing.
+            for one in (pattern, pattern[1:]) if pattern[:1] == ("**",) else (pattern,):
+                if 0 < len(one) <= len(parts) and all(map(fnmatch.fnmatchcase, parts, one)):
+                    is_hidden = not line.startswith("!")
+        return is_hidden
+
+    def _install(self) -> Iterator[str]:
+        """Yield the instructions that fill the virtual environment."""
+        url = self.opkit.url if self.opkit is not None else None
+        if re.search(r"git\+|\bgit = ", f"{url} {self._dependencies}"):
+            yield _run("sh", "-c", _GIT)
+        if self._file == _LOCK:
+            yield _run("pip", "install", "--no-cache-dir", "uv")
+            yield f"COPY . {_HOME}"
+            yield "ENV UV_PROJECT_ENVIRONMENT=/venv UV_NO_CACHE=1"
+            skipped = ("--no-install-package", DISTRIBUTION) if self._locked and self.opkit else ()
+            yield _run("uv", "sync", "--frozen", "--no-dev", "--no-editable", *skipped)
+            # Afterwards, because the sync removes what is not locked.
+            yield from self._install_opkit("uv", "pip", "install", "--no-sources", "--python", "/venv")
+            return
+        if self.opkit is not None and self.opkit.wheel is not None:
+            yield f"COPY {self.opkit.wheel} {_HOME}/{Path(self.opkit.wheel).parent}/"
+        # First, so that it satisfies a requirement that only names it.
+        yield from self._install_opkit(*_PIP)
+        if self._file == _REQUIREMENTS:
+            # Options and paths refer to other files of the project.
+            needs_files = re.search(r"^\s*(-[rcef]|--(req|con|edi|find)|\.|[\w.-]+/)|\.whl", self._dependencies, re.M)
+            yield f"COPY . {_HOME}" if needs_files else f"COPY {_REQUIREMENTS} {_HOME}/"
+            yield _run(*_PIP, "-r", _REQUIREMENTS)
+        elif self._file == _PROJECT:
+            yield f"COPY . {_HOME}"
+            yield _run(*_PIP, ".")
+
+    def _install_opkit(self, *installer: str) -> Iterator[str]:
+        if self.opkit is not None:
+            yield "# opkit is not on PyPI."
+            yield _run(*installer, self.opkit.requirement(self._extras))
+
+
+def _run(*words: str) -> str:
+    return f"RUN {json.dumps(words)}"
+
+
+def _without_comments(file: Path) -> str:
+    try:
+        return re.sub(r"(^|[ \t])#.*", "", reader.read_text(file), flags=re.MULTILINE)
+    except reader.FileError as error:
+        raise OpkitError(str(error)) from error
+    except OSError as error:
+        raise OpkitError(f"cannot read {file}: {error.strerror}") from error
+
+
+def _extras(plan: Plan) -> list[str]:
+    """The extras of opkit that the handlers can't do without."""
+    clients = {library for handler in plan.handlers() for _, library in handler.clients}
+    return sorted({"metrics", *clients, *(("models",) if plan.definitions else ())})
+
+
+def _meant(place: Path) -> Path:
+    """The file that a folder stands for, if it does: whoever names either gets the same manifests."""
+    handlers = place / "handlers.py"
+    return handlers if handlers.is_file() else place
+
+
+def _root(place: Path) -> Path:
+    """The folder in which Python looks when it loads from here: a package lies in it, a folder of files is it."""
+    return place if place.is_dir() and not (place / "__init__.py").is_file() else place.parent

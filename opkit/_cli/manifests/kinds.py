@@ -1,0 +1,135 @@
+"""
+Resolve the resources of a plan to the group, plural and scope that RBAC rules need.
+
+No server is contacted. A custom resource with neither a class nor a CRD file must be named by its group and plural, and
+is assumed to be namespaced.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
+from opkit._core.api.body import Raw
+from opkit._core.api.resource import ResourceSelector
+from opkit._core.files.crd_files import Warn, find_crds
+
+# The built-in resources that the simulated server lacks, by group. `signers` and the subjects of impersonation are not
+# served, but are authorized like resources.
+_MORE_CLUSTER_SCOPED = {
+    "": "componentstatuses groups users",
+    "admissionregistration.k8s.io": "mutatingadmissionpolicies mutatingadmissionpolicybindings "
+    "validatingadmissionpolicies validatingadmissionpolicybindings",
+    "apiregistration.k8s.io": "apiservices",
+    "authentication.k8s.io": "selfsubjectreviews tokenreviews uids userextras",
+    "authorization.k8s.io": "selfsubjectrulesreviews subjectaccessreviews",
+    "certificates.k8s.io": "certificatesigningrequests clustertrustbundles signers",
+    "flowcontrol.apiserver.k8s.io": "flowschemas prioritylevelconfigurations",
+    "internal.apiserver.k8s.io": "storageversions",
+    "metrics.k8s.io": "nodes",
+    "networking.k8s.io": "ipaddresses servicecidrs",
+    "node.k8s.io": "runtimeclasses",
+    "policy": "podsecuritypolicies",
+    "resource.k8s.io": "deviceclasses devicetaintrules resourcepoolstatusrequests resourceslices",
+    "storage.k8s.io": "csidrivers csinodes volumeattachments volumeattributesclasses",
+    "storagemigration.k8s.io": "storageversionmigrations",
+}
+_MORE_NAMESPACED = {
+    "": "bindings",
+    "authorization.k8s.io": "localsubjectaccessreviews",
+    "certificates.k8s.io": "podcertificaterequests",
+    "coordination.k8s.io": "leasecandidates",
+    "metrics.k8s.io": "pods",
+    "resource.k8s.io": "resourceclaims resourceclaimtemplates",
+    "storage.k8s.io": "csistoragecapacities",
+}
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Kind:
+    """Describe a resource as far as RBAC rules need it."""
+
+    group: str
+    plural: str
+    namespaced: bool = True
+    has_status: bool = True
+    other_names: frozenset[str] = frozenset()
+    is_known: bool = True
+    """Whether its plural and scope are facts, and not assumptions."""
+    is_external: bool = False
+    """Whether it needs a CRD that opkit does not generate."""
+
+    def __str__(self) -> str:
+        return f"{self.plural}.{self.group}" if self.group else self.plural
+
+    def is_meant_by(self, selector: ResourceSelector) -> bool:
+        names = {self.plural, *self.other_names}
+        return selector.group in (None, self.group) and selector.name in names
+
+
+class Kinds:
+    """Look up kinds in the CRDs of typed resources, the built-in kinds and the kinds from CRD files, in this order."""
+
+    def __init__(self, definitions: Iterable[Raw] = (), from_files: Iterable[Kind] = ()) -> None:
+        self._known = [*map(kind_of, definitions), *_builtin(), *from_files]
+        self.assumed: dict[Kind, None] = {}
+        """The kinds that were looked up and not found, as an ordered set."""
+
+    def find(self, selector: ResourceSelector) -> Kind:
+        """Return the kind that a selector names. Raises `ValueError` with one sentence."""
+        found = next((kind for kind in self._known if kind.is_meant_by(selector)), None)
+        if found is not None:
+            return found
+        if selector.group is None:
+            raise ValueError(f'name the group of {selector.name}, as in ("example.com", "v1", "{selector.name}")')
+        if selector.name != selector.name.lower():
+            raise ValueError(f"{selector.name} is a kind: rules need its plural, as in `kubectl api-resources`")
+        return self.named(selector.group, selector.name)
+
+    def named(self, group: str, plural: str) -> Kind:
+        """Return the kind with this plural, or an assumed one."""
+        for kind in self._known:
+            if (kind.group, kind.plural) == (group, plural):
+                return kind
+        for table, namespaced in ((_MORE_CLUSTER_SCOPED, False), (_MORE_NAMESPACED, True)):
+            if plural in table.get(group, "").split():
+                return Kind(group, plural, namespaced)
+        kind = Kind(group, plural, is_known=False, is_external=True)
+        self.assumed[kind] = None
+        return kind
+
+
+def _builtin() -> Iterator[Kind]:
+    for kind in builtin_kinds():
+        names = frozenset({kind.kind, kind.singular, *kind.short_names})
+        has_status = any(version.has_status for version in kind.versions)
+        yield Kind(kind.group, kind.plural, kind.namespaced, has_status, names)
+
+
+def kind_of(crd: Raw, *, is_external: bool = False) -> Kind:
+    """Return the kind that a CRD defines."""
+    spec = crd["spec"]
+    names = spec["names"]
+    return Kind(
+        spec["group"],
+        names["plural"],
+        {"Namespaced": True, "Cluster": False}[spec["scope"]],
+        # The installed CRD may be newer than the file, and a rule for a missing subresource grants nothing.
+        is_external or any("status" in (version.get("subresources") or {}) for version in spec["versions"]),
+        frozenset({names["kind"], names.get("singular") or names["kind"].lower(), *(names.get("shortNames") or ())}),
+        is_external=is_external,
+    )
+
+
+def kinds_in_files(folders: Iterable[Path], warn: Warn) -> Iterator[Kind]:
+    """Yield the kinds of the CRD files beside the handlers, nearest first."""
+    for file, crd in find_crds(folders, warn):
+        # A kustomize patch of a CRD has no names, and says nothing about the kind.
+        is_complete = isinstance(crd.get("spec"), dict) and "names" in crd["spec"]
+        if is_complete and str(crd.get("apiVersion")).startswith("apiextensions.k8s.io/"):
+            try:
+                yield kind_of(crd, is_external=True)
+            except (KeyError, TypeError, AttributeError):
+                warn(f"Ignoring a CRD: {file}: it needs spec.group, spec.names and spec.scope")

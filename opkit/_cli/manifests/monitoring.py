@@ -1,0 +1,67 @@
+"""
+Monitoring: what the Prometheus operator needs to scrape an operator, and to alert about it.
+
+Takes an installation, gives objects. The alerts are those of `alerts.yaml`, which holds for all operators; here each
+looks at this one alone.
+"""
+
+from __future__ import annotations
+
+import importlib.resources
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import yaml
+
+from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.workload import METRICS_PORT
+from opkit._core.api.body import Raw
+
+_API = "monitoring.coreos.com/v1"
+
+# The names of metrics in expressions, with the labels that are asked for already.
+_METRIC = re.compile(r"\b((?:opkit|controller_runtime|workqueue|leader_election)_\w+)(?:\{([^}]*)\})?")
+
+
+def monitoring(installation: Installation) -> Iterator[Raw]:
+    """The Service, the ServiceMonitor and the PrometheusRule."""
+    metadata = installation.metadata(installation.namespace)
+    port = {"name": "metrics", "port": METRICS_PORT, "targetPort": "metrics"}
+    spec = {"selector": installation.selector, "ports": [port]}
+    yield {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
+    yield {
+        "apiVersion": _API,
+        "kind": "ServiceMonitor",
+        "metadata": metadata,
+        "spec": {
+            # So the job is called as the operator is.
+            "jobLabel": "app.kubernetes.io/name",
+            "selector": {"matchLabels": installation.selector},
+            "endpoints": [{"port": "metrics", **_scheme(installation)}],
+        },
+    }
+    yield {"apiVersion": _API, "kind": "PrometheusRule", "metadata": metadata, "spec": {"groups": alerts(installation)}}
+
+
+def _scheme(installation: Installation) -> Raw:
+    if installation.metrics_tls is None:
+        return {"scheme": "http"}
+    authority = {"secret": {"name": installation.metrics_secret, "key": "ca.crt"}}
+    server = f"{installation.name}.{installation.namespace}.svc"
+    return {"scheme": "https", "tlsConfig": {"ca": authority, "serverName": server}}
+
+
+def alerts(installation: Installation) -> list[Raw]:
+    """The groups of alerts about this operator."""
+    text = importlib.resources.files("opkit._cli.manifests").joinpath("alerts.yaml").read_text(encoding="utf-8")
+    groups: list[Raw] = yaml.safe_load(text)["groups"]
+    ours = f'namespace="{installation.namespace}",job="{installation.name}"'
+
+    def limited(match: re.Match[str]) -> str:
+        return f"{match[1]}{{{','.join(filter(None, (match[2], ours)))}}}"
+
+    def rule(one: dict[str, Any]) -> Raw:
+        return {**one, "expr": _METRIC.sub(limited, one["expr"])}
+
+    return [{"name": installation.name, "rules": [rule(one) for one in group["rules"]]} for group in groups]

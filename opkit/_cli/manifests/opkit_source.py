@@ -1,0 +1,69 @@
+"""Choose where a project installs opkit from, since it is not on PyPI: a wheel in the project, or a URL."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+import urllib.parse
+import zipfile
+from collections.abc import Iterable
+from pathlib import Path
+
+from opkit._cli.manifests.wheel import DISTRIBUTION, build_wheel, wheel_name
+
+# Without the underscore, the automatic discovery of setuptools would take it for a second package, and fail.
+VENDOR = "_vendor"
+
+_URL = re.compile(r"""(https?|git\+(https?|ssh|file))://[^\s"'\\]+""")
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class OpkitSource:
+    """Name a URL, or a wheel to copy into the project. With neither, the running opkit is packed into one."""
+
+    url: str | None = None
+    file: Path | None = None
+
+    @classmethod
+    def parse(cls, text: str) -> OpkitSource:
+        """Parse the value of `--opkit-source`. Raises `ValueError`."""
+        if _URL.fullmatch(text):
+            # Older versions of pip reject a requirement whose URL has no host.
+            return cls(url=text.replace("git+file:///", "git+file://localhost/"))
+        is_file_url = text.startswith("file://")
+        file = Path(urllib.parse.unquote(urllib.parse.urlsplit(text).path) if is_file_url else text).absolute()
+        if file.is_dir():
+            raise ValueError(
+                f"{text} is a directory, which an image build cannot read; omit the option to use the installed opkit, "
+                f"or pass the wheel that `pip wheel --no-deps {text}` builds"
+            )
+        if not (file.match("opkit_k8s-*.whl") and zipfile.is_zipfile(file)):
+            raise ValueError(
+                f"{text} is neither a URL nor an existing wheel of opkit; "
+                f"pass git+https://<host>/<path>/opkit.git, or a file such as {wheel_name()}"
+            )
+        return cls(file=file)
+
+    @property
+    def wheel(self) -> str | None:
+        """Return the path of the wheel in the project, if there is to be one."""
+        return None if self.url else f"{VENDOR}/{self.file.name if self.file else wheel_name()}"
+
+    def requirement(self, extras: Iterable[str]) -> str:
+        """Return the argument for `pip install` in the project's directory."""
+        listed = ",".join(sorted(extras))
+        return f"{DISTRIBUTION}[{listed}] @ {self.url}" if self.url else f"./{self.wheel}[{listed}]"
+
+    def vendor(self, project: Path, *, replace: bool) -> Path | None:
+        """Put the wheel into a project, and return its path if it was written. A wheel that the user named wins."""
+        if self.wheel is None:
+            return None
+        target = project / self.wheel
+        if target.exists() and not replace and self.file is None:
+            return None
+        content = self.file.read_bytes() if self.file else build_wheel()
+        if target.exists() and target.read_bytes() == content:
+            return None
+        target.parent.mkdir(parents=True, exist_ok=True)
+        target.write_bytes(content)
+        return target

@@ -1,0 +1,153 @@
+"""
+The workload: the namespace of an operator, and the Deployment that runs it there.
+
+Takes an installation, gives objects. The pods are allowed where Pod Security asks for the level `restricted`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from opkit._cli.manifests.installation import Installation
+from opkit._core.api.body import Raw
+from opkit._core.api.namespace_patterns import matches
+from opkit._core.config.choices import LeaderElectionMode
+from opkit._core.config.settings import ShutdownSettings
+
+HEALTH_PORT, METRICS_PORT = 8081, 8080
+
+# Not among the ports of the container: it is on its loopback, where only `kubectl port-forward` gets.
+PAGE_PORT = 8091
+
+_OF_THE_PLATFORM = re.compile(r"default|kube-(system|public|node-lease)|openshift(-operators)?")
+
+# Seconds beyond the grace of handlers: for what follows them, and for the interpreter.
+_LAST_WORDS = 15
+
+
+def namespace(installation: Installation) -> Raw | None:
+    """
+    Return the operator's Namespace, or `None` for one that must not be deleted with the operator.
+
+    It enforces a Pod Security level only if it is the operator's alone: the pods of others may not meet that level.
+    """
+    name = installation.namespace
+    if not installation.create_namespace or name in installation.served or _OF_THE_PLATFORM.fullmatch(name):
+        return None
+    metadata: Raw = {"name": name}
+    is_watched = any(matches(name, pattern) for pattern in installation.served)
+    if installation.has_default_namespace and not installation.is_namespace_named and not is_watched:
+        labels = installation.metadata(None)["labels"]
+        metadata["labels"] = {**labels, "pod-security.kubernetes.io/enforce": "restricted"}
+    return {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}
+
+
+def lease(installation: Installation) -> Raw | None:
+    """
+    An empty Lease for replicas of which one leads: without it, the very first one would wait for a while.
+
+    One that is missing may have been deleted while its holder works.
+    """
+    if installation.election is not LeaderElectionMode.SINGLE:
+        return None
+    metadata = {**installation.metadata(installation.lease_home), "name": installation.lease or installation.name}
+    return {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata}
+
+
+def deployment(installation: Installation) -> Raw:
+    """The operator: one pod, or two where they agree on who works."""
+    # Without an election, two pods would both work on every object: the old one has to be gone first.
+    strategy: Raw = {"type": "Recreate"}
+    if installation.is_elected:
+        strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": installation.metadata(installation.namespace),
+        "spec": {
+            "replicas": 2 if installation.is_elected else 1,
+            "revisionHistoryLimit": 3,
+            "strategy": strategy,
+            "selector": {"matchLabels": installation.selector},
+            "template": {"metadata": {"labels": installation.selector}, "spec": _pod(installation)},
+        },
+    }
+
+
+def _pod(installation: Installation) -> Raw:
+    volumes: list[Raw] = [{"name": "tmp", "emptyDir": {}}]
+    if installation.metrics_tls is not None:
+        volumes.append({"name": "metrics-tls", "secret": {"secretName": installation.metrics_secret}})
+    return {
+        "serviceAccountName": installation.name,
+        "terminationGracePeriodSeconds": int(ShutdownSettings.grace) + _LAST_WORDS,
+        # No user or group ID: OpenShift admits only those of the namespace's range, and the image has its own.
+        "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
+        "containers": [_container(installation)],
+        "volumes": volumes,
+    }
+
+
+def _container(installation: Installation) -> Raw:
+    mounts: list[Raw] = [{"name": "tmp", "mountPath": "/tmp"}]
+    if installation.metrics_tls is not None:
+        mounts.append({"name": "metrics-tls", "mountPath": installation.metrics_tls, "readOnly": True})
+    return {
+        "name": "operator",
+        "image": installation.image,
+        "args": list(_arguments(installation)),
+        "env": list(_environment(installation)),
+        "ports": [
+            {"name": "health", "containerPort": HEALTH_PORT},
+            {"name": "metrics", "containerPort": METRICS_PORT},
+        ],
+        "startupProbe": _probe("/healthz", periodSeconds=2, failureThreshold=60),
+        "livenessProbe": _probe("/healthz", periodSeconds=20, timeoutSeconds=5),
+        "readinessProbe": _probe("/readyz", periodSeconds=10, timeoutSeconds=5),
+        # No limit for the CPU: an operator needs much of it when it starts, and little afterwards.
+        "resources": {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}},
+        "securityContext": {
+            "allowPrivilegeEscalation": False,
+            "readOnlyRootFilesystem": True,
+            "capabilities": {"drop": ["ALL"]},
+        },
+        "volumeMounts": mounts,
+    }
+
+
+def _probe(path: str, **times: int) -> Raw:
+    return {"httpGet": {"path": path, "port": "health"}, **times}
+
+
+def _arguments(installation: Installation) -> Iterator[str]:
+    """The command line of the container, behind `opkit`."""
+    yield "run"
+    yield from installation.handlers
+    yield from (f"--namespace={name}" for name in installation.served)
+    if not installation.served:
+        yield "--all-namespaces"
+    if installation.is_elected:
+        yield f"--leader-election={installation.election}"
+        yield f"--lease={installation.lease or installation.name}"
+        if installation.lease_namespace is not None:
+            yield f"--lease-namespace={installation.lease_namespace}"
+    yield "--log-format=json"
+    # Probes and scrapes use the pod's address, which may be IPv4 or IPv6.
+    yield f"--liveness=http://*:{HEALTH_PORT}/healthz"
+    yield f"--metrics=*:{METRICS_PORT}"
+    if installation.metrics_tls is not None:
+        yield f"--metrics-tls={installation.metrics_tls}"
+    yield f"--page=127.0.0.1:{PAGE_PORT}"
+
+
+def _environment(installation: Installation) -> Iterator[dict[str, Any]]:
+    fields = {"POD_NAME": "metadata.name", "POD_NAMESPACE": "metadata.namespace"}
+    if installation.is_elected:
+        fields["POD_UID"] = "metadata.uid"
+    for name, path in fields.items():
+        yield {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}
+    if installation.is_elected:
+        # With the pod's UID, a container that is started again takes its own Lease at once.
+        yield {"name": "CONTAINER_NAME", "value": "operator"}

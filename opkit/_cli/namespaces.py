@@ -1,0 +1,30 @@
+"""Parse the values of `-n`, as click callbacks."""
+
+from __future__ import annotations
+
+import click
+
+from opkit._core.api import namespace_patterns
+
+
+def namespace_list(_context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
+    """Expand the comma-separated values of a repeatable option."""
+    try:
+        return namespace_patterns.split(values)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+def namespace_names(context: click.Context, option: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
+    """Expand the values for a command that does not support patterns."""
+    names = namespace_list(context, option, values)
+    if patterns := set(names) - namespace_patterns.exact(names):
+        raise click.BadParameter(f"{min(patterns)!r} is a pattern; this command needs names, such as 'shop,blog'")
+    return names
+
+
+def one_namespace(_context: click.Context, _option: click.Parameter, value: str | None) -> str | None:
+    """Reject a list where a command looks up one object."""
+    if value is not None and "," in value:
+        raise click.BadParameter(f"{value!r} is a list; give only the namespace of the object")
+    return value

@@ -1,0 +1,74 @@
+"""`opkit rbac-check`: which of the rights that an operator needs the current credentials don't have."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Iterable, Mapping
+
+import click
+
+from opkit._cli.connection_options import chosen_cluster
+from opkit._cli.install_options import installation_options, known_kinds
+from opkit._cli.manifests.image import Source
+from opkit._cli.manifests.installation import Installation
+from opkit._cli.manifests.rules import Place, Rule, assumptions, rules_for
+from opkit._cli.output import echo
+from opkit._client.access_review import is_allowed
+from opkit._client.remote import RemoteCluster
+from opkit._registry.plan.plan import Plan
+
+# Questions that wait for an answer at the same time.
+_AT_ONCE = 8
+
+
+@click.command("rbac-check")
+@click.argument("paths", nargs=-1)
+@installation_options
+@click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
+@click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
+def rbac_check(
+    plan: Plan, source: Source, installation: Installation, kubeconfig: str | None, context: str | None
+) -> int:
+    """
+    Tell which rights the operator in PATHS lacks with the current credentials, one in each line.
+
+    In a pod, these are the credentials of its service account. The exit status is 1 if a right is missing.
+    """
+    kinds = known_kinds(plan, source)
+    rules = rules_for(plan, installation, kinds=kinds)
+    for warning in assumptions(kinds, installation):
+        echo(warning, err=True)
+    with chosen_cluster(kubeconfig, context):
+        missing = asyncio.run(_missing(rules, kubeconfig, context))
+    for line in missing:
+        echo(line)
+    if not missing:
+        echo("No permission is missing.", err=True)
+    return 1 if missing else 0
+
+
+async def _missing(rules: Mapping[Place, Iterable[Rule]], kubeconfig: str | None, context: str | None) -> list[str]:
+    """A line for each verb that is not allowed."""
+    cluster, slots = RemoteCluster(kubeconfig=kubeconfig, context=context), asyncio.Semaphore(_AT_ONCE)
+
+    async def ask(place: Place, rule: Rule, verb: str, name: str | None) -> str | None:
+        async with slots:
+            if await is_allowed(cluster, verb, rule.group, rule.resource, namespace=place, name=name):
+                return None
+        resource = f"{rule.resource}.{rule.group}" if rule.group else rule.resource
+        where = "in all namespaces" if place is None else f"in the namespace {place}"
+        return f"missing: {verb} {resource}{f' {name}' if name else ''} {where}"
+
+    questions = [
+        (place, rule, verb, name)
+        for place, found in rules.items()
+        for rule in found
+        for verb, name in itertools.product(rule.verbs, rule.names or (None,))
+    ]
+    await cluster.open()
+    try:
+        answers = await asyncio.gather(*itertools.starmap(ask, questions))
+    finally:
+        await cluster.close()
+    return [answer for answer in answers if answer is not None]

@@ -1,0 +1,152 @@
+"""`opkit status`: what a running operator does, and what it does not manage to do."""
+
+from __future__ import annotations
+
+import datetime
+import json
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import click
+
+from opkit._cli.output import echo
+from opkit._cli.status_client import Running, asking
+from opkit._endpoints.status.formatting import because, duration, one_line, table
+
+# Rows of each list; `opkit status -o json` has more.
+_SHOWN = 10
+
+# Seconds by which an event loop may be late before it is worth a line.
+_LATE = 0.5
+
+
+@click.command()
+@click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True)
+@asking
+def status(running: Running, output: str) -> None:
+    """
+    Show what a running operator serves, what runs, and what fails.
+
+    Without --url it is the operator that runs here. The exit status is 1 if it can't be reached.
+    """
+    found = running.get("overview")
+    for state in ("running", "failing"):
+        found[state] = running.get("objects", state=state)["objects"]
+    echo(json.dumps(found, indent=2) if output == "json" else "\n\n".join(shown(found)))
+
+
+def shown(found: dict[str, Any]) -> Iterator[str]:
+    """The parts of the text, the most urgent first."""
+    yield "\n".join(_headline(found["operator"]))
+    yield table([_HEAD, *map(_controller, found["controllers"])])
+    if found["running"]:
+        now = datetime.datetime.fromisoformat(found["operator"]["time"])
+        rows = [_run(one, now) for one in sorted(found["running"], key=lambda one: str(one["since"]))]
+        yield _listed("Running, longest first:", [_RUNNING, *rows])
+    if found["failing"]:
+        yield _listed("Failing:", [_FAILING, *map(_failure, found["failing"])])
+    if troubles := [*_unserved(found), *_streams(found["streams"]), *_polls(found["polls"])]:
+        yield "\n".join(troubles)
+
+
+def _headline(operator: dict[str, Any]) -> Iterator[str]:
+    phase = "on standby" if operator["phase"] == "standby" else operator["phase"]
+    state = phase if operator["ready"] else f"NOT READY, {phase}"
+    reason = "" if operator["phase"] in ("ready", "stopping") else f": {operator['reason']}"
+    files, several = " ".join(operator["files"]), operator.get("processes", ())
+    who = f"process {operator['pid']}" + (f" with {len(several)} others" if several else "")
+    yield (
+        f"{operator['name']} ({files}, {who}, opkit {operator['version']}) is {state}{reason}. "
+        f"Up {duration(operator['uptime'])}."
+    )
+    yield from (f"Process {one['process']} {one['silence']}." for one in several if one["silence"])
+    if operator["lag"] >= _LATE:
+        yield f"Its event loop is late by {duration(operator['lag'])}: something blocks it, see the log."
+
+
+_HEAD = ("CONTROLLER", "OBJECTS", "RUNNING", "DUE", "SCHEDULED", "FAILING", "RUNS/MIN", "FAILED/MIN", "P50", "P99")
+
+
+def _controller(one: dict[str, Any]) -> Sequence[str]:
+    if not one["served"]:
+        return one["controller"], *["-"] * (len(_HEAD) - 1)
+    return (
+        one["controller"],
+        str(one["objects"]),
+        f"{one['running']}/{one['limit']}",
+        str(one["due"]),
+        str(one["scheduled"]),
+        str(one["failing"]),
+        _rate(one["runs_per_minute"]),
+        _rate(one["failures_per_minute"]),
+        _seconds(one["p50"]),
+        _seconds(one["p99"]),
+    )
+
+
+def _rate(value: float) -> str:
+    return f"{value:.0f}" if value >= 100 else f"{value:.3g}"
+
+
+def _seconds(value: float | None) -> str:
+    return "-" if value is None else duration(value)
+
+
+def _listed(title: str, rows: Sequence[Sequence[str]]) -> str:
+    more = len(rows) - 1 - _SHOWN
+    return f"{title}\n{table(rows[: _SHOWN + 1])}" + (f"\nand {more} more" if more > 0 else "")
+
+
+_RUNNING = ("FOR", "CONTROLLER", "OBJECT", "ATTEMPT", "BECAUSE")
+
+
+def _run(one: dict[str, Any], now: datetime.datetime) -> Sequence[str]:
+    took = now - datetime.datetime.fromisoformat(one["since"])
+    return (
+        duration(max(took.total_seconds(), 0.0)),
+        one["controller"],
+        _name(one),
+        str(one["attempt"]),
+        because(one["triggers"]),
+    )
+
+
+_FAILING = ("CONTROLLER", "OBJECT", "ATTEMPTS", "NEXT", "MESSAGE")
+
+
+def _failure(one: dict[str, Any]) -> Sequence[str]:
+    attempts = "" if one["attempt"] is None else str(max(one["attempt"] - 1, 1))
+    return one["controller"], _name(one), attempts, _next(one), one_line(one["message"] or "")
+
+
+def _next(one: dict[str, Any]) -> str:
+    if one["state"] == "running":
+        return "runs now"
+    return "when it changes" if one["due_in"] is None else f"in {duration(one['due_in'])}" if one["due_in"] else "now"
+
+
+def _name(one: dict[str, Any]) -> str:
+    return f"{one['namespace']}/{one['name']}" if one["namespace"] else str(one["name"])
+
+
+def _unserved(found: dict[str, Any]) -> Iterator[str]:
+    if not (found["operator"]["ready"] or found["streams"]):
+        return  # what there is to be watched is not known yet, or not any more
+    for name in dict.fromkeys(one["resource"] for one in found["controllers"] if not one["served"]):
+        yield f"{name} is not watched: its CustomResourceDefinition or its namespace is missing."
+
+
+def _streams(streams: Sequence[dict[str, Any]]) -> Iterator[str]:
+    for one in streams:
+        if one["problem"]:
+            yield f"{one['stream']} can't be watched: {one_line(one['problem'])}"
+        elif not one["listed"]:
+            yield f"{one['stream']} has not been listed yet ({one['failures']} failures in a row)."
+        elif one["silent"]:
+            yield f"{one['stream']} has been silent for {duration(one['silent_for'])}: changes may be missing."
+
+
+def _polls(polls: dict[str, str]) -> Iterator[str]:
+    for name, error in polls.items():
+        if error != "ok":
+            yield f"The poll {name} fails: {one_line(error)}"

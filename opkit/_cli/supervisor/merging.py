@@ -1,0 +1,160 @@
+"""
+Merging: what several processes say, as if one said it.
+
+Takes the answers of those that have answered, by their numbers, and of the others why they have not; gives an answer of
+the same form. Pure. What is wrong with one of them is wrong with all, and says whose it is.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any
+
+from opkit._endpoints.health import Phase
+from opkit._endpoints.status.failures import NAMED, WAYS
+
+Answers = Mapping[int, dict[str, Any]]
+
+Silent = Mapping[int, str]
+"""Why a process gives no answer, in words that follow its name."""
+
+# The first of these that is true of one process is true of all.
+_PHASES = (Phase.STARTING, Phase.LISTING, Phase.STOPPING, Phase.CUT_OFF, Phase.STANDBY, Phase.READY)
+
+
+def health(found: Answers, silent: Silent, ill: Iterable[int]) -> dict[str, Any]:
+    """As `/healthz` has it. Of those that are silent, some are `ill`; the others are being started."""
+    checks = _named((number, one["checks"]) for number, one in found.items())
+    ill = frozenset(ill)
+    checks |= {f"process {number}": {"ok": number not in ill, "detail": why} for number, why in silent.items()}
+    return {
+        "ok": all(check["ok"] for check in checks.values()),
+        "checks": checks,
+        "failing": sum(one["failing"] for one in found.values()),
+        "polls": _polls(found.values()),
+        "probes": _named((number, one["probes"]) for number, one in found.items()),
+    }
+
+
+def _named(parts: Iterable[tuple[int, Mapping[str, Any]]]) -> dict[str, Any]:
+    return {f"process {number}: {name}": value for number, part in parts for name, value in part.items()}
+
+
+def _polls(found: Iterable[Mapping[str, Any]]) -> dict[str, str]:
+    """Each poll, with the first message of a process in which it fails."""
+    merged: dict[str, str] = {}
+    for one in found:
+        for name, state in one["polls"].items():
+            if merged.get(name, "ok") == "ok":
+                merged[name] = state
+    return merged
+
+
+def readiness(found: Answers, silent: Silent) -> dict[str, Any]:
+    """As `/readyz` has it: all of them have to be ready."""
+    states = {
+        **found,
+        **{number: {"ready": False, "phase": Phase.STARTING, "reason": f"it {why}"} for number, why in silent.items()},
+    }
+    number, least = min(states.items(), key=lambda one: (_PHASES.index(Phase(one[1]["phase"])), one[0]))
+    is_common = all(one["reason"] == least["reason"] for one in states.values())
+    return {
+        "ready": all(one["ready"] for one in states.values()),
+        "phase": least["phase"],
+        "reason": least["reason"] if is_common else f"process {number}: {least['reason']}",
+    }
+
+
+def overview(found: Answers, silent: Silent, pid: int) -> dict[str, Any]:
+    """As `/api/v1/overview` has it, with a row for each process. One at least has answered."""
+    operators = {number: one["operator"] for number, one in found.items()}
+    return {
+        "operator": _operator(operators, silent, pid),
+        "controllers": _together(found, "controllers", "controller", _CONTROLLER),
+        "streams": _together(found, "streams", "stream", _STREAM),
+        "polls": _polls(found.values()),
+    }
+
+
+def _operator(found: Answers, silent: Silent, pid: int) -> dict[str, Any]:
+    first = next(iter(found.values()))
+    shown = ("pid", "ready", "phase", "reason", "leadership", "lag")
+    rows: dict[int, Any] = {number: {"silence": why} for number, why in silent.items()}
+    rows |= {number: {"silence": None, **{key: one[key] for key in shown}} for number, one in found.items()}
+    return {
+        **first,
+        "pid": pid,
+        **readiness(found, silent),
+        "leads": any(one["leads"] for one in found.values()),
+        "leadership": _leadership([one["leadership"] for one in found.values()]),
+        "time": max(one["time"] for one in found.values()),
+        "uptime": max(one["uptime"] for one in found.values()),
+        "lag": max(one["lag"] for one in found.values()),
+        "processes": [{"process": number, **rows[number]} for number in sorted(rows)],
+    }
+
+
+def _leadership(parts: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    """What all of them have of the objects."""
+    sums = {key: sum(one[key] or 0 for one in parts) for key in ("slots", "taking")}
+    return {**parts[0], "identity": None, "term": None, **sums}
+
+
+_Rule = Callable[[Iterable[Any]], Any]
+
+
+def _most(values: Iterable[Any]) -> Any:
+    return max((value for value in values if value is not None), default=None)
+
+
+def _any_text(values: Iterable[str | None]) -> str | None:
+    return next(filter(None, values), None)
+
+
+def _sums(values: Iterable[Sequence[int]]) -> list[int]:
+    """Series that end now: those of processes that began later are shorter."""
+    newest_first = itertools.zip_longest(*map(reversed, values), fillvalue=0)
+    return [sum(together) for together in newest_first][::-1]
+
+
+# Every process knows all objects, and works on some of them. Of durations, the longest says enough: there is no way to
+# find the one of all from those of each.
+_CONTROLLER: Mapping[str, _Rule] = {
+    "served": any, "objects": max, "running": sum, "limit": sum, "due": sum, "scheduled": sum, "failing": sum,
+    "runs_per_minute": sum, "failures_per_minute": sum, "p50": _most, "p99": _most, "history": _sums,
+}  # fmt: skip
+_STREAM: Mapping[str, _Rule] = {
+    "listed": all,
+    "silent_for": max,
+    "silent": any,
+    "failures": max,
+    "problem": _any_text,
+}
+
+
+def _together(found: Answers, part: str, key: str, rules: Mapping[str, _Rule]) -> list[dict[str, Any]]:
+    """The rows of all that have the same name, as one."""
+    rows: dict[str, list[dict[str, Any]]] = {}
+    for one in found.values():
+        for row in one[part]:
+            rows.setdefault(row[key], []).append(row)
+    return [
+        {**same[0], **{name: rule(row[name] for row in same) for name, rule in rules.items()}} for same in rows.values()
+    ]
+
+
+def failures(found: Iterable[dict[str, Any]]) -> dict[str, Any]:
+    """As `/api/v1/failures` has it: a way of failing is the same in all processes."""
+    ways: dict[tuple[str, str], dict[str, Any]] = {}
+    for one in (way for answer in found for way in answer["failures"]):
+        before = ways.setdefault((one["controller"], one["id"]), {**one, "count": 0, "objects": []})
+        before["count"] += one["count"]
+        before["objects"] = (before["objects"] + one["objects"])[:NAMED]
+    return {"failures": sorted(ways.values(), key=lambda way: -way["count"])[:WAYS]}
+
+
+def explained(found: Iterable[dict[str, Any]]) -> dict[str, Any]:
+    """What is said of an object by the process that has it; if none has it, what the first one says."""
+    found = list(found)
+    return next((one for one in found if one["elsewhere"] is None), found[0])

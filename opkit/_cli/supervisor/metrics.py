@@ -1,0 +1,52 @@
+"""
+Series: the metrics of several processes as one page.
+
+Takes pages in Prometheus' text format; gives one with the same series, each with the label `process`. Pure, and without
+the library: nothing is read of a value.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from opkit._endpoints.metrics.families import FAMILIES
+
+LABEL = "process"
+
+_SAMPLE = re.compile(r"(?P<name>[^\s{]+)(?:\{(?P<labels>.*)\})?(?P<value>\s.*)")
+_LABELS = re.compile(r'([^\s=,]+)="((?:[^"\\]|\\.)*)"')
+
+
+def merged(pages: Mapping[int, str]) -> str:
+    """One page of several, by the numbers of their processes. All series of a metric stand together, as they must."""
+    heads: dict[str, list[str]] = {}
+    samples: dict[str, list[str]] = {}
+    for number, page in pages.items():
+        metric, new = "", False
+        for line in page.splitlines():
+            if line.startswith("# "):
+                name = line.split(" ", 3)[2]
+                if name != metric:
+                    metric, new = name, name not in heads
+                if new:
+                    heads.setdefault(metric, []).append(line)
+            elif line:
+                samples.setdefault(metric, []).append(_labelled(line, number))
+    return "".join(f"{line}\n" for metric in samples for line in (*heads.get(metric, ()), *samples[metric]))
+
+
+def _labelled(line: str, number: int) -> str:
+    found = _SAMPLE.fullmatch(line)
+    if found is None:
+        return line
+    labels = found["labels"] or ""
+    if f'{LABEL}="' in labels:  # an author's own: as Prometheus does with labels that it sets itself
+        labels = _LABELS.sub(lambda one: f"exported_{one[0]}" if one[1] == LABEL else one[0], labels)
+    return f'{found["name"]}{{{LABEL}="{number}"{"," if labels else ""}{labels}}}{found["value"]}'
+
+
+def counted(name: str, values: Mapping[int, int]) -> str:
+    """A metric of the parent's own, with a value for each process."""
+    head = f"# HELP {name} {FAMILIES[name].help}\n# TYPE {name} {FAMILIES[name].kind}\n"
+    return head + "".join(f'{name}{{{LABEL}="{number}"}} {value}\n' for number, value in values.items())

@@ -1,0 +1,132 @@
+"""
+Connection info: all that it takes to reach a server and to be somebody there.
+
+The fields and methods are those of `kopf.ConnectionInfo`, which authors' login handlers return: either can stand for
+the other. Unlike kopf's, this one keeps secrets out of its repr.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import dataclasses
+import datetime
+import os
+import re
+import ssl
+import tempfile
+from pathlib import Path
+
+from opkit._core.files.reader import read_bytes
+
+_PEM_BLOCK = re.compile(rb"-----BEGIN [A-Z0-9 ]+-----[A-Za-z0-9+/=\s]+-----END [A-Z0-9 ]+-----")
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True, repr=False)
+class ConnectionInfo:
+    """One server with one identity. Of each certificate and key there is a path or the data, as PEM or base64 of it."""
+
+    server: str
+    ca_path: str | None = None
+    ca_data: str | bytes | None = None
+    insecure: bool | None = None
+    username: str | None = None
+    password: str | None = None
+    scheme: str | None = None
+    token: str | None = None
+    certificate_path: str | None = None
+    certificate_data: str | bytes | None = None
+    private_key_path: str | None = None
+    private_key_data: str | bytes | None = None
+    default_namespace: str | None = None
+    proxy_url: str | None = None
+    trust_env: bool = False
+    priority: int = 0
+    expiration: datetime.datetime | None = None
+    # kopf's class lacks these two: read them with the functions below.
+    tls_server_name: str | None = None
+    impersonation: tuple[tuple[str, str], ...] = ()
+
+    def as_http_headers(self) -> dict[str, str]:
+        """Who is asking, unless it is the certificate that says so."""
+        if self.username and self.password:
+            pair = base64.b64encode(f"{self.username}:{self.password}".encode()).decode()
+            return {"Authorization": f"Basic {pair}"}
+        if self.token:
+            return {"Authorization": f"{self.scheme or 'Bearer'} {self.token}"}
+        return {}
+
+    def as_ssl_context(self) -> ssl.SSLContext:
+        """Raises `OSError` and `ValueError` for certificates that can't be used."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        if self.insecure:
+            context.check_hostname = False
+            context.verify_mode = ssl.CERT_NONE
+        elif self.ca_path or self.ca_data:
+            load_authorities(context, self.ca_path, self.ca_data)
+        else:
+            context = ssl.create_default_context()
+        with contextlib.ExitStack() as stack:
+            certificate = self.certificate_path or _file(self.certificate_data, stack)
+            key = self.private_key_path or _file(self.private_key_data, stack)
+            if certificate and key:
+                context.load_cert_chain(certificate, key)
+        return context
+
+
+Infos = tuple[ConnectionInfo, ...]
+"""All that a login gave, the preferred ones first. Those of login handlers are kopf's, which are the same."""
+
+
+def tls_context(info: ConnectionInfo) -> ssl.SSLContext:
+    """Return a TLS context that verifies certificates as kubectl does. Raises `OSError` and `ValueError`."""
+    if info.ca_data and not isinstance(info, ConnectionInfo):
+        info = dataclasses.replace(info, ca_data=b"\n".join(_pem_blocks(info.ca_data)))  # kopf rejects comments
+    context = info.as_ssl_context()
+    # Python 3.13 requires key identifiers, which the CAs of older clusters lack.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    # Go trusts each given certificate, even if it is not a root.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
+
+
+def tls_server_name(info: ConnectionInfo) -> str | None:
+    """Return the name to send as SNI and to expect in the server's certificate, if it is not the URL's host."""
+    return info.tls_server_name if isinstance(info, ConnectionInfo) and info.server.startswith("https:") else None
+
+
+def impersonation_headers(info: ConnectionInfo) -> tuple[tuple[str, str], ...]:
+    """Return the `Impersonate-*` headers of each request. Names can repeat."""
+    return info.impersonation if isinstance(info, ConnectionInfo) else ()
+
+
+def identity_headers(info: ConnectionInfo) -> list[tuple[str, str]]:
+    """Return the headers that authenticate and impersonate."""
+    return [*info.as_http_headers().items(), *impersonation_headers(info)]
+
+
+def load_authorities(context: ssl.SSLContext, path: str | None, data: str | bytes | None) -> None:
+    """Trust the certificates of a PEM bundle, skipping everything else as Go does. Raises `OSError` if it has none."""
+    blocks = _pem_blocks(data or read_bytes(path or ""))
+    for block in blocks:
+        with contextlib.suppress(ssl.SSLError):
+            context.load_verify_locations(cadata=block.decode())
+    if not context.cert_store_stats()["x509"]:
+        raise ssl.SSLError("no usable certificate")
+
+
+def _pem_blocks(data: str | bytes) -> list[bytes]:
+    """Return the blocks of PEM data, which may be encoded in base64, without the text between them."""
+    raw = data.encode() if isinstance(data, str) else data
+    return _PEM_BLOCK.findall(raw if b"-----BEGIN " in raw else base64.b64decode(raw))
+
+
+def _file(data: str | bytes | None, stack: contextlib.ExitStack) -> str | None:
+    """A file that holds this for a moment, readable by this user only: OpenSSL takes no other."""
+    if not data:
+        return None
+    handle, name = tempfile.mkstemp(prefix="opkit-", suffix=".pem")
+    stack.callback(Path(name).unlink)
+    with os.fdopen(handle, "wb") as file:
+        file.write(b"\n".join(_pem_blocks(data)))
+    return name

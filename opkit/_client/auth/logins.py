@@ -1,0 +1,153 @@
+"""
+Logins: where the credentials come from.
+
+The order is: a kubeconfig or context given as an option, login handlers, `KUBECONFIG`, the pod's service account,
+`~/.kube/config`, and kopf's built-in logins.
+"""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from opkit._client.auth import kubeconfig as kubeconfigs
+from opkit._client.auth.connection_info import ConnectionInfo, Infos
+from opkit._client.auth.credential_cache import Reading
+from opkit._client.auth.proxies import proxy_of_environment
+from opkit.errors import CredentialsError
+
+SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+"""Where the kubelet writes a pod's credentials, and renews them every hour."""
+
+# Used only if the kubelet's variables are missing, because it depends on cluster DNS.
+_SERVICE = "https://kubernetes.default.svc"
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Login:
+    """A way to log in; `is_blocking` if it needs no loop."""
+
+    read: Callable[[], Reading[Infos]]
+    is_blocking: bool = True
+
+
+def login(
+    from_kopf: Callable[[], Reading[Infos]],
+    *,
+    has_handlers: bool,
+    path: str | Path | None,
+    context: str | None,
+    trust_env: bool,
+) -> Login:
+    """
+    Choose the source of credentials. `from_kopf` calls the login handlers, or kopf's built-in logins if there are none.
+
+    Raises `CredentialsError` for a kubeconfig that can't be used in this way.
+    """
+    is_named = path is not None or context is not None
+    if has_handlers and not is_named:
+        return Login(from_kopf, is_blocking=False)
+    if not is_named and (SERVICE_ACCOUNT / "token").exists() and not kubeconfigs.is_selected():
+        return Login(lambda: read_service_account(trust_env))
+    if is_named or kubeconfigs.exists():
+        if not kubeconfigs.needs_another_client(path=path, context=context):
+            return Login(_KubeconfigLogin(trust_env, path, context).read)
+        if is_named:
+            raise CredentialsError(
+                "the user of this kubeconfig logs in with an auth-provider, which only works with the current context "
+                "of KUBECONFIG: use a credential plugin (exec) instead"
+            )
+        return Login(lambda: _with_overrides(from_kopf()), is_blocking=False)
+    return Login(from_kopf, is_blocking=False)
+
+
+def _with_overrides(reading: Reading[Infos]) -> Reading[Infos]:
+    """Add the kubeconfig's server name and impersonation to what kopf has read from it."""
+    overrides = kubeconfigs.overrides()
+    if not any(overrides.values()):
+        return reading
+    return dataclasses.replace(reading, value=tuple(ConnectionInfo(**vars(one), **overrides) for one in reading.value))
+
+
+def read_service_account(trust_env: bool = False) -> Reading[Infos]:
+    """The credentials of the pod that this process runs in."""
+    token, authority = SERVICE_ACCOUNT / "token", SERVICE_ACCOUNT / "ca.crt"
+    server = _in_cluster_server()
+    info = ConnectionInfo(
+        server=server,
+        ca_path=str(authority) if authority.exists() else None,
+        token=_text(token),
+        default_namespace=_text(SERVICE_ACCOUNT / "namespace"),
+        proxy_url=_proxy(server, trust_env),
+    )
+    return Reading((info,), files=(str(token),), is_cheap=True)
+
+
+def _in_cluster_server() -> str:
+    host = os.environ.get("KUBERNETES_SERVICE_HOST", "").strip("[]")
+    port = os.environ.get("KUBERNETES_SERVICE_PORT") or "443"
+    if not host:
+        return _SERVICE
+    return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
+
+
+def _text(file: Path) -> str | None:
+    try:
+        return file.read_text(encoding="utf-8").strip() or None
+    except FileNotFoundError:
+        return None
+
+
+class _KubeconfigLogin:
+    """A kubeconfig that is read again and again, and that stays with its context and its server."""
+
+    def __init__(self, trust_env: bool, path: str | Path | None, context: str | None) -> None:
+        self._trust_env, self._path, self._context = trust_env, path, context
+        self._server: str | None = None
+
+    def read(self) -> Reading[Infos]:
+        found = kubeconfigs.load(path=self._path, context=self._context)
+        if self._server is not None and found.server != self._server:
+            raise CredentialsError("the kubeconfig now points to another server: restart the operator to use it")
+        # Somebody who switches contexts for himself must not take the operator along.
+        self._server, self._context = found.server, found.context
+        files = (found.token_path, found.certificate_path, found.key_path)
+        return Reading(
+            (connection_info(found, self._trust_env),),
+            files=tuple(file for file in files if file),
+            is_cheap=not found.from_plugin,
+            expiration=found.expiration,
+            # Whom to trust matters to new connections only, while the others are looked at before each request.
+            slow_files=(found.ca_path,) if found.ca_path else (),
+        )
+
+
+def connection_info(found: kubeconfigs.Credentials, trust_env: bool = False) -> ConnectionInfo:
+    """What a kubeconfig says. The proxies of the environment count if they are trusted and it names none."""
+    identity: dict[str, Any] = {"username": found.username, "password": found.password, "token": found.token}
+    if found.username and not found.password:  # other clients would send nothing at all
+        identity = {"scheme": "Basic", "token": base64.b64encode(f"{found.username}:".encode()).decode()}
+    return ConnectionInfo(
+        server=found.server,
+        ca_path=found.ca_path,
+        ca_data=found.ca_data,
+        insecure=found.insecure,
+        certificate_path=found.certificate_path,
+        certificate_data=found.certificate_data,
+        private_key_path=found.key_path,
+        private_key_data=found.key_data,
+        default_namespace=found.namespace,
+        proxy_url=found.proxy_url or _proxy(found.server, trust_env),
+        tls_server_name=found.tls_server_name,
+        impersonation=found.impersonation,
+        **identity,
+    )
+
+
+def _proxy(server: str, trust_env: bool) -> str | None:
+    """The proxy of the environment, if it is trusted. aiohttp's own reading of it knows no networks."""
+    return proxy_of_environment(server, os.environ) if trust_env else None

@@ -1,0 +1,332 @@
+"""
+Connection: authenticated requests to an API server.
+
+Takes requests, gives answers or raises `ApiError`. When to log in again, and what to try again, is decided here; where
+credentials come from is the business of `logins`, and what carries the requests that of `sessions`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import logging
+import os
+import threading
+import urllib.parse
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from opkit._client.auth.connection_info import Infos
+from opkit._client.auth.credential_cache import Keeper
+from opkit._client.auth.logins import login
+from opkit._client.auth.proxies import ignored_proxy_hint
+from opkit._client.decoding import decode
+from opkit._client.permissions import explained
+from opkit._client.transport.fence import Fence, is_write
+from opkit._client.transport.http import Response
+from opkit._client.transport.kopf_logins import ask_handlers
+from opkit._client.transport.responses import may_pass, refusal, unreadable, words
+from opkit._client.transport.retries import has_unknown_outcome, is_repeatable, is_version_on_create
+from opkit._client.transport.server_warnings import ServerWarnings
+from opkit._client.transport.sessions import LiveCredentials, Session, Sessions
+from opkit._core.api.body import Raw, serialize
+from opkit._core.safe_text import without_credentials
+from opkit.errors import ApiError, CredentialsError, Unreachable
+
+logger = logging.getLogger("opkit.cluster")
+
+OnAttempt = Callable[[str, str, str, float | None], None]
+"""Is told of an attempt: host, method, status code or `<error>`, and the seconds until the answer (watches: `None`)."""
+
+# Seconds between the tries of one request. A server that is gone for longer is the caller's business.
+RETRIES = (0.5, 1.0, 2.0)
+
+# Default timeouts in seconds, which `settings.kopf.networking` overrides. `_TOTAL` is also kopf's default.
+_TOTAL = 300.0
+_CONNECT = 30.0
+
+# The API server ends a request after 60 s, so a response that takes longer is lost.
+_RESPONSE = 70.0
+
+# Seconds after which a cancelled first request counts as a failure to connect.
+_HANGING = 10.0
+
+# Seconds between two logins when all credentials are refused; they grow.
+_LOGIN_PAUSE = 5.0
+
+# Logins for the sake of one request, each of which gave something new.
+_LOGINS_OF_A_REQUEST = 3
+
+
+class Connection:
+    """
+    Requests to an API server. To be made in the loop that it works in; `close` ends it.
+
+    `kubeconfig` names a file and `context` one of its contexts, to be used instead of what there is to be found.
+    `settings` are kopf's, if the author has touched them. `on_attempt` is told of each attempt of a request. `retries`
+    are the seconds between the tries of one that names none. `fence` is asked before each write is sent.
+    """
+
+    def __init__(
+        self,
+        *,
+        settings: Any = None,
+        logins: Iterable[Callable[..., Any]] = (),
+        kubeconfig: str | Path | None = None,
+        context: str | None = None,
+        on_attempt: OnAttempt | None = None,
+        retries: Sequence[float] = RETRIES,
+        fence: Fence | None = None,
+    ) -> None:
+        networking = getattr(settings, "networking", None)
+        self._total: float | None = _TOTAL if networking is None else networking.request_timeout
+        connect: float | None = None if networking is None else networking.connect_timeout
+        self._on_attempt = on_attempt
+        self._loop = asyncio.get_running_loop()
+        self._trust_env = networking is not None and networking.trust_env
+        handlers = list(logins)
+        self._login = login(
+            functools.partial(ask_handlers, handlers, settings, self._loop),
+            has_handlers=bool(handlers),
+            path=kubeconfig,
+            context=context,
+            trust_env=self._trust_env,
+        )
+        self._keeper: Keeper[Infos] = Keeper(self._login.read, first_pause=_LOGIN_PAUSE)
+        self._logging_in = asyncio.Lock()
+        self._used: Infos = ()
+        self._sessions = Sessions(fence, connect=_CONNECT if connect is None else connect)
+        self._retries = retries
+        self._is_closed = False
+        self.warnings = ServerWarnings()
+        self._may_need_proxy = True
+
+    # Life.
+
+    async def open(self) -> None:
+        """Log in. Raises `CredentialsError` if there is nothing to log in with."""
+        infos = await self._in_thread(self._keeper.start)
+        if not infos:
+            raise CredentialsError(
+                "no cluster to connect to: set KUBECONFIG to a kubeconfig file (or put it at ~/.kube/config), "
+                "run inside a pod with a service account, or use --embedded for an API server in this process"
+            )
+        self._sessions.open(infos)
+        self._used = infos
+        is_from_handlers = not self._login.is_blocking
+        has_proxy = getattr(infos[0], "proxy_url", None) or self._sessions.current[0].transport.session.trust_env
+        if self._trust_env and is_from_handlers and not has_proxy:
+            logger.warning(
+                "settings.kopf.networking.trust_env has no effect on the credentials of a login handler: "
+                "pass proxy_url= or trust_env=True to its kopf.ConnectionInfo."
+            )
+
+    async def close(self) -> None:
+        self._is_closed = True
+        await self._sessions.close()
+
+    @property
+    def default_namespace(self) -> str | None:
+        """The namespace that the credentials name, if they do."""
+        return next((session.info.default_namespace for session in self._sessions.current), None)
+
+    def credentials(self) -> LiveCredentials:
+        """The credentials for clients of other libraries, which stay fresh."""
+        return LiveCredentials(self._keeper, None if self._login.is_blocking else self._loop)
+
+    async def _in_thread(self, function: Callable[..., Infos | None], *arguments: Any) -> Infos | None:
+        """In a thread of its own, which waits for no work of the author's, and which does not hold up the exit."""
+        done: asyncio.Future[Infos | None] = self._loop.create_future()
+
+        def end(found: Infos | None, error: Exception | None) -> None:
+            if done.done():
+                return
+            if error is not None:
+                done.set_exception(error)
+            else:
+                done.set_result(found)
+
+        def run() -> None:
+            found, failure = None, None
+            try:
+                found = function(*arguments)
+            except Exception as error:  # it is raised where it is waited for
+                failure = error
+            with contextlib.suppress(RuntimeError):  # nobody waits any more: the loop is closed
+                self._loop.call_soon_threadsafe(end, found, failure)
+
+        threading.Thread(target=run, name="opkit-login", daemon=True).start()
+        return await done
+
+    def _is_stale(self) -> bool:
+        """Whether there may be other credentials to use than those of the sessions, or a session to close."""
+        return self._keeper.is_due() or self._keeper.value is not self._used or bool(self._sessions.retired)
+
+    async def _freshen(self) -> None:
+        """Let the sessions be those of the credentials to be used now."""
+        if self._keeper.is_due() and not self._is_closed:
+            async with self._logging_in:
+                if self._keeper.is_due() and not self._is_closed:
+                    await self._in_thread(self._keeper.renewed)
+        if self._keeper.value is not self._used:
+            self._used = self._keeper.value
+            self._sessions.switch(self._used)
+        if self._sessions.retired:
+            await self._sessions.sweep()
+
+    async def _log_in_again(self, refused: Infos) -> bool:
+        """Whether there is something else to try than what was refused."""
+        async with self._logging_in:
+            if self._is_closed:
+                return False
+            return await self._in_thread(self._keeper.after_refusal, refused) is not None
+
+    # Requests.
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        payload: Any = None,
+        params: Mapping[str, str] | None = None,
+        media_type: str = "application/json",
+        accept: str | None = None,
+        backoffs: Sequence[float] | None = None,
+        total: float | None = None,
+        read_timeout: float | None = None,
+        is_list: bool = False,
+    ) -> Response:
+        """
+        Send one request; return the response, which the caller must close. Raises `ApiError`.
+
+        A 401 is retried with new credentials. A temporary failure is retried after each of the `backoffs`, unless that
+        could apply a write twice. `total` limits the whole response and `read_timeout` each wait for data, in seconds.
+        A list may take longer by default, as long as data keeps arriving.
+        """
+        target = f"{path}?{_query(tuple(params.items()))}" if params else path
+        body = None if payload is None else serialize(payload)
+        headers = {} if body is None else {"Content-Type": media_type}
+        if accept:
+            headers["Accept"] = accept
+        if total is None:
+            total = self._total
+            if total == _TOTAL:
+                total, read_timeout = (total, read_timeout or _RESPONSE) if is_list else (_RESPONSE, read_timeout)
+        pauses, logins = iter(self._retries if backoffs is None else backoffs), 0
+        unconfirmed: ApiError | None = None
+        while True:
+            if self._is_stale():
+                await self._freshen()
+            used = self._used
+            try:
+                response = await self._send(method, target, body, headers, total, read_timeout)
+            except ApiError as error:
+                # A new login doesn't use up a retry: the server is there, it just wants other credentials.
+                if error.status == 401 and logins < _LOGINS_OF_A_REQUEST and await self._log_in_again(used):
+                    logins += 1
+                    continue
+                is_safe = is_repeatable(method, payload) or not has_unknown_outcome(error)
+                pause = next(pauses, None) if may_pass(error) and is_safe and not is_version_on_create(error) else None
+                if pause is None:
+                    self._note_refusal(error, path)
+                failure = explained(error, method, path, params=params, media_type=media_type, payload=payload)
+                if pause is None:
+                    failure._unconfirmed = unconfirmed
+                    raise failure from error.__cause__
+                if is_write(method) and has_unknown_outcome(error):
+                    unconfirmed = failure
+                await asyncio.sleep(pause if error.retry_after is None else max(0.0, error.retry_after))
+                continue
+            if logins:
+                self._keeper.helped(used)
+            return response
+
+    def _note_refusal(self, error: ApiError, path: str) -> None:
+        """A request has failed for good: for whoever knows more of the server."""
+
+    async def _send(
+        self,
+        method: str,
+        target: str,
+        body: bytes | None,
+        headers: Mapping[str, str],
+        total: float | None,
+        read_timeout: float | None,
+    ) -> Response:
+        """Send it once, or once with each of the credentials until the server takes one of them."""
+        error: ApiError | None = None
+        for session in self._sessions.current:
+            started, code = self._loop.time(), "<error>"
+            try:
+                response = await session.transport.send(
+                    method, target, body, headers=headers, total=total, read_timeout=read_timeout
+                )
+                code, self._may_need_proxy = str(response.status), False
+                if "Warning" in response.headers:
+                    self.warnings.log(response.header_values("Warning"))
+                if response.status < 300:
+                    return response
+                error = await _refused(response)
+            except ApiError as unsent:
+                code = str(unsent.status)
+                raise
+            except OSError as failure:
+                self._keeper.doubt()
+                self._report_ignored_proxy(session)
+                raise Unreachable(f"no response from the API server: {words(failure)}") from failure
+            except asyncio.CancelledError:
+                # A firewall that drops packets makes discovery time out before the connection does.
+                if self._loop.time() - started >= _HANGING:
+                    self._report_ignored_proxy(session)
+                raise
+            finally:
+                self._tell(session, method, target, code, started)
+            if error.status != 401:
+                raise error
+        raise error or ApiError("the server refuses the credentials", status=401, reason="Unauthorized")
+
+    def _report_ignored_proxy(self, session: Session) -> None:
+        """Log once that a proxy variable is ignored, unless the server has responded before."""
+        if self._may_need_proxy and (hint := ignored_proxy_hint(session.info, os.environ)):
+            logger.warning("Can't connect to %s directly. %s", session.host, hint)
+        self._may_need_proxy = False
+
+    def _tell(self, session: Session, method: str, target: str, code: str, started: float) -> None:
+        if self._on_attempt is not None:
+            # The answer to a watch says when it began to be served, which is no time that it took.
+            took = None if "watch=" in target else self._loop.time() - started
+            self._on_attempt(session.host, method, code, took)
+
+    async def json(self, method: str, path: str, **options: Any) -> Raw:
+        """Send one request; the decoded answer. Raises `ApiError`."""
+        response = await self.request(method, path, **options)
+        try:
+            found: Raw = decode(await response.read())
+            return found
+        except (OSError, ValueError) as error:
+            raise unreadable(error, f"{method} {path}") from error
+        finally:
+            response.close()
+
+
+@functools.lru_cache(maxsize=256)
+def _query(params: tuple[tuple[str, str], ...]) -> str:
+    """Most requests of an operator end alike."""
+    return urllib.parse.urlencode(params)
+
+
+async def _refused(response: Response) -> ApiError:
+    """What an answer that is none says."""
+    try:
+        body = await response.read()
+    except OSError:
+        body = b""  # the status says enough
+    finally:
+        response.close()
+    if response.status < 400:
+        place = without_credentials(response.headers.get("location", "elsewhere"))
+        return ApiError(f"the server sends its clients to {place}: use that address instead", status=response.status)
+    return refusal(response.status, response.headers, body)

@@ -1,0 +1,1 @@
+"""Configure the `kubernetes` and pykube clients that handlers receive as arguments."""

@@ -1,0 +1,369 @@
+"""
+Clients: other libraries' API clients for handlers that are annotated with them, with the operator's own credentials.
+
+Takes the credentials that kopf holds; gives a ready client, which follows them: a token or certificate that rotates
+reaches the client that a handler has, and what the server refuses is asked for again. The libraries are extras,
+imported when first asked for.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import threading
+from collections.abc import Callable
+from typing import Any, Protocol
+
+from opkit._client.auth.connection_info import ConnectionInfo, impersonation_headers, tls_server_name
+from opkit._client.auth.urls import without_user
+from opkit._client.injected.writes import ClientWrite, parse_write
+from opkit._client.transport.fence import Fence, is_write
+from opkit._client.transport.server_warnings import ServerWarnings
+from opkit._core.api.secret_errors import is_secret_path, redacted_response
+from opkit.errors import CredentialsError
+
+_PACKAGES = {"kubernetes": "kubernetes", "pykube": "pykube-ng"}
+
+
+class LiveCredentials(Protocol):
+    """Credentials that change; see `opkit._client.transport.sessions`."""
+
+    def current(self) -> ConnectionInfo: ...
+    def after_refusal(self, refused: ConnectionInfo) -> ConnectionInfo | None: ...
+    def helped(self) -> None: ...
+
+
+OnWrite = Callable[[ClientWrite], None]
+
+
+def make_client(
+    library: str,
+    source: LiveCredentials,
+    fence: Fence | None = None,
+    on_write: OnWrite = lambda write: None,
+    warnings: ServerWarnings | None = None,
+) -> Any:
+    """
+    Return a client of the library (`kubernetes` or `pykube`) for these credentials.
+
+    It calls `fence` before each write, and `on_write` after each one that the server did not reject, in the caller's
+    thread. Raises `CredentialsError` if the library is not installed.
+    """
+    makers: dict[str, Callable[[_Followed, OnWrite], Any]] = {"kubernetes": _kubernetes, "pykube": _pykube}
+    followed = _Followed(source, fence, warnings or ServerWarnings())
+    try:
+        return makers[library](followed, on_write)
+    except ImportError as error:
+        raise CredentialsError(
+            f"a handler asks for a {library} client, which is not installed: pip install {_PACKAGES[library]}"
+        ) from error
+
+
+class _Followed:
+    """The credentials of one client, with the files that it reads them from; used from any thread."""
+
+    def __init__(self, source: LiveCredentials, fence: Fence | None, warnings: ServerWarnings) -> None:
+        self.warnings = warnings
+        self._source = source
+        self._fence = fence
+        self._lock = threading.Lock()
+        self.info = info = source.current()
+        self.authority = _file(info.ca_path, info.ca_data)
+        self.certificate = _file(info.certificate_path, info.certificate_data)
+        self.key = _file(info.private_key_path, info.private_key_data)
+        self.reconnect: Callable[[ConnectionInfo], object] = lambda info: None
+        """Replace the client's pools, whose TLS context holds the certificates."""
+
+    def follow(self, info: ConnectionInfo | None = None) -> ConnectionInfo:
+        """The credentials of this moment. Certificates are put where the client reads them."""
+        newest = info or self._source.current()
+        with self._lock:
+            if newest is not self.info:
+                _rewrite(self.authority, newest.ca_path, newest.ca_data)
+                _rewrite(self.certificate, newest.certificate_path, newest.certificate_data)
+                _rewrite(self.key, newest.private_key_path, newest.private_key_data)
+                self.info = newest
+                # If the new certificates are invalid, the operator logs it and keeps its session as well.
+                with contextlib.suppress(OSError, ValueError):
+                    self.reconnect(newest)
+        return newest
+
+    def sent(self, method: str, send: Callable[[ConnectionInfo], Any], is_refused: Callable[[Any], bool]) -> Any:
+        """
+        The answer to what `send` sends; sent once more if the server wants other credentials, and there are some.
+
+        Raises `ApiError` for what must not be sent at this moment.
+        """
+
+        def checked(info: ConnectionInfo) -> Any:
+            if self._fence is not None and is_write(method):
+                self._fence()
+            return send(info)
+
+        used = self.follow()
+        answer = checked(used)
+        if is_refused(answer) and (newer := self._source.after_refusal(used)) is not None:
+            answer = checked(self.follow(newer))
+            if not is_refused(answer):
+                self._source.helped()
+        return answer
+
+
+def _reported(
+    write: ClientWrite | None,
+    on_write: OnWrite,
+    send: Callable[[], Any],
+    status_of: Callable[[Any], int],
+    content_of: Callable[[Any], str | bytes],
+) -> Any:
+    """Send a request and return its response. Report a write, unless the server rejects it."""
+    if write is None:
+        return send()
+    status = 0
+    try:
+        response = send()
+        if 200 <= (status := status_of(response)) < 300:
+            write.confirm(content_of(response))
+        return response
+    finally:
+        if not 300 <= status < 500:
+            on_write(write)
+
+
+def _kubernetes(followed: _Followed, on_write: OnWrite) -> Any:
+    from kubernetes import client
+
+    from opkit._client.injected import pools
+
+    info = followed.info
+    configuration: Any = client.Configuration()
+    configuration.host = without_user(info.server)
+    configuration.retries = _retries()
+    # The rest of the configuration is for `kubernetes.stream`, which makes its own connections.
+    configuration.verify_ssl = not info.insecure
+    configuration.ssl_ca_cert = followed.authority
+    configuration.tls_server_name = tls_server_name(info)
+    proxy = pools.proxy_of(info)
+    configuration.proxy, configuration.no_proxy = proxy and without_user(proxy), None
+    configuration.proxy_headers = pools.proxy_headers(info) or None
+
+    def show_token(shown: Any) -> None:
+        newest = followed.follow()
+        if header := None if impersonation_headers(newest) else newest.as_http_headers().get("Authorization"):
+            shown.api_key["authorization"] = shown.api_key["BearerToken"] = header
+
+    # `kubernetes.stream` can't impersonate. With the credentials, it would have more permissions than the operator.
+    if not impersonation_headers(info):
+        configuration.cert_file, configuration.key_file = followed.certificate, followed.key
+    show_token(configuration)
+    configuration.refresh_api_key_hook = show_token
+    api = client.ApiClient(configuration)
+    rest: Any = api.rest_client
+    plain = rest.request
+
+    def reconnect(info: ConnectionInfo) -> None:
+        size = configuration.connection_pool_maxsize or 4
+        old, rest.pool_manager = rest.pool_manager, pools.pool_manager(info, retries=_retries(), maxsize=size)
+        old.clear()
+
+    def request(method: str, url: str, *arguments: Any, **options: Any) -> Any:
+        def send(info: ConnectionInfo) -> Any:
+            headers = pools.request_headers(options.get("headers") or {}, info)
+            try:
+                return plain(method, url, *arguments, **{**options, "headers": headers})
+            except client.ApiException as error:
+                return error
+
+        # Older versions of the library pass the query separately.
+        write = parse_write(configuration.host, method, url, options.get("body"), options.get("query_params") or ())
+        answer = _reported(
+            write,
+            on_write,
+            lambda: followed.sent(method, send, lambda answer: answer.status == 401),
+            lambda answer: answer.status or 0,
+            _kubernetes_content,
+        )
+        followed.warnings.log(_kubernetes_warnings(answer))
+        if answer.status >= 400 and is_secret_path(url):
+            _redact_kubernetes(answer, options.get("body"))
+        if isinstance(answer, client.ApiException):
+            raise answer
+        return answer
+
+    rest.request = request
+    followed.reconnect = reconnect
+    reconnect(info)
+    return api
+
+
+def _retries() -> Any:
+    """Return urllib3's default retry policy, except that a write with an unknown outcome is not sent again."""
+    from urllib3 import Retry
+
+    # A second DELETE can remove a replacement, and a second PUT conflicts with the first.
+    writes = {"DELETE", "PUT"}
+
+    class Policy(Retry):
+        def is_retry(self, method: str, status_code: int, has_retry_after: bool = False) -> bool:
+            is_throttled = method in writes and status_code == 429
+            return super().is_retry("GET" if is_throttled else method, status_code, has_retry_after)
+
+    return Policy(Retry.DEFAULT.total, allowed_methods=Retry.DEFAULT_ALLOWED_METHODS - writes)
+
+
+def _kubernetes_warnings(answer: Any) -> list[str]:
+    """Return the `Warning` headers of a response, which the library's versions wrap in different ways."""
+    response = getattr(answer, "response", None) or getattr(answer, "urllib3_response", None) or answer
+    return [(response.headers or {}).get("Warning", "")]
+
+
+def _kubernetes_content(answer: Any) -> str | bytes:
+    """Return the body of a response, which the caller can then still read."""
+    if hasattr(answer, "response"):
+        _replace_body(answer, answer.read())
+    elif hasattr(answer, "release_conn"):
+        # Older versions of the library return urllib3's own response if it is not preloaded.
+        answer.read = io.BytesIO(answer.data).read
+    content: str | bytes = answer.data
+    return content
+
+
+def _redact_kubernetes(answer: Any, payload: Any) -> None:
+    """Redact a failure, which is an exception in older versions of the library and an unread response in newer ones."""
+    if hasattr(answer, "body"):
+        text = redacted_response(answer.body or "", payload)
+        answer.body = text.encode() if isinstance(answer.body, bytes) else text
+    else:
+        _replace_body(answer, redacted_response(answer.read(), payload).encode())
+
+
+def _replace_body(answer: Any, body: bytes) -> None:
+    import urllib3
+
+    headers = answer.response.headers.copy()
+    for name in ("Content-Length", "Content-Encoding", "Transfer-Encoding"):
+        headers.discard(name)
+    answer.data = body
+    answer.response = urllib3.HTTPResponse(
+        io.BytesIO(body), headers, answer.status, reason=answer.reason, preload_content=False
+    )
+
+
+def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
+    import pykube
+    from pykube.http import KubernetesHTTPAdapter
+
+    from opkit._client.injected import pools
+
+    class Adapter(KubernetesHTTPAdapter):  # type: ignore[misc]  # pykube has no types
+        """Send pykube's requests with the operator's current credentials and connection settings."""
+
+        poolmanager: Any
+
+        def reconnect(self, info: ConnectionInfo) -> None:
+            old, self.poolmanager = self.poolmanager, pools.pool_manager(info, maxsize=self._pool_maxsize)
+            old.clear()
+
+        def get_connection(self, url: str, proxies: Any = None) -> Any:
+            return self.poolmanager.connection_from_url(url)
+
+        def get_connection_with_tls_context(self, request: Any, *arguments: Any, **options: Any) -> Any:
+            return self.get_connection(request.url)
+
+        def cert_verify(self, *arguments: Any) -> None:
+            """Leave the pool as it is: its TLS context has the certificates."""
+
+        def send(self, request: Any, **options: Any) -> Any:
+            def send(info: ConnectionInfo) -> Any:
+                again = request.copy()
+                again.headers = pools.request_headers(again.headers, info)
+                return super(Adapter, self).send(again, **options)
+
+            response = _reported(
+                parse_write(info.server, request.method, request.url, request.body),
+                on_write,
+                lambda: followed.sent(request.method, send, lambda answer: answer.status_code == 401),
+                lambda answer: answer.status_code,
+                lambda answer: answer.content,
+            )
+            followed.warnings.log([response.headers.get("Warning", "")])
+            if response.status_code >= 400 and is_secret_path(request.url):
+                # requests has no public way to replace the body from which pykube builds its error.
+                response._content = redacted_response(response.content, request.body).encode()
+            return response
+
+    info = followed.info
+    user: dict[str, Any] = {}
+    if info.token:
+        user["token"] = info.token
+    elif info.username:
+        user["username"], user["password"] = info.username, info.password
+    if followed.certificate and followed.key:
+        user["client-certificate"], user["client-key"] = followed.certificate, followed.key
+    cluster: dict[str, Any] = {"server": without_user(info.server)}
+    if info.insecure:
+        cluster["insecure-skip-tls-verify"] = True
+    elif followed.authority:
+        cluster["certificate-authority"] = followed.authority
+    context = {"cluster": "self", "user": "self", "namespace": info.default_namespace or "default"}
+    config = pykube.KubeConfig(
+        {
+            "current-context": "self",
+            "clusters": [{"name": "self", "cluster": cluster}],
+            "users": [{"name": "self", "user": user}],
+            "contexts": [{"name": "self", "context": context}],
+        }
+    )
+    adapter = Adapter(config)
+    api = pykube.HTTPClient(config, http_adapter=adapter)
+    # The operator's connection has already taken what it should from the environment.
+    api.session.trust_env = False
+    if proxy := pools.proxy_of(info):
+        api.session.proxies = {"http": proxy, "https": proxy}
+    followed.reconnect = adapter.reconnect
+    adapter.reconnect(info)
+    return api
+
+
+def _file(path: Any, data: str | bytes | None) -> str | None:
+    """The path of a file that holds this; data is written to one that only this user can read."""
+    if path:
+        return str(path)
+    if not data:
+        return None
+    import atexit
+    import os
+    import tempfile
+
+    handle, name = tempfile.mkstemp(prefix="opkit-", suffix=".pem")  # made with mode 0600
+    with os.fdopen(handle, "wb") as file:
+        file.write(_decoded(data))
+    atexit.register(_remove, name)
+    return name
+
+
+def _rewrite(name: str | None, path: Any, data: str | bytes | None) -> None:
+    """Put other data into the file that a client reads; a file of the user's own changes by itself."""
+    import os
+    import tempfile
+
+    if name is None or path or not data:
+        return
+    handle, fresh = tempfile.mkstemp(prefix="opkit-", suffix=".pem", dir=os.path.dirname(name))
+    with os.fdopen(handle, "wb") as file:
+        file.write(_decoded(data))
+    os.replace(fresh, name)
+
+
+def _decoded(data: str | bytes) -> bytes:
+    import base64
+
+    raw = data.encode() if isinstance(data, str) else data
+    return raw if b"-----BEGIN" in raw else base64.b64decode(raw)
+
+
+def _remove(name: str) -> None:
+    import os
+
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(name)

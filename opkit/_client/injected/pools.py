@@ -1,0 +1,60 @@
+"""Create the urllib3 pools of injected clients, with the TLS, proxy and keepalive settings of the operator's own."""
+
+from __future__ import annotations
+
+import socket
+import urllib.parse
+import urllib.request
+from collections.abc import Mapping
+from typing import Any
+
+import urllib3
+
+from opkit._client.auth.connection_info import ConnectionInfo, identity_headers, tls_context, tls_server_name
+from opkit._client.auth.urls import basic_auth, without_user
+from opkit._client.transport.keepalive import KEEPALIVE_OPTIONS
+
+
+def pool_manager(info: ConnectionInfo, **options: Any) -> urllib3.PoolManager:
+    """Return a pool manager for these credentials. `options` are passed to its pools."""
+    options["socket_options"] = [(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1), *KEEPALIVE_OPTIONS]
+    context = None
+    if urllib.parse.urlsplit(info.server).scheme == "https":
+        context = options["ssl_context"] = tls_context(info)
+        options["cert_reqs"] = context.verify_mode
+        if name := tls_server_name(info):
+            options["server_hostname"] = name
+    if (proxy := proxy_of(info)) is None:
+        return urllib3.PoolManager(**options)
+    return urllib3.ProxyManager(
+        without_user(proxy), proxy_headers=proxy_headers(info), proxy_ssl_context=context, **options
+    )
+
+
+def proxy_of(info: ConnectionInfo) -> str | None:
+    """Return the URL of the proxy that the operator uses, if any."""
+    if info.proxy_url or not info.trust_env:
+        return info.proxy_url or None
+    # The credentials of a login handler can leave the choice to aiohttp, which uses these functions.
+    parts = urllib.parse.urlsplit(info.server)
+    return None if urllib.request.proxy_bypass(parts.hostname or "") else urllib.request.getproxies().get(parts.scheme)
+
+
+def proxy_headers(info: ConnectionInfo) -> dict[str, str]:
+    """Return the header that authenticates to the proxy, if its URL has a user name."""
+    basic = basic_auth(proxy_of(info) or "")
+    return {"proxy-authorization": basic} if basic else {}
+
+
+def request_headers(headers: Mapping[str, Any], info: ConnectionInfo) -> Any:
+    """Return a request's headers with the operator's identity in place of any other. Names can repeat."""
+    # urllib3 1 does not export this class.
+    found = type(urllib3.HTTPResponse().headers)(headers)
+    if basic := basic_auth(info.server):
+        found["Authorization"] = basic
+    identity = identity_headers(info)
+    for name, _ in identity:
+        found.discard(name)
+    for name, value in identity:
+        found.add(name, value.encode().decode("latin-1"))  # http.client encodes as Latin-1, and the server reads UTF-8
+    return found

@@ -1,0 +1,77 @@
+"""Recognize the writes of injected clients in their HTTP requests and responses, so that `secondary()` sees them."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import re
+import time
+import urllib.parse
+from collections.abc import Iterable
+from typing import Any
+
+from opkit._core.api.body import Raw, metadata
+from opkit._core.api.resource import Resource
+from opkit._core.slotted import slotted
+
+_VERBS = {"POST": "create", "PUT": "replace", "PATCH": "patch", "DELETE": "delete"}
+
+_PATH = re.compile(
+    r"/(?:api|apis/(?P<group>[^/]+))/(?P<version>[^/]+)"
+    # `/namespaces/a/status` is a subresource of a Namespace.
+    r"(?:/namespaces/(?P<namespace>[^/]+)(?!/(?:status|finalize)$))?"
+    r"/(?P<plural>[^/]+)(?:/(?P<name>[^/]+)(?:/(?P<subresource>[^/]+).*)?)?"
+)
+
+# These change no object, and their responses can be endless.
+_CONNECTIONS = frozenset({"attach", "exec", "portforward", "proxy"})
+
+
+@slotted(eq=False)
+class ClientWrite:
+    """Describe one write of an injected client."""
+
+    verb: str
+    resource: Resource
+    namespace: str | None
+    name: str | None
+    subresource: str | None
+    began: float = dataclasses.field(default_factory=time.monotonic)
+    is_confirmed: bool = False
+    """Whether the server reported success. If not, the outcome is unknown."""
+    response: Raw | None = None
+    """The written object, or the Status of its deletion. `None` if the response was anything else, such as a Scale."""
+
+    def confirm(self, content: str | bytes) -> None:
+        """Record a successful response."""
+        body = _decoded(content)
+        is_object = body.get("apiVersion") == self.resource.api_version and metadata(body).get("uid")
+        is_deletion = self.verb == "delete" and self.name and body.get("kind") == "Status"
+        self.is_confirmed, self.response = True, body if is_object or is_deletion else None
+
+
+def parse_write(
+    server: str, method: str, url: str, body: Any, query: Iterable[tuple[str, Any]] = ()
+) -> ClientWrite | None:
+    """Return the write that a request makes, or `None` if it changes no object. `query` adds to that of the URL."""
+    if (verb := _VERBS.get(method.upper())) is None:
+        return None
+    parts = urllib.parse.urlsplit(url)
+    path = re.sub("/+", "/", parts.path).rstrip("/").removeprefix(urllib.parse.urlsplit(server).path.rstrip("/"))
+    found = _PATH.fullmatch(urllib.parse.unquote(path))
+    if found is None or found["subresource"] in _CONNECTIONS:
+        return None
+    options = {**(_decoded(body) if verb == "delete" else {}), **urllib.parse.parse_qs(parts.query), **dict(query)}
+    if options.get("dryRun"):
+        return None
+    resource = Resource(found["group"] or "", found["version"], found["plural"], namespaced=bool(found["namespace"]))
+    return ClientWrite(verb, resource, found["namespace"], found["name"], found["subresource"])
+
+
+def _decoded(body: Any) -> Raw:
+    """Return a body as a dict, which is empty unless the body is a JSON object."""
+    if isinstance(body, str | bytes):
+        with contextlib.suppress(ValueError):
+            body = json.loads(body)
+    return body if isinstance(body, dict) else {}

@@ -1,0 +1,46 @@
+"""Resume the watches of CRDs and namespaces from their last resource version, instead of listing again."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator
+from typing import Protocol
+
+from opkit._core.api.body import metadata
+from opkit._core.api.protocol import Batch, EventType, Mark, WatchScope
+from opkit._core.timing.backoff import TOO_SHORT
+from opkit.errors import Unreachable
+
+_INACTIVITY_TIMEOUT = 90.0
+
+
+class Watchable(Protocol):
+    """Provide the lists and watches of an API server. A watch raises `ApiError`."""
+
+    def watch(
+        self, scope: WatchScope, *, since: str | None = None, patience: float | None = None
+    ) -> AsyncGenerator[Batch, None]: ...
+
+
+async def resumable_watch(cluster: Watchable, scope: WatchScope) -> AsyncGenerator[Batch, None]:
+    """List a scope and watch it across reconnections. Ends, or raises `ApiError`, when a new list is needed."""
+    now = asyncio.get_running_loop().time
+    version: str | None = None
+    while True:
+        started, has_responded = now(), False
+        try:
+            async with contextlib.aclosing(cluster.watch(scope, since=version, patience=_INACTIVITY_TIMEOUT)) as watch:
+                async for batch in watch:
+                    has_responded = True
+                    if not isinstance(batch, Mark) and batch and batch[-1][0] != EventType.LISTED:
+                        raw = batch[-1][1]
+                        version = metadata(raw).get("resourceVersion") if isinstance(raw, dict) else None
+                    yield batch
+        except Unreachable:
+            # Load balancers close quiet connections, which says nothing about the API server.
+            if not has_responded or version is None or now() - started < TOO_SHORT:
+                raise
+        # Some servers end a watch at once, without an error, if its version is too old.
+        if version is None or now() - started < TOO_SHORT:
+            return

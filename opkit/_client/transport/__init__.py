@@ -1,0 +1,1 @@
+"""Send HTTP requests and run watches, through aiohttp and kopf."""

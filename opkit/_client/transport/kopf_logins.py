@@ -1,0 +1,57 @@
+"""Read credentials from login handlers, or from kopf's built-in logins."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import dataclasses
+import datetime
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any
+
+import kopf
+
+from opkit._client.auth.connection_info import Infos
+from opkit._client.auth.credential_cache import Reading
+from opkit._client.auth.known_arguments import taking_only_known
+from opkit._client.transport import kopf_adapter
+from opkit.errors import CredentialsError
+
+
+def ask_handlers(
+    functions: Sequence[Callable[..., Any]], settings: kopf.OperatorSettings | None, loop: asyncio.AbstractEventLoop
+) -> Reading[Infos]:
+    """
+    What these login handlers give; without any, what kopf finds by itself.
+
+    Waits for the loop, so that it is to be called in another thread. Raises `CredentialsError`.
+    """
+    asking = kopf_adapter.authenticate(_registry(functions) if functions else None, settings)
+    try:
+        found = asyncio.run_coroutine_threadsafe(asking, loop).result()
+    except RuntimeError:  # the loop is closed
+        asking.close()
+        raise CredentialsError("can't log in: the operator has stopped") from None
+    except concurrent.futures.CancelledError:
+        raise CredentialsError("the login was cancelled: the operator is stopping") from None
+    infos = sorted(found, key=lambda info: -info.priority)
+    ends = [info.expiration for info in infos if info.expiration is not None]
+    return Reading(_plain(infos), expiration=min(ends, key=_in_utc, default=None))
+
+
+def _registry(functions: Sequence[Callable[..., Any]]) -> kopf.OperatorRegistry:
+    registry = kopf.OperatorRegistry()
+    for number, function in enumerate(functions):
+        name = getattr(function, "__name__", "login")
+        login = kopf.on.login(registry=registry, id=f"{name}-{number}", errors=kopf.ErrorsMode.PERMANENT)
+        login(taking_only_known(function))
+    return registry
+
+
+def _in_utc(stamp: datetime.datetime) -> datetime.datetime:
+    return stamp if stamp.tzinfo else stamp.replace(tzinfo=datetime.UTC)
+
+
+def _plain(infos: Iterable[Any]) -> Infos:
+    """Without the time of their end, which says nothing of whether they are the same."""
+    return tuple(dataclasses.replace(info, expiration=None) for info in infos)

@@ -1,0 +1,53 @@
+"""Decide which failed requests can be sent again without the risk of applying a write twice."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from opkit._core.api.body import metadata
+from opkit.errors import ApiError, is_not_leading
+
+
+class ConnectFailed(ConnectionError):
+    """Report that no connection was established, so that the request was not sent."""
+
+
+def has_unknown_outcome(error: ApiError) -> bool:
+    """Return whether the server may have processed a request that failed with this error."""
+    if error._unconfirmed is not None:
+        return True
+    if isinstance(error.__cause__, ConnectFailed):
+        return False
+    # A 5xx can come from a proxy or an etcd timeout, after the write. Losing leadership aborts requests in flight.
+    return error.status == 0 or error.status >= 500 or is_not_leading(error)
+
+
+def is_version_on_create(error: ApiError) -> bool:
+    """Return whether an apply failed because it names a resource version and its object does not exist."""
+    return error.status == 500 and "resourceVersion should not be set on objects to be created" in error.message
+
+
+def own_conflict(error: ApiError, payload: Any) -> ApiError | None:
+    """Return the failure of an earlier attempt, if that attempt may have changed the version that `payload` names."""
+    if isinstance(payload, dict):
+        is_outdated = error.status == 409 and bool(metadata(payload).get("resourceVersion"))
+    else:
+        is_outdated = error.status in (409, 422) and _tests_version(payload)  # a failed test is a 422
+    return error._unconfirmed if is_outdated else None
+
+
+def is_repeatable(method: str, payload: Any) -> bool:
+    """Return whether a request is idempotent, or has a precondition that fails once it has been applied."""
+    if method == "DELETE":
+        # By name alone, the second request could delete a replacement, such as a StatefulSet's new Pod.
+        return isinstance(payload, dict) and bool(payload.get("preconditions"))
+    if method == "PATCH" and isinstance(payload, list | tuple):
+        # Other tests can pass twice: the UID stays, and equal list items move up to the same index.
+        return _tests_version(payload)
+    return method != "POST"
+
+
+def _tests_version(patch: Any) -> bool:
+    return isinstance(patch, list | tuple) and any(
+        isinstance(one, dict) and one.get("path") == "/metadata/resourceVersion" and one.get("value") for one in patch
+    )

@@ -1,0 +1,42 @@
+"""Log the `Warning` headers of API server responses, without repeats."""
+
+from __future__ import annotations
+
+import logging
+import re
+import threading
+from collections.abc import Iterable
+
+from opkit._core.safe_text import escape_line
+
+logger = logging.getLogger("opkit.cluster")
+
+# RFC 7234: code, agent and quoted text. Kubernetes uses only code 299, and a proxy may join headers with commas.
+_WARNING = re.compile(r'(?:^|,)\s*299 [^\s"]+ "((?:[^"\\]|\\.)*+)"')
+
+# Warnings can name objects, so their number has no bound.
+_REMEMBERED = 1000
+_MAX_LENGTH = 1000
+
+
+class ServerWarnings:
+    """Log each distinct warning once. Thread-safe, because injected clients share it."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._logged: dict[str, None] = {}
+
+    def log(self, headers: Iterable[str]) -> None:
+        """Log the new warnings among the values of a response's `Warning` headers."""
+        for header in headers:
+            for quoted in _WARNING.findall(header):
+                if self._is_new(text := re.sub(r"\\(.)", r"\1", quoted[:_MAX_LENGTH])):
+                    logger.warning("API server warning: %s", escape_line(text))
+
+    def _is_new(self, text: str) -> bool:
+        with self._lock:
+            is_new = self._logged.pop(text, True) is not None
+            self._logged[text] = None
+            if len(self._logged) > _REMEMBERED:
+                del self._logged[next(iter(self._logged))]
+            return is_new

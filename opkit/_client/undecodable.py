@@ -1,0 +1,84 @@
+"""
+Replace objects that Python can't decode with stubs, so that the rest of a list or watch stays readable.
+
+The API server accepts 10,000 levels of nesting, and Python's decoder far fewer. Aggregated API servers may also send
+invalid UTF-8 or huge integers. A stub has only the object's kind and metadata, and the reason.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from opkit._core.api.body import Raw
+
+UNDECODABLE = "opkit:undecodable"
+"""The metadata field of a stub that holds the reason. API servers drop unknown metadata fields."""
+
+# An unterminated string matches to the end, which keeps the scan linear.
+_TOKEN = re.compile(rb'"[^"\\]*+(?:\\.[^"\\]*+)*+"?|[{}\[\]]', re.DOTALL)
+
+# Reaches `metadata.ownerReferences[*].uid`, which sharding reads.
+_STUB_DEPTH = 4
+
+# The recursion limit includes the caller's frames, so an object at the limit must not pass the check.
+_MARGIN = 50
+
+
+def with_stubs(text: bytes, depth: int) -> bytes:
+    """Return JSON text in which each undecodable object inside `depth` levels of brackets is replaced with a stub."""
+    parts, position = [], 0
+    for start, end in containers(text, depth):
+        if (reason := _problem(text[start:end])) is not None:
+            parts += [text[position:start], _stub(text[start:end], reason)]
+            position = end
+    return b"".join((*parts, text[position:]))
+
+
+def reason_of(raw: Raw) -> str | None:
+    """Return why an object was replaced with a stub, or `None` if it was not."""
+    meta = raw.get("metadata") if isinstance(raw, dict) else None
+    return meta.get(UNDECODABLE) if isinstance(meta, dict) else None
+
+
+def containers(text: bytes, depth: int) -> Iterator[tuple[int, int]]:
+    """Yield the start and end of each complete object or array inside `depth` levels of brackets."""
+    level = start = 0
+    for token in _TOKEN.finditer(text):
+        if (character := text[token.start()]) in b"{[":
+            start = token.start() if level == depth else start
+            level += 1
+        elif character in b"}]":
+            level -= 1
+            if level == depth:
+                yield start, token.end()
+
+
+def _problem(text: bytes) -> str | None:
+    """Return why valid JSON can't be decoded. A syntax error is a fault of the response, not of one object."""
+    try:
+        json.loads("[" * _MARGIN + text.decode() + "]" * _MARGIN)
+    except RecursionError:
+        return "it is nested too deeply"
+    except UnicodeDecodeError:
+        return "it is not valid UTF-8"
+    except json.JSONDecodeError:
+        return None
+    except ValueError:
+        return "it contains an integer with too many digits"
+    return None
+
+
+def _stub(text: bytes, reason: str) -> bytes:
+    """Return the stub for an object. Raises `ValueError` if the text is not JSON."""
+    parts, position = [], 0
+    for start, end in containers(text, _STUB_DEPTH):
+        parts += [text[position:start], b"null"]
+        position = end
+    shallow: Any = json.loads(b"".join((*parts, text[position:])).decode(errors="replace"), parse_int=float)
+    if not isinstance(shallow, dict) or not isinstance(shallow.get("metadata"), dict):
+        raise ValueError("an item has no metadata")
+    stub = {key: shallow[key] for key in ("apiVersion", "kind") if key in shallow}
+    return json.dumps({**stub, "metadata": {**shallow["metadata"], UNDECODABLE: reason}}).encode()

@@ -1,0 +1,1 @@
+"""Define the types and pure functions that all other packages share."""

@@ -1,0 +1,1 @@
+"""Model the Kubernetes API: bodies, resources, selectors, patches and the client protocol."""

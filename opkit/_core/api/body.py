@@ -1,0 +1,193 @@
+"""
+Bodies of objects.
+
+Inside opkit a body is the decoded JSON itself (`Raw`), shared and never changed. What authors are given is a
+copy of their own with kopf's shortcuts on it (`Body`): they may change it, and nobody else sees that.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any
+
+from opkit._core.api.placeholder import Placeholder
+
+Raw = dict[str, Any]
+"""A decoded JSON object. Treated as read-only everywhere inside opkit."""
+
+
+def clone(value: Any) -> Any:
+    """Copy decoded JSON in depth. Several times faster than `copy.deepcopy`, which knows more types."""
+    if isinstance(value, dict):
+        copied = dict(value)
+        for key, item in value.items():
+            if type(item) not in _LEAVES:
+                copied[key] = clone(item)
+        return copied
+    if isinstance(value, list):
+        return [item if type(item) in _LEAVES else clone(item) for item in value]
+    return value
+
+
+# Nearly all that a body holds. To ask for these is cheaper than to ask whether something is a map or a list.
+_LEAVES = frozenset({str, int, float, bool, type(None)})
+
+
+_to_ascii = json.JSONEncoder(separators=(",", ":")).encode
+_to_unicode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
+
+
+def serialize(payload: Any) -> bytes:
+    """Return the body of a request. Raises `TypeError` for a value that is not JSON, and `ValueError` for a cycle."""
+    text = _to_ascii(payload)
+    # The server reads an apply as YAML, which rejects the surrogate pairs that JSON uses to escape emoji.
+    if "\\ud" in text:
+        text = re.sub("[\x7f-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", _to_unicode(payload))
+    return text.encode()
+
+
+def without_nulls(value: Any) -> Any:
+    """A copy of decoded JSON without the fields that are null, at any depth."""
+    if isinstance(value, dict):
+        return {key: without_nulls(item) for key, item in value.items() if item is not None}
+    return [without_nulls(item) for item in value] if isinstance(value, list) else value
+
+
+def metadata(raw: Raw) -> Raw:
+    """The metadata; empty where absent or null."""
+    return raw.get("metadata") or {}
+
+
+def identity(raw: Raw) -> str:
+    """
+    The UID, which tells an object from a later one of the same name.
+
+    Kinds without UID use (kind, namespace, name, creationTimestamp) instead (semantics: 1.3).
+    """
+    meta = raw.get("metadata") or {}  # the path of every event and write: a call less
+    uid = meta.get("uid")
+    if uid:
+        return str(uid)
+    parts = (raw.get("kind"), meta.get("namespace"), meta.get("name"), meta.get("creationTimestamp"))
+    return "/".join(str(part or "") for part in parts)
+
+
+def reference(raw: Raw) -> str:
+    """The object's name for people: `namespace/name`, or just `name`."""
+    meta = metadata(raw)
+    name, namespace = meta.get("name") or "?", meta.get("namespace")
+    return f"{namespace}/{name}" if namespace else str(name)
+
+
+def finalizers(raw: Raw) -> list[str]:
+    return (raw.get("metadata") or {}).get("finalizers") or []
+
+
+def is_deleting(raw: Raw) -> bool:
+    return bool((raw.get("metadata") or {}).get("deletionTimestamp"))
+
+
+def map_at(parent: Raw, key: str) -> Raw:
+    """Return the map in a field, or a placeholder if the field is absent or null."""
+    found = parent.get(key)
+    if found is None:
+        return Placeholder.at(parent, key)
+    return found if isinstance(found, dict) else found or {}
+
+
+class Meta(dict[str, Any]):
+    """An object's metadata: a plain dict with kopf's shortcuts."""
+
+    @property
+    def name(self) -> str | None:
+        return self.get("name")
+
+    @property
+    def namespace(self) -> str | None:
+        return self.get("namespace")
+
+    @property
+    def uid(self) -> str | None:
+        return self.get("uid")
+
+    @property
+    def labels(self) -> dict[str, str]:
+        return map_at(self, "labels")
+
+    @property
+    def annotations(self) -> dict[str, str]:
+        return map_at(self, "annotations")
+
+    @property
+    def creation_timestamp(self) -> str | None:
+        return self.get("creationTimestamp")
+
+    @property
+    def deletion_timestamp(self) -> str | None:
+        return self.get("deletionTimestamp")
+
+
+class _AbsentMeta(Placeholder, Meta):
+    """Represent the metadata of a body that has none yet."""
+
+
+class Body(dict[str, Any]):
+    """
+    An object: a plain dict with kopf's shortcuts.
+
+    What is absent or null reads as empty: `body.spec`, `body.labels` and the like are always dicts. Editing
+    them changes the body; reading them does not.
+    """
+
+    @classmethod
+    def of(cls, raw: Raw) -> Body:
+        """A copy of its own, in depth."""
+        return cls.taking(clone(raw))
+
+    @classmethod
+    def taking(cls, raw: Raw) -> Body:
+        """The same of what nobody else has: without a copy."""
+        body = cls(raw)
+        # Converted once, so that changes through `body.metadata` stay in the body.
+        body["metadata"] = Meta(body.get("metadata") or {})
+        return body
+
+    @property
+    def metadata(self) -> Meta:
+        meta = self.get("metadata")
+        if meta is None:
+            return _AbsentMeta.at(self, "metadata")
+        if not isinstance(meta, Meta):
+            meta = self["metadata"] = Meta(meta)
+        return meta
+
+    meta = metadata
+
+    @property
+    def spec(self) -> dict[str, Any]:
+        return map_at(self, "spec")
+
+    @property
+    def status(self) -> dict[str, Any]:
+        return map_at(self, "status")
+
+    @property
+    def name(self) -> str | None:
+        return metadata(self).get("name")
+
+    @property
+    def namespace(self) -> str | None:
+        return metadata(self).get("namespace")
+
+    @property
+    def uid(self) -> str | None:
+        return metadata(self).get("uid")
+
+    @property
+    def labels(self) -> dict[str, str]:
+        return map_at(self.get("metadata") or self.metadata, "labels")
+
+    @property
+    def annotations(self) -> dict[str, str]:
+        return map_at(self.get("metadata") or self.metadata, "annotations")

@@ -1,0 +1,61 @@
+"""Explain why a resource name does not resolve to exactly one resource."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Collection, Iterable, Sequence
+
+from opkit._core.api.resource import Resource, ResourceSelector
+from opkit.errors import ApiError, NotFound
+
+# Kinds that are only the request body of a subresource.
+_SUBRESOURCES = {
+    ("policy", "eviction"): "pods/eviction",
+    ("autoscaling", "scale"): "scale",
+    ("authentication.k8s.io", "tokenrequest"): "serviceaccounts/token",
+}
+
+
+def resolution_error(selector: ResourceSelector, served: Sequence[Resource], failed: Collection[str] = ()) -> ApiError:
+    """
+    Return the error for a selector that names no served resource, or several.
+
+    It is `NotFound` only if the kind may be a custom one that is not installed, so that no such object exists. `failed`
+    are the API groups whose discovery has failed.
+    """
+    if found := selector.select(served):
+        return _bad_request("Ambiguous", f"{selector} is ambiguous ({_names(found)}): name the group and version too")
+    for (group, kind), subresource in _SUBRESOURCES.items():
+        if selector.group in (None, group) and selector.name.lower().removesuffix("s") == kind:
+            fix = "create one of policy/v1" if kind == "eviction" else "use an injected kubernetes client"
+            return _bad_request("Unsupported", f"{selector.name} is only sent to the subresource {subresource}; {fix}")
+    if groups := sorted(group or "core" for group in failed if selector.group in (None, group)):
+        advice = "; name its API group so that it does not depend on others" if selector.group is None else ""
+        message = f"can't look up {selector}, because API discovery failed for {', '.join(groups)}{advice}"
+        return ApiError(message, status=503, reason="DiscoveryFailed")
+    if found := dataclasses.replace(selector, name=selector.name.lower(), version=None).select(served):
+        return _bad_request("Unsupported", f"the server does not serve {selector}; use {_names(found)}")
+    if selector.group is not None and "." not in selector.group:  # the group of a CRD contains a dot
+        return _bad_request("Unsupported", f"the server does not serve {selector}; check its name and API group")
+    return NotFound(f"the server does not serve {selector}: its CustomResourceDefinition may be missing")
+
+
+def unresolved(
+    selectors: Iterable[ResourceSelector], served: Sequence[Resource], failed: Collection[str] = ()
+) -> dict[ResourceSelector, str]:
+    """Return those of the unwatched selectors whose objects may exist, each with the reason."""
+    reasons = {}
+    for selector in selectors:
+        if len(selector.select(served)) == 1:
+            reasons[selector] = "the server does not support list and watch for it"
+        elif not isinstance(error := resolution_error(selector, served, failed), NotFound):
+            reasons[selector] = error.message
+    return reasons
+
+
+def _bad_request(reason: str, message: str) -> ApiError:
+    return ApiError(message, status=400, reason=reason)
+
+
+def _names(resources: Iterable[Resource]) -> str:
+    return ", ".join(sorted(map(str, resources)))

@@ -1,0 +1,1 @@
+"""Define and validate the operator's settings."""

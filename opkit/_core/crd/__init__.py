@@ -1,0 +1,1 @@
+"""Generate CRDs from typed classes, and convert between bodies and models."""

@@ -1,0 +1,124 @@
+"""
+Changes: the merge patch that makes a stored part of an object what an author's model says.
+
+Takes the stored part and the model; gives what differs. Fields that the model does not know stay as they are, whoever
+wrote them.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Hashable
+from typing import Any
+
+from opkit._core.api.body import clone
+from opkit._core.crd import models
+from opkit._core.crd.json_schemas import json_schema
+from opkit._core.crd.markers import CONDITIONS, LIST_KEYS
+from opkit._core.crd.structural import Structure
+
+Schema = dict[str, Any]
+
+
+def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any]:
+    """
+    Return a merge patch from the stored part to a model of it; empty if nothing differs.
+
+    With `defaults`, fields that the stored part lacks are written with their default, because the server fills in
+    none under `status`. Otherwise only those that were set explicitly are. An empty list of conditions is ignored:
+    the handler's `conditions` changes them. Raises `ValueError` for a value that no API server would accept.
+    """
+    type_: Any = type(wanted)
+    after = models.written(type_, wanted)
+    if not isinstance(after, dict):
+        raise TypeError(f"a part of an object has fields: {type_.__name__} has none")
+    left_alone = [name for name in _conditions(type_) if not after.get(name)]
+    for name in left_alone:
+        after.pop(name, None)
+    stored = stored if isinstance(stored, dict) else {}
+    try:
+        # Whole models are compared: what was changed inside of one is in no list of the fields that were set.
+        before = models.written(type_, models.read(type_, stored, ""))
+    except models.Mismatch:
+        before = stored  # of an older release perhaps: what is known of it by now has to go
+    before = {key: value for key, value in before.items() if key in after or key not in left_alone}
+    given = after if defaults else models.given(type_, wanted)
+    # Conditions may belong to other controllers, so their optional fields are not filled in.
+    given = {key: value for key, value in given.items() if key not in _conditions(type_) or key not in stored}
+    return _of_objects(before, after, stored, given, _schema(type_))
+
+
+@functools.cache
+def _schema(type_: Hashable) -> Schema:
+    return Structure(json_schema(type_), "").schema
+
+
+@functools.cache
+def _conditions(type_: Hashable) -> tuple[str, ...]:
+    """The fields that hold conditions."""
+    fields = json_schema(type_).get("properties", {})
+    return tuple(name for name, field in fields.items() if field.get(CONDITIONS))
+
+
+def _of_objects(before: Schema, after: Schema, stored: Schema, given: Schema, schema: Schema) -> dict[str, Any]:
+    """Return the patch for one object. The fields in `given` must be stored even if they equal their default."""
+    known = schema.get("properties", before)
+    patch: dict[str, Any] = {key: None for key in before if key not in after and key in stored and key in known}
+    for key, value in after.items():
+        old, field = before.get(key), _field(schema, key)
+        if value is None:
+            if stored.get(key) is not None:
+                patch[key] = None
+        elif isinstance(value, dict) and isinstance(old, dict) and isinstance(stored.get(key), dict):
+            inner = given.get(key)
+            changed = _of_objects(old, value, stored[key], inner if isinstance(inner, dict) else {}, field)
+            if changed:
+                patch[key] = changed
+        elif key not in before or old != value or _lacks(stored.get(key), given.get(key)):
+            patch[key] = _kept(value, stored.get(key), field)
+    return patch
+
+
+def _lacks(stored: Any, given: Any) -> bool:
+    """Return whether a given value, or a field at any depth of it, is not stored."""
+    if isinstance(given, dict) and isinstance(stored, dict):
+        return any(_lacks(stored.get(key), one) for key, one in given.items())
+    if isinstance(given, list) and isinstance(stored, list):
+        return any(map(_lacks, stored, given))
+    return stored is None and given is not None
+
+
+def _kept(value: Any, stored: Any, schema: Schema) -> Any:
+    """
+    A value as it should be stored, where a merge patch replaces it as a whole.
+
+    Nulls are left out where the server would drop them. Items of a list that are told apart by keys keep what the model
+    does not know of them.
+    """
+    if isinstance(value, dict):
+        known = {
+            key: _kept(one, _get(stored, key), _field(schema, key))
+            for key, one in value.items()
+            if one is not None or _field(schema, key).get("nullable")
+        }
+        if not isinstance(stored, dict) or "properties" not in schema:
+            return known
+        return {**{key: clone(one) for key, one in stored.items() if key not in schema["properties"]}, **known}
+    if isinstance(value, list):
+        keys, items = schema.get(LIST_KEYS), schema.get("items", {})
+        twins = {_identity(one, keys): one for one in stored or () if isinstance(one, dict)} if keys else {}
+        return [_kept(one, twins.get(_identity(one, keys)) if keys else None, items) for one in value]
+    return value
+
+
+def _identity(item: Any, keys: list[str]) -> tuple[Any, ...]:
+    return tuple(_get(item, key) for key in keys)
+
+
+def _get(value: Any, key: str) -> Any:
+    return value.get(key) if isinstance(value, dict) else None
+
+
+def _field(schema: Schema, key: str) -> Schema:
+    found: Schema = schema.get("properties", {}).get(key) or schema.get("additionalProperties") or {}
+    return found

@@ -1,0 +1,163 @@
+"""
+JSON schemas: what pydantic says of an author's types, with notes of what a JSON schema can't say.
+
+Takes types; gives schemas for `structural` to make definitions of. Imported with the first typed class, never before.
+"""
+
+from __future__ import annotations
+
+import datetime
+import json
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+import re2
+from pydantic.json_schema import GenerateJsonSchema
+from pydantic_core import PydanticOmit, SchemaValidator, core_schema
+
+from opkit._core.crd.factories import constant_result
+from opkit._core.crd.markers import RULES, JsonSchema, rules_of
+from opkit._core.crd.models import adapter, has_secret
+from opkit._core.crd.string_types import written_span
+
+NOTE = "x-opkit-note"
+PROBLEM = "x-opkit-problem"
+
+_NAIVE = "times without a time zone are refused by the API server: annotate it with pydantic.AwareDatetime"
+_SPAN = "people write 1h30m, which timedelta doesn't read: annotate it with opkit.schema.Duration"
+_BOUNDS = "the API server does not check its bounds: an object that exceeds them does not fit its types"
+_NO_JSON = "its type is none of JSON's: annotate it with opkit.schema.anything()"
+
+# How pydantic's own schemas call the bounds of a value.
+_BOUND_NAMES = frozenset({"gt", "ge", "lt", "le", "multiple_of"})
+
+
+class _Generator(GenerateJsonSchema):
+    """Notes in the schema what a JSON schema can't say, for the definition that is made of it."""
+
+    # A default that is not JSON is left out.
+    ignored_warning_kinds = {"skipped-choice", "non-serializable-default"}
+
+    _core_definitions: Sequence[Any] = ()
+
+    def model_schema(self, schema: Any) -> JsonSchema:
+        return _with_rules(super().model_schema(schema), schema["cls"])
+
+    def dataclass_schema(self, schema: Any) -> JsonSchema:
+        return _with_rules(super().dataclass_schema(schema), schema["cls"])
+
+    def typed_dict_schema(self, schema: Any) -> JsonSchema:
+        return _with_rules(super().typed_dict_schema(schema), schema.get("cls"))
+
+    def model_fields_schema(self, schema: Any) -> JsonSchema:
+        return self._as_written(super().model_fields_schema(schema), schema, schema["fields"].items())
+
+    def dataclass_args_schema(self, schema: Any) -> JsonSchema:
+        return self._as_written(
+            super().dataclass_args_schema(schema), schema, ((f["name"], f) for f in schema["fields"])
+        )
+
+    def _as_written(self, found: JsonSchema, schema: Any, fields: Iterable[tuple[str, Any]]) -> JsonSchema:
+        """
+        With all that is written of a model: also what it computes, which the server would drop otherwise.
+
+        A field that is read by one name and written by another would never be found again.
+        """
+        computed = schema.get("computed_fields", ())
+        properties = {one.get("alias", one["property_name"]): self.generate_inner(one) for one in computed}
+        for name, field in fields:
+            written = field.get("serialization_alias", name)
+            if written != (read := _read_as(field.get("validation_alias", name))):
+                properties[str(read)] = {PROBLEM: f"it is read as {read} and written as {written}: give it one alias"}
+        return {**found, "properties": {**found.get("properties", {}), **properties}} if properties else found
+
+    def datetime_schema(self, schema: Any) -> JsonSchema:
+        found = super().datetime_schema(schema)
+        return found if schema.get("tz_constraint") == "aware" else {**found, NOTE: _NAIVE}
+
+    def decimal_schema(self, schema: Any) -> JsonSchema:
+        found = super().decimal_schema(schema)
+        for one in found.get("anyOf", ()):
+            # Its own, which no author can change.
+            if not reads_in_go(one.get("pattern", "")):
+                del one["pattern"]
+        return found if _BOUND_NAMES.isdisjoint(schema) else {**found, NOTE: _BOUNDS}
+
+    def timedelta_schema(self, schema: Any) -> JsonSchema:
+        return {**super().timedelta_schema(schema), NOTE: _SPAN}
+
+    def default_schema(self, schema: Any) -> JsonSchema:
+        if "default_factory" in schema:
+            schema = self._with_factory_result(schema)
+        found = super().default_schema(schema)
+        if "default" in found and self._is_secret(schema, found):
+            # Every user of a cluster can read a CRD's defaults. pydantic fills this one in when an object is read.
+            return self.generate_inner(schema["schema"])
+        if isinstance(default := schema.get("default"), datetime.timedelta) and NOTE not in found:
+            found["default"] = written_span(default)  # people will read it in their objects
+        return found
+
+    def definitions_schema(self, schema: Any) -> JsonSchema:
+        self._core_definitions = [*self._core_definitions, *schema["definitions"]]
+        return super().definitions_schema(schema)
+
+    def _is_secret(self, schema: Any, found: JsonSchema) -> bool:
+        """Return whether a default contains a secret, or a plain value where the type has one."""
+        if has_secret(schema.get("default")):
+            return True
+        # pydantic marks secrets in this way. Other defaults are not validated, which would run the user's code.
+        if not found["default"] or "'writeOnly': True" not in str((found, self.definitions)):
+            return False
+        try:
+            return has_secret(self._validated(schema, found["default"]))
+        except Exception:  # validators are the user's code
+            return "'writeOnly': True" in str(found)
+
+    def _validated(self, schema: Any, encoded: Any) -> Any:
+        validator = SchemaValidator(core_schema.definitions_schema(schema["schema"], list(self._core_definitions)))
+        return validator.validate_json(json.dumps(encoded))
+
+    def _with_factory_result(self, schema: Any) -> Any:
+        """Replace a default factory with its result, if that is constant and valid."""
+        try:
+            default = constant_result(schema["default_factory"])
+            # pydantic does not validate defaults, but the API server rejects a CRD with an invalid one.
+            self._validated(schema, self.encode_default(default))
+        except Exception:  # factories and validators are the user's code
+            return schema
+        return {**{key: value for key, value in schema.items() if key != "default_factory"}, "default": default}
+
+    def handle_invalid_for_json_schema(self, schema: Any, error_info: str) -> JsonSchema:
+        return {PROBLEM: _NO_JSON}
+
+
+def _read_as(alias: Any) -> Any:
+    """The first name by which a field is read. Several are lists, and so is the way to a value that lies deeper."""
+    if isinstance(alias, str):
+        return alias
+    ways = alias if isinstance(alias[0], list) else [alias]
+    return next((way[0] for way in ways if len(way) == 1), ways[0])
+
+
+def reads_in_go(pattern: str) -> bool:
+    """Whether the API server reads this regular expression: its own don't look ahead or back."""
+    options = re2.Options()
+    options.log_errors = False
+    try:
+        re2.compile(pattern, options)
+    except re2.error:
+        return False
+    return True
+
+
+def _with_rules(found: JsonSchema, cls: type | None) -> JsonSchema:
+    rules = rules_of(cls) if cls is not None else []
+    return {**found, RULES: rules} if rules else found
+
+
+def json_schema(type_: Any) -> JsonSchema:
+    """The JSON schema of a type, with the notes of markers in it. Raises `TypeError`."""
+    try:
+        return adapter(type_).json_schema(schema_generator=_Generator)
+    except PydanticOmit:
+        return {PROBLEM: _NO_JSON}

@@ -1,0 +1,152 @@
+"""
+Types for what Kubernetes writes as text: spans of time, and quantities of anything.
+
+For annotations in models: they read and write the forms that people use in manifests.
+"""
+
+from __future__ import annotations
+
+import datetime
+import decimal
+import operator
+import re
+from collections.abc import Callable
+from typing import Annotated, Any, TypeAlias
+
+from opkit._core.api import quantities
+from opkit._core.crd.markers import INT_OR_STRING, JsonSchema
+
+_MICROSECONDS = {
+    "w": decimal.Decimal(604_800_000_000),
+    "d": decimal.Decimal(86_400_000_000),
+    "h": decimal.Decimal(3_600_000_000),
+    "m": decimal.Decimal(60_000_000),
+    "s": decimal.Decimal(1_000_000),
+    "ms": decimal.Decimal(1000),
+    "us": decimal.Decimal(1),
+    "µs": decimal.Decimal(1),
+    "μs": decimal.Decimal(1),
+    "ns": decimal.Decimal("0.001"),
+}
+_PART = re.compile(r"(\d++\.?\d*+|\.\d++) ?(w|d|h|ms|m|s|us|µs|μs|ns)")
+_SPAN = re.compile(rf"([-+]?)((?:{_PART.pattern.replace('(', '(?:')} ?)+|0)")
+
+_QUANTITY = (
+    r"^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))"
+    r"(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$"
+)
+
+
+class _GoSpan:
+    """Reads and writes a `timedelta` as Go does. What pydantic reads by itself, such as seconds, is read too."""
+
+    def __get_pydantic_core_schema__(self, source: Any, handler: Any) -> Any:
+        from pydantic_core import core_schema
+
+        written = core_schema.plain_serializer_function_ser_schema(written_span, return_schema=core_schema.str_schema())
+        return core_schema.no_info_before_validator_function(_read_if_text, handler(source), serialization=written)
+
+    def __get_pydantic_json_schema__(self, core_schema: Any, handler: Any) -> JsonSchema:
+        return {"type": "string", "format": "duration"}
+
+
+Duration: TypeAlias = Annotated[datetime.timedelta, _GoSpan()]
+"""A `datetime.timedelta` that is `1h30m` in manifests."""
+
+
+def _read_if_text(value: Any) -> Any:
+    found = _SPAN.fullmatch(value) if isinstance(value, str) else None
+    if found is None:
+        return value
+    parts = (decimal.Decimal(number) * _MICROSECONDS[unit] for number, unit in _PART.findall(found[2]))
+    try:
+        span = datetime.timedelta(microseconds=int(min(sum(parts), 10**21)))
+        return -span if found[1] == "-" else span
+    except ArithmeticError:
+        raise ValueError(f"a duration may be at most {datetime.timedelta.max.days} days") from None
+
+
+def written_span(span: datetime.timedelta) -> str:
+    """A span of time as Go writes it, without parts that are zero: `1h30m`, `1.5s`, `0s`."""
+    rest, text = abs(span) // datetime.timedelta(microseconds=1), ""
+    for unit in ("h", "m"):
+        count, rest = divmod(rest, int(_MICROSECONDS[unit]))
+        text += f"{count}{unit}" if count else ""
+    if rest or not text:
+        text += f"{decimal.Decimal(rest) / 1_000_000:f}s"
+    return f"-{text}" if span < datetime.timedelta() else text
+
+
+class Quantity(str):
+    """
+    An amount as Kubernetes writes it: `500m`, `2Gi`, `1e3`. A text that also knows its number.
+
+    `value` is the exact number; `int()` and `float()` work, too, and so do comparisons with other quantities and with
+    numbers. Only equal texts are equal. Raises `ValueError` for what is no quantity.
+    """
+
+    __slots__ = ()
+
+    def __new__(cls, text: str | float) -> Quantity:
+        made = super().__new__(cls, text)
+        quantities.value(str(made))
+        return made
+
+    @property
+    def value(self) -> decimal.Decimal:
+        """The number, in billionths at the smallest: 0.5 for `500m`."""
+        nanos = decimal.Decimal(quantities.value(str(self)))
+        return decimal.Context(prec=nanos.adjusted() + 1).divide(nanos, 10**9)
+
+    def __int__(self) -> int:
+        return int(self.value)
+
+    # As a text, 9Mi would be more than 1Gi.
+
+    def __lt__(self, other: object) -> bool:
+        return self._compare(operator.lt, other)
+
+    def __le__(self, other: object) -> bool:
+        return self._compare(operator.le, other)
+
+    def __gt__(self, other: object) -> bool:
+        return self._compare(operator.gt, other)
+
+    def __ge__(self, other: object) -> bool:
+        return self._compare(operator.ge, other)
+
+    def _compare(self, compare: Callable[[Any, Any], bool], other: object) -> bool:
+        if isinstance(other, float):
+            # 0.1 is not exactly a tenth, so the quantity is rounded in the same way.
+            return compare(float(self), other)
+        return compare(self.value, _number(other))
+
+    def __float__(self) -> float:
+        return float(self.value)
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, source: Any, handler: Any) -> Any:
+        from pydantic_core import core_schema
+
+        return core_schema.no_info_plain_validator_function(
+            cls._read, serialization=core_schema.to_string_ser_schema(when_used="always")
+        )
+
+    @classmethod
+    def __get_pydantic_json_schema__(cls, core_schema: Any, handler: Any) -> JsonSchema:
+        return {INT_OR_STRING: True, "anyOf": [{"type": "integer"}, {"type": "string"}], "pattern": _QUANTITY}
+
+    @classmethod
+    def _read(cls, value: Any) -> Quantity:
+        if isinstance(value, bool) or not isinstance(value, (str, int, float)):
+            raise ValueError("a quantity is a text such as 500m or 2Gi, or a number")
+        return cls(value)
+
+
+def _number(other: object) -> decimal.Decimal:
+    """What a quantity is compared with. Raises `ValueError` and `TypeError`."""
+    if isinstance(other, str):
+        return Quantity(other).value
+    if isinstance(other, (int, decimal.Decimal)):
+        return decimal.Decimal(other)
+    raise TypeError(f"a quantity can't be compared with {other!r}")

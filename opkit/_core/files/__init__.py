@@ -1,0 +1,1 @@
+"""Read manifests and other user files, within the documented limits."""

@@ -1,0 +1,113 @@
+"""
+Read the files that users provide: manifests, kubeconfigs, tokens and certificates.
+
+A file that is missing or unreadable raises `OSError`. Invalid content raises `FileError`.
+"""
+
+from __future__ import annotations
+
+import codecs
+import json
+import os
+import re
+from typing import Any
+
+from opkit._core.files import limits
+
+# UTF-32 comes first, because its little-endian mark starts with that of UTF-16.
+_ENCODINGS = (
+    ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
+    ((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "utf-16"),
+)
+_REPLACEMENT = "\ufffd"
+
+
+class FileError(ValueError):
+    """Report an invalid file in one line: the path, the cause and the fix. Content is not quoted: it may be secret."""
+
+
+def read_text(path: str | os.PathLike[str]) -> str:
+    """Return the text of a file or pipe in UTF-8 or UTF-16, without a byte order mark and with `\\n` line endings."""
+    return _decode(read_bytes(path), path, "strict")
+
+
+def read_token(path: str | os.PathLike[str]) -> str:
+    """Return the bearer token in a file, without surrounding whitespace."""
+    token = read_text(path).strip()
+    if re.search("[\x00-\x08\x0a-\x1f\x7f]", token):
+        raise FileError(f"{path}: the token has several lines or control characters; put only the token in the file")
+    return token
+
+
+def read_documents(path: str | os.PathLike[str], *, allow_duplicate_keys: bool = False) -> list[Any]:
+    """
+    Return the JSON or YAML documents of a file or pipe, as kubectl reads them. An empty YAML document is `None`.
+
+    A duplicate YAML key, often a missing `---`, is an error. With `allow_duplicate_keys`, the last value is used.
+    """
+    data = read_bytes(path)
+    try:
+        text = _decode(data, path, "strict")
+    except FileError as error:
+        # As for kubectl, a comment may be in a legacy encoding. A value may not, because it would be corrupted.
+        try:
+            documents = parse_documents(_decode(data, path, "replace"), path, allow_duplicate_keys=allow_duplicate_keys)
+        except FileError:
+            raise error from None
+        if _REPLACEMENT in json.dumps(documents, ensure_ascii=False):
+            raise
+        return documents
+    return parse_documents(text, path, allow_duplicate_keys=allow_duplicate_keys)
+
+
+def parse_documents(
+    text: str, path: str | os.PathLike[str], *, first_line: int = 1, allow_duplicate_keys: bool = False
+) -> list[Any]:
+    """Return the documents in a text from `read_text`, or in the part of one that starts at `first_line`."""
+    # Imported here, because reading a token needs no YAML parser.
+    import yaml
+
+    from opkit._core.files import json_yaml
+
+    try:
+        return json_yaml.load_all(text, allow_duplicate_keys=allow_duplicate_keys)
+    except limits.LimitError as error:
+        message = f"{path}: {error}"
+    except MemoryError:
+        message = f"{path}: its documents do not fit into memory; split the file"
+    except json.JSONDecodeError as error:
+        message = f"{path}:{error.lineno - 1 + first_line}: not JSON: {error.msg}; correct the syntax there"
+    except yaml.MarkedYAMLError as error:
+        line = first_line + (error.problem_mark.line if error.problem_mark else 0)
+        message = f"{path}:{line}: not YAML: {json_yaml.describe(error)}"
+    except (yaml.YAMLError, ValueError):
+        control = re.search("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ufffe\uffff]", text)
+        line = first_line + text.count("\n", 0, control.start() if control else 0)
+        message = f"{path}:{line}: not YAML: it contains an invalid character; remove or escape it"
+    # Raised outside of the handlers, so that it keeps no reference to an error that holds content.
+    raise FileError(message)
+
+
+def read_bytes(path: str | os.PathLike[str]) -> bytes:
+    """Return the bytes of a file or pipe, up to the size limit."""
+    data = bytearray()
+    with open(path, "rb", buffering=0) as file:
+        # The size of a pipe is unknown until it ends.
+        while chunk := file.read(limits.MIB):
+            data += chunk
+            if len(data) > limits.FILE_BYTES:
+                limit = f"{limits.FILE_BYTES // limits.MIB} MiB"
+                raise FileError(f"{path}: larger than the limit of {limit}; check the path, or split the file")
+    return bytes(data)
+
+
+def _decode(data: bytes, path: str | os.PathLike[str], errors: str) -> str:
+    encoding = next((name for marks, name in _ENCODINGS if data.startswith(marks)), "utf-8")
+    try:
+        text = data.decode(encoding, errors)
+    except UnicodeDecodeError as error:
+        line = data[: error.start].decode(encoding, "replace").count("\n") + 1
+        raise FileError(f"{path}:{line}: not valid {encoding.upper()}; save the file as UTF-8") from None
+    if "\0" in text:
+        raise FileError(f"{path}: binary data, or UTF-16 without a byte order mark; save the file as UTF-8 text")
+    return text.lstrip("\ufeff").replace("\r\n", "\n").replace("\r", "\n")

@@ -1,0 +1,1 @@
+"""Describe a reconcile as values: its triggers, its result and its retry policy."""

@@ -1,0 +1,1 @@
+"""Provide clocks, backoff and rate limits."""

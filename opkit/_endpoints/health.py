@@ -1,0 +1,166 @@
+"""
+Report liveness at /healthz and readiness at /readyz.
+
+Liveness fails only for what a restart can cure: a blocked event loop, or a task of the runtime that has died. An
+unreachable API server or queue and failing objects are shown, but don't count. Readiness requires synced caches, also
+on a standby, so that a ready replica can take over at once.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import enum
+import json
+from collections.abc import Mapping, Set
+from typing import TYPE_CHECKING, Any
+
+from opkit._core.config.choices import LeaderElectionMode, Role
+from opkit._core.timing.clock import Clock, LoopClock
+from opkit._endpoints.server.lag import meter
+from opkit._endpoints.server.routes import Face
+from opkit._leaderelection.state import State
+
+if TYPE_CHECKING:
+    import aiohttp.web
+
+    from opkit._runtime.operator import Operator
+
+# Seconds by which the loop may be late. More means that something blocks it: a sync call in an async handler.
+_MOST_LAG = 5.0
+
+# So many of what is not listed yet are named.
+_NAMED = 5
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Check:
+    """One thing that was looked at."""
+
+    name: str
+    ok: bool
+    detail: str = ""
+
+
+def check(operator: Operator, clock: Clock, lag: float) -> list[Check]:
+    """All checks of a running operator; `lag` is by how many seconds its loop is late."""
+    checks = [Check("loop", lag < _MOST_LAG, f"late by {lag:.3f} s")]
+    for stream in operator.streams():
+        # A watch retries forever, and a new process would do no better.
+        failing = f"; failed attempts: {stream.failures}" if stream.problem is not None else ""
+        detail = f"last response {clock.now() - stream.last_sign:.0f} s ago{failing}"
+        checks.append(Check(f"stream of {stream.scope}", True, detail))
+    checks += [Check(name, False, "has died") for name in operator.dead()]
+    if (leadership := operator.leadership()).mode is not LeaderElectionMode.NONE:
+        left = f", for another {leadership.valid_for:.1f} s at least" if leadership.valid_for is not None else ""
+        # Whatever its state: an election that has died has ended the operator.
+        checks.append(Check("lease", True, f"{leadership.state}{left}"))
+    if (exchange := operator.exchange) is not None:
+        checks.append(Check("queue", True, exchange.error or "it answers"))  # a restart would not bring it back
+    return checks
+
+
+class Phase(enum.StrEnum):
+    """Where an operator is between its start and its end."""
+
+    STARTING = "starting"
+    """Startup handlers or the login are running, or no replica leads yet."""
+    LISTING = "listing"
+    """What there is to serve is not completely known yet."""
+    READY = "ready"
+    CUT_OFF = "cut off"
+    """The shared queue or the Leases can't be used, or every watch is denied."""
+    STANDBY = "standby"
+    """Everything is known, and another replica leads."""
+    STOPPING = "stopping"
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Readiness:
+    """Whether an operator is ready, and why."""
+
+    phase: Phase
+    reason: str
+
+    @property
+    def is_ready(self) -> bool:
+        return self.phase in (Phase.READY, Phase.STANDBY)
+
+
+def readiness(operator: Operator) -> Readiness:
+    """Whether an operator is ready at this moment."""
+    if operator.is_stopping:
+        return Readiness(Phase.STOPPING, "it is stopping")
+    if not operator.is_connected:
+        return Readiness(Phase.STARTING, "it is starting: startup handlers and the login come first")
+    if operator.unserved() is None:
+        return Readiness(Phase.LISTING, "the API server has not said yet what it serves")
+    if missing := [str(stream.scope) for stream in operator.streams() if not stream.listed]:
+        more = f" and {len(missing) - _NAMED} more" if len(missing) > _NAMED else ""
+        return Readiness(Phase.LISTING, f"not listed yet: {', '.join(missing[:_NAMED])}{more}")
+    # While one watch works, so does a part of the operator.
+    if (streams := operator.streams()) and all(stream.is_denied for stream in streams):
+        return Readiness(Phase.CUT_OFF, "the API server denies every watch; the log has the fix")
+    if (exchange := operator.exchange) is not None and exchange.error:
+        return Readiness(Phase.CUT_OFF, f"the shared queue can't be used: {exchange.error}")
+    leadership = operator.leadership()
+    if leadership.problem is not None:
+        return Readiness(Phase.CUT_OFF, f"leader election is blocked: {leadership.problem}")
+    if operator.leads:
+        does = "it takes from the shared queue" if operator.settings.queue.role is Role.WORK else "everything is listed"
+        return Readiness(Phase.READY, does)
+    if leadership.state is State.SUSPECT:
+        return Readiness(Phase.STANDBY, "everything is listed, and nothing runs, since the Lease can't be renewed")
+    if leadership.mode is LeaderElectionMode.SINGLE and not leadership.holder:
+        # Only the first write shows whether the Lease can be taken. A rollout must not continue before that.
+        return Readiness(Phase.STARTING, "everything is listed, and no replica holds the Lease yet")
+    if leadership.holder:
+        return Readiness(Phase.STANDBY, f"everything is listed, and another replica leads ({leadership.holder})")
+    return Readiness(Phase.STANDBY, "everything is listed, and this replica is waiting to become the leader")
+
+
+def _as_json(value: Any) -> Any:
+    """Return a probe's result as JSON data, or a description of why it is none."""
+    try:
+        return json.loads(json.dumps(value, default=_default), parse_constant=str)
+    except Exception as error:  # `default` runs the user's code
+        return f"the result can't be converted to JSON: {type(error).__name__}: {error}"
+
+
+def _default(value: Any) -> Any:
+    if isinstance(value, datetime.date | datetime.time):
+        return value.isoformat()
+    if isinstance(value, enum.Enum):
+        return value.value
+    if hasattr(value, "model_dump"):
+        return value.model_dump(mode="json")
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return dataclasses.asdict(value)
+    if isinstance(value, Mapping):
+        return dict(value)
+    return list(value) if isinstance(value, Set) else str(value)
+
+
+def face(operator: Operator, path: str = "/healthz") -> Face:
+    """The health at this path, and beside it at `/readyz` whether the operator is ready."""
+    import aiohttp.web
+
+    async def answer_health(request: aiohttp.web.Request) -> aiohttp.web.Response:
+        checks = check(operator, LoopClock(), meter.lag())
+        ok = all(one.ok for one in checks)
+        body: dict[str, Any] = {
+            "ok": ok,
+            "checks": {one.name: {"ok": one.ok, "detail": one.detail} for one in checks},
+            "failing": len(operator.statistics().failing),
+            "polls": operator.settings.page.shown_polls(operator.polls()),
+            "probes": {name: _as_json(value) for name, value in (await operator.probe()).items()},
+        }
+        return aiohttp.web.json_response(body, status=200 if ok else 503)
+
+    async def answer_readiness(request: aiohttp.web.Request) -> aiohttp.web.Response:
+        now = readiness(operator)
+        body = {"ready": now.is_ready, "phase": now.phase, "reason": now.reason}
+        return aiohttp.web.json_response(body, status=200 if now.is_ready else 503)
+
+    routes = (aiohttp.web.get(path, answer_health), aiohttp.web.get("/readyz", answer_readiness))
+    return Face("the health", routes)

@@ -1,0 +1,1 @@
+"""Export the operator's counters as Prometheus metrics."""

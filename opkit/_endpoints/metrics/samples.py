@@ -1,0 +1,242 @@
+"""
+Readings: what every metric is at this moment.
+
+Takes an operator; gives samples for each family, as plain numbers. Quick, since the loop waits for it: sizes and
+counters are read, requests are counted, and no object is looked at. Label values are names from the plan, of resources
+and of the server, and words from fixed lists: never those of objects, so that there are as many series for a thousand
+of them as for one.
+"""
+
+from __future__ import annotations
+
+import collections
+import datetime
+import functools
+import importlib.metadata
+import itertools
+import platform
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, NamedTuple
+
+from opkit._core.config.choices import LeaderElectionMode
+from opkit._core.counters import ControllerMeter, Histogram
+from opkit._core.reconcile.triggers import Trigger
+from opkit._endpoints.metrics.families import ALL, Family
+from opkit._endpoints.server.certificates import reads
+from opkit._endpoints.server.lag import meter as lag_meter
+from opkit._endpoints.status.controllers import AtWork, at_work
+
+if TYPE_CHECKING:
+    from opkit._runtime.controller.served_resource import ServedResource
+    from opkit._runtime.operator import Operator
+
+
+class Buckets(NamedTuple):
+    """The value of a histogram."""
+
+    counts: tuple[int, ...]
+    """How many values lie up to each bound, all smaller ones included; the last one counts them all."""
+    sum: float
+
+
+class Sample(NamedTuple):
+    """One series of a family, with the values of its labels in their order."""
+
+    labels: tuple[str, ...]
+    value: float | Buckets
+
+
+_Reading = tuple[str, tuple[str, ...], float | Buckets]
+"""The name of a family, and a sample of it."""
+
+_TYPES = {"ADDED": "added", "UPDATED": "modified", "DELETED": "deleted"}
+_EVENTS = ("created", "updated", "merged", "dropped", "failed")
+
+
+def read(operator: Operator) -> dict[Family, list[Sample]]:
+    """All metrics of an operator. To be called in its loop's thread."""
+    found: dict[str, list[Sample]] = {family.name: [] for family in ALL}
+    for name, labels, value in itertools.chain(
+        _counted(operator),
+        _at_work(operator),
+        _resources(operator),
+        _requests(operator),
+        _election(operator),
+        _backlog(operator),
+        _process(operator),
+    ):
+        found[name].append(Sample(labels, value))
+    return {family: found[family.name] for family in ALL}
+
+
+def _counted(operator: Operator) -> Iterator[_Reading]:
+    """What controllers have counted. All of them are there from the start, so that a first failure is an increase."""
+    for meter in operator.meters.controllers.values():
+        one, queue = (meter.name,), (meter.name, meter.name)
+        for result, count in meter.results.items():
+            yield "controller_runtime_reconcile_total", (meter.name, result), count
+        yield "controller_runtime_reconcile_errors_total", one, meter.errors
+        yield "controller_runtime_terminal_reconcile_errors_total", one, meter.terminal_errors
+        yield "controller_runtime_reconcile_panics_total", one, meter.panics
+        yield "controller_runtime_reconcile_timeouts_total", one, meter.timeouts
+        yield "controller_runtime_reconcile_time_seconds", one, _buckets(meter.took)
+        yield "workqueue_adds_total", queue, meter.adds
+        yield "workqueue_retries_total", queue, meter.retries
+        yield "workqueue_queue_duration_seconds", queue, _buckets(meter.waited)
+        yield "workqueue_work_duration_seconds", queue, _buckets(meter.worked)
+        yield "opkit_requests_merged_total", one, meter.merged
+        yield "opkit_requests_discarded_total", one, meter.discarded
+        yield "opkit_self_triggered_total", one, meter.self_triggered
+        yield from _words(meter)
+
+
+def _words(meter: ControllerMeter) -> Iterator[_Reading]:
+    """What a controller has counted by words."""
+    for (type_, by), count in meter.events.items():
+        yield "opkit_events_total", (meter.name, _TYPES[type_], "refused" if by else "accepted", by), count
+    for (handler, outcome), (calls, seconds) in meter.calls.items():
+        yield "opkit_runs_total", (meter.name, handler, str(outcome)), calls
+        yield "opkit_run_seconds_total", (meter.name, handler, str(outcome)), seconds
+    for filter_, count in meter.filter_errors.items():
+        yield "opkit_filter_errors_total", (meter.name, filter_), count
+
+
+def _at_work(operator: Operator) -> Iterator[_Reading]:
+    """What controllers do at this moment; nothing, where their resource is not served."""
+    served = {one.name: one for one in at_work(operator)}
+    limit = operator.settings.parallel.limit
+    for name in operator.meters.controllers:
+        one, queue = served.get(name), (name, name)
+        running = [one.now - request.started for request in one.running.values()] if one is not None else []
+        yield "controller_runtime_max_concurrent_reconciles", (name,), limit
+        yield "controller_runtime_active_workers", (name,), len(running)
+        yield "workqueue_depth", (*queue, "0"), one.depth() if one is not None else 0
+        yield "workqueue_unfinished_work_seconds", queue, sum(running)
+        yield "workqueue_longest_running_processor_seconds", queue, max(running, default=0.0)
+        for trigger, count in _scheduled(one).items():
+            yield "opkit_requests_scheduled", (name, trigger), count
+
+
+def _scheduled(one: AtWork | None) -> dict[str, int]:
+    """What waits for its time, by what it waits for."""
+    found = {"resync": 0, "requeue": 0, "retry": 0}
+    for triggers, count in one.scheduled().items() if one is not None else ():
+        word = "retry" if Trigger.RETRY in triggers else "resync" if triggers == {Trigger.RESYNC} else "requeue"
+        found[word] += count
+    return found
+
+
+def _resources(operator: Operator) -> Iterator[_Reading]:
+    """What is known of the objects, and how the watches are. Versions of one kind show the same objects."""
+    kinds: dict[str, list[ServedResource]] = collections.defaultdict(list)
+    for room in operator.rooms():
+        kinds[room.resource.kind_name].append(room)
+    for name, rooms in kinds.items():
+        uids = (uid for room in rooms for store in room.stores.values() for uid in store)
+        known = rooms[0].count() if len(rooms) == 1 else len(set(uids))
+        terminating = {uid: since for room in rooms for uid, since in room.terminating.items()}
+        yield "opkit_objects", (name,), known
+        yield "opkit_objects_failing", (name,), len({uid for room in rooms for uid in room.failing()})
+        yield "opkit_objects_invalid", (name,), len({uid for room in rooms for uid in room.invalid()})
+        yield "opkit_objects_terminating", (name,), len(terminating)
+        yield "opkit_oldest_terminating_seconds", (name,), _since(min(terminating.values(), default=None), operator)
+    yield from _streams(operator)
+
+
+def _since(stamp: str | None, operator: Operator) -> float:
+    if stamp is None:
+        return 0.0
+    return max(0.0, (operator.clock.wall() - datetime.datetime.fromisoformat(stamp)).total_seconds())
+
+
+def _streams(operator: Operator) -> Iterator[_Reading]:
+    by_resource = collections.defaultdict(list)
+    for stream in operator.streams():
+        by_resource[stream.scope.resource.kind_name].append(stream)
+    for name, meter in operator.meters.resources.items():
+        streams = by_resource[name]
+        # Without any, as after the definition is gone, nobody is silent.
+        silence = max((operator.clock.now() - stream.last_sign for stream in streams), default=0.0)
+        yield "opkit_stream_silence_seconds", (name,), silence
+        # The count of failures is reset only when a healthy watch ends.
+        down = [one for one in streams if one.failures and (one.pausing or one.problem is not None)]
+        yield "opkit_streams_failing", (name,), len(down)
+        yield "opkit_stream_lists_total", (name,), meter.lists
+        for reason, count in meter.failures.items():
+            yield "opkit_stream_failures_total", (name, reason), count
+
+
+def _requests(operator: Operator) -> Iterator[_Reading]:
+    """What has been asked of the API server."""
+    requests = operator.meters.requests
+    for (method, code), count in requests.counts.items():
+        yield "rest_client_requests_total", (code, method, requests.host), count
+    if operator.settings.metrics.client_durations:
+        for method, took in requests.took.items():
+            yield "rest_client_request_duration_seconds", (method, requests.host), _buckets(took)
+    for labels, count in operator.meters.writes.items():
+        yield "opkit_writes_total", labels, count
+    for result in _EVENTS:
+        yield "opkit_kubernetes_events_total", (result,), operator.meters.kubernetes_events[result]
+
+
+def _election(operator: Operator) -> Iterator[_Reading]:
+    """The part in an election, if there is one."""
+    settings, meter = operator.settings, operator.meters.lease
+    if settings.leader_election.mode is LeaderElectionMode.NONE:
+        return
+    name = (settings.leader_election.lease_name or settings.name,)
+    yield "leader_election_master_status", name, int(operator.leads)
+    yield "leader_election_slowpath_total", name, meter.looks
+    yield "opkit_lease_renew_seconds", (), _buckets(meter.renewals)
+    yield "opkit_lease_transitions_total", (), meter.transitions
+    yield "opkit_lease_suspect_total", (), meter.doubts
+    yield "opkit_writes_fenced_total", (), meter.fenced
+    if not settings.leader_election.warm:
+        sharing = collections.Counter(stream.shards for stream in operator.streams())
+        for by in ("server", "client"):
+            yield "opkit_stream_shards", (by,), sharing[by]
+    part = operator.leadership()
+    if part.epoch is not None:
+        yield "opkit_ring_members", (), len(part.members)
+        yield "opkit_ring_epoch", (), part.epoch
+        yield "opkit_handover_seconds", (), _buckets(meter.handovers)
+        for state, count in (("all", part.divided), ("held", part.slots), ("taking", part.taking)):
+            yield "opkit_slots", (state,), count or 0
+
+
+def _backlog(operator: Operator) -> Iterator[_Reading]:
+    """The dealings with a shared queue, if there is one."""
+    if (exchange := operator.exchange) is None:
+        return
+    meter = operator.meters.backlog
+    for place, counts in sorted(meter.counts.items()):
+        due, scheduled, held = counts
+        yield "opkit_backlog_waiting", (*place, "due"), due
+        yield "opkit_backlog_waiting", (*place, "scheduled"), scheduled
+        yield "opkit_backlog_held", place, held
+    yield "opkit_backlog_take_seconds", (), _buckets(meter.takes)
+    yield "opkit_backlog_expired_total", (), meter.expired
+    yield "opkit_backlog_lost_total", (), meter.lost
+    yield "opkit_backlog_unsent", (), len(exchange.outbox)
+
+
+def _process(operator: Operator) -> Iterator[_Reading]:
+    yield "opkit_info", versions(), 1
+    if lag_meter.is_running:
+        yield "opkit_loop_lag_seconds", (), lag_meter.lag()
+    for name, state in operator.polls().items():
+        yield "opkit_poll_failing", (name,), int(state != "ok")
+    if reads.total:
+        yield "certwatcher_read_certificate_total", (), reads.total
+        yield "certwatcher_read_certificate_errors_total", (), reads.errors
+
+
+@functools.cache  # they are read from files
+def versions() -> tuple[str, str, str]:
+    """Those of opkit, Python and kopf."""
+    return importlib.metadata.version("opkit-k8s"), platform.python_version(), importlib.metadata.version("kopf")
+
+
+def _buckets(histogram: Histogram) -> Buckets:
+    return Buckets(tuple(itertools.accumulate(histogram.counts)), histogram.sum)

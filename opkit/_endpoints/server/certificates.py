@@ -1,0 +1,114 @@
+"""
+Certificates: TLS from a folder with `tls.crt` and `tls.key`, as a mounted Secret is one.
+
+The files may be renewed at any time: they are looked at again and again, and new connections get what was read last.
+A pair that can't be used is told of once and counted, and the one before stays. Never makes a certificate.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import logging
+import ssl
+import tempfile
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from opkit._core.files import reader
+
+logger = logging.getLogger("opkit.doors")
+
+_INTERVAL = 10.0
+
+
+@dataclasses.dataclass(slots=True)
+class Reads:
+    """How often certificates were read from their files, by all doors of this process."""
+
+    total: int = 0
+    errors: int = 0
+
+
+reads = Reads()
+"""The process's counters."""
+
+
+class Certificates:
+    """The pair in one folder."""
+
+    def __init__(self, folder: Path) -> None:
+        """Read the files. Raises `OSError`, also for files that are no certificate and its key."""
+        self._folder = folder
+        self._read: tuple[bytes, bytes] | None = None
+        self._is_broken = False
+        self._newest = self.context = self._load()
+        # Who listens keeps the context that it was given first, so each handshake is sent on to the newest one.
+        self.context.sni_callback = self._choose
+
+    def _choose(self, connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
+        connection.context = self._newest
+
+    def _load(self) -> ssl.SSLContext:
+        """The context of what the files hold now."""
+        reads.total += 1
+        try:
+            certificate, key = self._folder / "tls.crt", self._folder / "tls.key"
+            held = reader.read_bytes(certificate), reader.read_bytes(key)
+            if held == self._read:
+                return self._newest
+            context = _context(certificate, key)
+        except reader.FileError as error:
+            reads.errors += 1
+            raise OSError(str(error)) from None
+        except OSError:
+            reads.errors += 1
+            raise
+        self._read = held
+        return context
+
+    def look(self) -> None:
+        """Take what the files hold now, if it can be used."""
+        try:
+            self._newest = self._load()
+        except OSError as error:
+            if not self._is_broken:
+                logger.warning("The certificate in %s can't be used, so the one before stays: %s", self._folder, error)
+            self._is_broken = True
+        else:
+            self._is_broken = False
+
+    @contextlib.asynccontextmanager
+    async def renewing(self) -> AsyncIterator[None]:
+        """Look at the files every 10 seconds until the block ends."""
+        looking = asyncio.create_task(self._keep_looking(), name=f"certificates in {self._folder}")
+        try:
+            yield
+        finally:
+            looking.cancel()
+            await asyncio.wait({looking})
+
+    async def _keep_looking(self) -> None:
+        while True:
+            await asyncio.sleep(_INTERVAL)
+            self.look()
+
+
+def _context(certificate: Path, key: Path) -> ssl.SSLContext:
+    """Return a server context for a pair of PEM files in any encoding that `user_files` reads."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    try:
+        # The empty password keeps OpenSSL from prompting for one.
+        context.load_cert_chain(certificate, key, password="")
+    except ssl.SSLError:
+        texts = {path.name: reader.read_text(path).encode() for path in (certificate, key)}
+        if all(texts[path.name] == reader.read_bytes(path) for path in (certificate, key)):
+            raise
+        # OpenSSL reads only files, and no UTF-16. Copies are a fallback: a pod may have no writable directory.
+        with tempfile.TemporaryDirectory(prefix="opkit-") as folder:
+            for name, text in texts.items():
+                Path(folder, name).write_bytes(text)
+            context.load_cert_chain(Path(folder, certificate.name), Path(folder, key.name), password="")
+    return context

@@ -1,0 +1,79 @@
+"""
+Words: numbers, times, tables and reasons as a person reads them.
+
+Pure functions. Times of day are those of the terminal.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Collection, Sequence
+
+from opkit._core.safe_text import escape_line
+
+# Why a run happens, in the order in which a person would name it: of several triggers, the first says most.
+_REASONS = {
+    "DELETED": "it was deleted",
+    "FINALIZER": "it is being deleted",
+    "MODIFIED": "it changed",
+    "ADDED": "it was seen for the first time",
+    "MANUAL": "it was triggered from outside",
+    "SECONDARY": "a related object changed",
+    "POLL": "a polled value changed",
+    "RETRY": "the run before failed",
+    "REQUEUE": "the handler asked to be called again",
+    "RESYNC": "every object is checked regularly (resync)",
+}
+
+# The number of secondary objects that are named as the cause of one run.
+_SOURCES = 3
+
+
+def because(triggers: Collection[str], sources: Sequence[str] = ()) -> str:
+    """Return why a run happens. `sources` are the secondary objects that triggered it, if known."""
+    named = [*sources[:_SOURCES], f"{len(sources) - _SOURCES} more"] if len(sources) > _SOURCES else sources
+    reasons = {**_REASONS, "SECONDARY": f"{one_line(listed(named))} changed"} if sources else _REASONS
+    known = [reason for trigger, reason in reasons.items() if trigger in triggers]
+    others = sorted(trigger for trigger in triggers if trigger not in _REASONS)
+    return " and ".join([*known, *others][:2]) or "it was due"
+
+
+def listed(names: Sequence[str]) -> str:
+    """Names as in a sentence."""
+    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1]))) if names else "nothing"
+
+
+def table(rows: Sequence[Sequence[str]]) -> str:
+    """Rows in columns; the last column is not padded."""
+    rows = [[escape_line(cell) for cell in row] for row in rows]
+    widths = [max(map(len, column)) for column in zip(*(row[:-1] for row in rows), strict=True)]
+    return "\n".join(
+        "  ".join([*(cell.ljust(width) for cell, width in zip(row, widths, strict=False)), row[-1]]).rstrip()
+        for row in rows
+    )
+
+
+def one_line(text: str) -> str:
+    """A text of anybody as it can be shown: nothing in it moves the cursor, or begins a line."""
+    return " ".join("".join(letter if letter.isprintable() else " " for letter in text).split())
+
+
+def duration(seconds: float) -> str:
+    """A duration in its two largest units."""
+    if seconds < 1:
+        return f"{seconds * 1000:.0f} ms"
+    if seconds < 60:
+        return f"{seconds:.0f} s"
+    minutes = int(seconds // 60)
+    if minutes < 60:
+        return f"{minutes} min"
+    hours, minutes = divmod(minutes, 60)
+    if hours < 24:
+        return f"{hours} h {minutes} min"
+    return f"{hours // 24} d {hours % 24} h"
+
+
+def moment(at: datetime.datetime) -> str:
+    """A time of day; with the date if it is not today's."""
+    here = at.astimezone()
+    return here.strftime("%H:%M:%S" if here.date() == datetime.date.today() else "%Y-%m-%d %H:%M:%S")

@@ -1,0 +1,121 @@
+"""
+The overview: an operator, its controllers, streams and polls in numbers.
+
+Takes an operator; gives plain data. Sizes are read and requests counted, but no object is looked at.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import functools
+import importlib.metadata
+import os
+from typing import TYPE_CHECKING, Any
+
+from opkit._core.config.choices import Role
+from opkit._endpoints.health import readiness
+from opkit._endpoints.status.controllers import AtWork, at_work
+from opkit._endpoints.status.recent import Recent
+from opkit._registry.plan.printing import short_path
+from opkit.errors import shortened
+
+if TYPE_CHECKING:
+    from opkit._registry.plan.parts import ControllerPlan
+    from opkit._runtime.operator import Operator
+
+_SLICE = 5000
+
+
+async def overview(operator: Operator, recent: Recent, lag: float) -> dict[str, Any]:
+    """All of it, at this moment; `lag` is by how many seconds the loop is late."""
+    if recent.began is None:
+        recent.note(operator.clock.now())
+    selected = {one.name: await _selected(one) for one in at_work(operator) if not one.controller.view.shows_all}
+    # The rooms of what has gone stay, and wait for its return.
+    watched = {stream.scope.resource for stream in operator.streams()}
+    reads = operator.settings.queue.role is Role.WORK  # and watches nothing
+    found = {id(one.controller.plan): one for one in at_work(operator) if reads or one.room.resource in watched}
+    return {
+        "operator": _operator(operator, recent.began or 0.0, lag),
+        "controllers": [
+            _controller(plan, found.get(id(plan)), selected, operator, recent)
+            for resource in operator.plan.resources
+            for plan in resource.controllers
+        ],
+        "streams": _streams(operator),
+        "polls": operator.polls(),
+    }
+
+
+@functools.cache  # it is read from a file
+def _version() -> str:
+    return importlib.metadata.version("opkit-k8s")
+
+
+def _operator(operator: Operator, began: float, lag: float) -> dict[str, Any]:
+    now = readiness(operator)
+    return {
+        "name": operator.settings.name,
+        "version": _version(),
+        "pid": os.getpid(),
+        "files": sorted({short_path(handler.file) for handler in operator.plan.handlers()}),
+        "ready": now.is_ready,
+        "phase": now.phase,
+        "reason": now.reason,
+        "leads": operator.leads,
+        "leadership": dataclasses.asdict(operator.leadership()),
+        "time": operator.clock.wall().isoformat(timespec="milliseconds"),
+        "uptime": round(operator.clock.now() - began, 3),
+        "lag": round(lag, 4),
+    }
+
+
+def _controller(
+    plan: ControllerPlan, one: AtWork | None, selected: dict[str, int], operator: Operator, recent: Recent
+) -> dict[str, Any]:
+    meter = operator.meters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
+    pace = recent.pace(meter, operator.clock.now())
+    due, scheduled = one.counts() if one is not None else (0, 0)
+    return {
+        "controller": meter.name,
+        "resource": one.room.resource.kind_name if one is not None else str(plan.resource),
+        "served": one is not None,
+        "objects": selected.get(meter.name, len(one.controller.store)) if one is not None else 0,
+        "running": len(one.running) if one is not None else 0,
+        "limit": one.room.coordinator.statistics().limit if one is not None else operator.settings.parallel.limit,
+        "due": due,
+        "scheduled": scheduled,
+        "failing": len(one.controller.results.failing) if one is not None else 0,
+        "runs_per_minute": round(pace.runs_per_minute, 3),
+        "failures_per_minute": round(pace.failures_per_minute, 3),
+        "p50": pace.p50,
+        "p99": pace.p99,
+        "history": pace.history,
+    }
+
+
+async def _selected(one: AtWork) -> int:
+    """How many objects of a shared watch a controller selects. In slices, since each has to be looked at."""
+    store, view, count = one.controller.store, one.controller.view, 0
+    uids = list(store)
+    for start in range(0, len(uids), _SLICE):
+        bodies = map(store.get, uids[start : start + _SLICE])
+        count += sum(1 for raw in bodies if raw is not None and view.matches(raw))
+        await asyncio.sleep(0)
+    return count
+
+
+def _streams(operator: Operator) -> list[dict[str, Any]]:
+    now, patience = operator.clock.now(), operator.settings.watch.inactivity_timeout
+    return [
+        {
+            "stream": str(stream.scope),
+            "listed": stream.listed,
+            "silent_for": round(now - stream.last_sign, 3),
+            "silent": now - stream.last_sign > patience,
+            "failures": stream.failures,
+            "problem": shortened(stream.problem) if stream.problem is not None else None,
+        }
+        for stream in operator.streams()
+    ]

@@ -1,0 +1,338 @@
+"""
+The campaign: carries out what an elector decides, over a connection to an API server.
+
+Takes an elector and a cluster; sends its requests, shows it the Leases as the watch brings them, and announces each new
+standing. Never decides anything. It works in one loop, which need not be the operator's.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import logging
+import math
+import random
+from collections.abc import Callable, Sequence
+
+from opkit._core.api.body import Raw, metadata
+from opkit._core.api.protocol import Cluster, EventType, Mark, WatchScope
+from opkit._core.api.resource import Resource
+from opkit._core.timing.clock import Clock
+from opkit._leaderelection.elector import Elector, Request, Standing, Times
+from opkit._leaderelection.state import State
+from opkit.errors import ApiError, Unreachable
+
+logger = logging.getLogger("opkit.lease")
+
+LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")
+
+# The server is asked to end each watch sooner, so a watch that is silent for this long is dead.
+_PATIENCE = 90.0
+
+# Seconds before the end of the Lease by which nothing may run any more that another holder might begin: fewer, if a
+# holder has hardly more between its doubt and that end.
+_MARGIN = 1.0
+
+# Seconds between two looks whether the operator's loop turns again.
+_LOOK = 1.0
+
+# Seconds after which a watch that was forbidden is tried again.
+_REVIEW = 300.0
+
+# An invalid name, a missing permission, a quota, or a terminating namespace.
+_REJECTED = (400, 403, 422)
+
+Announce = Callable[[Standing], None]
+"""Told of each change of the standing, in the campaign's loop: it must neither wait nor raise."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Office:
+    """Where the Leases are, and how they are found."""
+
+    cluster: Cluster
+    namespace: str
+    label_selector: str | None = None
+    field_selector: str | None = None
+
+    @property
+    def scope(self) -> WatchScope:
+        return WatchScope(LEASES, self.namespace, self.label_selector, self.field_selector)
+
+    async def carry_out(self, request: Request) -> Raw:
+        """Send it. Raises `ApiError`."""
+        match request.verb:
+            case "get":
+                return await self.cluster.get(LEASES, request.name, self.namespace)
+            case "delete":
+                return await self.cluster.delete(LEASES, request.name, self.namespace)
+        assert request.body is not None
+        if request.verb == "create":
+            return await self.cluster.create(LEASES, request.body, self.namespace)
+        return await self.cluster.replace(LEASES, request.name, self.namespace, request.body)
+
+
+class Campaign:
+    """One elector at work. To be made in the loop that it works in."""
+
+    def __init__(
+        self,
+        elector: Elector,
+        office: Office,
+        *,
+        times: Times,
+        clock: Clock,
+        random: random.Random,
+        announce: Announce,
+        last_call: Callable[[], None] = lambda: None,
+        count: Callable[[Request, float], None] = lambda request, seconds: None,
+        is_alive: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """
+        `count` is told of each answer, and the seconds that it took. `last_call` is called if this process does not
+        lead any more, and another one may begin in a second. As long as `is_alive` gives false, nothing is renewed: the
+        operator itself does not turn any more.
+        """
+        self.elector = elector
+        self._office = office
+        self._times = times
+        self._clock = clock
+        self._random = random
+        self._announce = announce
+        self._last_call = last_call
+        self._count = count
+        self._is_alive = is_alive
+        self._announced: Standing | None = None
+        self._ends_at = math.inf
+        self._wake = asyncio.Event()
+        self._answered = asyncio.Event()
+        """Set when a request has been answered: a sign that the server is there."""
+        self._is_reached = self._may_watch = True
+        self._sending: set[asyncio.Task[None]] = set()
+        self._trouble: str | None = None
+        self._rejections: dict[str, tuple[str, float]] = {}
+        """By Lease name: why the server rejected the last write, and until when that is reported."""
+
+    def act(self, action: Callable[[Elector, float], None]) -> None:
+        """Let the operator tell the elector something, with the time. To be called in the campaign's loop."""
+        action(self.elector, self._clock.now())
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Until the elector has stopped."""
+        watching = asyncio.create_task(self._watch(), name="watch of the Lease")
+        try:
+            while self._step().state is not State.STOPPED:
+                await self._wait()
+        finally:
+            tasks = {watching, *self._sending}
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+        if not watching.cancelled() and (error := watching.exception()) is not None:
+            raise error
+
+    def _step(self) -> Standing:
+        """Send what is due, and say what follows."""
+        self._wake.clear()
+        now = self._clock.now()
+        if self._is_alive():
+            for request in self.elector.tick(now, self._clock.wall()):
+                task = asyncio.create_task(self._send(request), name=f"{request.verb} of the Lease {request.name}")
+                self._sending.add(task)
+                task.add_done_callback(self._sending.discard)
+        standing = self.elector.standing(now)
+        if self._rejections:
+            self._rejections = {name: one for name, one in self._rejections.items() if now < one[1]}
+            for problem, _ in self._rejections.values():
+                standing = dataclasses.replace(standing, problem=problem)
+        if standing != self._announced:
+            self._report_problem(standing.problem)
+            self._set_end(standing, now)
+            self._announced = standing
+            self._announce(standing)
+        if now >= self._ends_at:
+            self._ends_at = math.inf
+            self._last_call()
+        return standing
+
+    def _report_problem(self, problem: str | None) -> None:
+        before = self._announced.problem if self._announced is not None else None
+        if problem is not None and problem != before:
+            logger.error("Leader election is blocked: %s.", problem)
+        elif problem is None and before is not None:
+            logger.info("Leader election is unblocked.")
+
+    def _set_end(self, standing: Standing, now: float) -> None:
+        """Find out by when everything has to be at rest."""
+        if standing.state is State.LEADING:
+            self._ends_at = math.inf
+        elif self._announced is not None and self._announced.state is State.LEADING:
+            end = standing.lease_end - min(_MARGIN, (self._times.duration - self._times.deadline) / 2)
+            # A process that was stopped for longer than the Lease lasts gets a moment to notice.
+            self._ends_at = end if now < end else now + _MARGIN
+
+    async def _wait(self) -> None:
+        """Wait until something is to be done, or has happened."""
+        assert self._announced is not None
+        due, now = self.elector.due(), self._clock.now()
+        if not self._is_alive():
+            due = max(due, now + _LOOK)
+        # These two moments wait for nobody.
+        due = min(due, self._ends_at, *(until for _, until in self._rejections.values()))
+        if self._announced.state is State.LEADING:
+            due = min(due, self._announced.valid_until)
+        delay = due - now
+        if delay <= 0:
+            await asyncio.sleep(0)
+            return
+        timer = None
+        if delay < math.inf:
+            timer = self._clock.call_at(self._clock.now() + delay, self._wake.set)
+        try:
+            await self._wake.wait()
+        finally:
+            if timer is not None:
+                timer.cancel()
+
+    # Requests.
+
+    async def _send(self, request: Request) -> None:
+        answer: Raw | ApiError
+        sent = self._clock.now()
+        try:
+            async with asyncio.timeout(request.timeout):
+                answer = await self._office.carry_out(request)
+        except TimeoutError:
+            answer = Unreachable(f"no response from the API server within {request.timeout:g} s")
+        except ApiError as error:
+            answer = error
+        self._count(request, self._clock.now() - sent)
+        # The elector expects 404 and 409, and a rejection has its own log line.
+        expected = (404, 409, *_REJECTED) if self._note_rejection(request, answer) else (404, 409)
+        self._note(answer if isinstance(answer, ApiError) and answer.status not in expected else None)
+        self.elector.answered(request, answer, self._clock.now())
+        if isinstance(answer, ApiError) and _is_ill(answer):
+            self._lose_sight()
+        else:
+            self._is_reached = True
+            self._answered.set()
+        self._wake.set()
+
+    def _note_rejection(self, request: Request, answer: Raw | ApiError) -> bool:
+        """Record whether the server rejected a write for a reason that a retry does not fix."""
+        if request.verb not in ("create", "update"):
+            return False
+        if not isinstance(answer, ApiError):
+            self._rejections.pop(request.name, None)
+            return False
+        namespace = self._office.namespace
+        if answer.status == 404 and request.verb == "create":
+            problem = f"the namespace {namespace} of the Lease does not exist; create it, or set --lease-namespace"
+        elif answer.status in _REJECTED:
+            problem = f"the API server rejects writes of the Lease {namespace}/{request.name}: {answer}"
+        else:
+            return False
+        # A replica that sees another one take the Lease stops writing, so the rejection has to expire.
+        self._rejections[request.name] = problem, self._clock.now() + 2 * self._times.duration
+        return True
+
+    def _lose_sight(self) -> None:
+        """
+        The server is out of reach, or in trouble. Who stands by asks then, before it takes anything.
+
+        An outage keeps the holder from renewing its Lease as well. Once it is over, that one gets the time to do so:
+        else each outage would change the leader, and repeat all runs.
+        """
+        if self._is_reached and not self._holds_one():
+            self._is_reached = False
+            self.elector.look(self._clock.now())
+
+    def _note(self, error: ApiError | None) -> None:
+        """Tell people what is wrong, once, and when it is over."""
+        if error is not None and self._trouble is None:
+            logger.warning(
+                "The Leases in %s can't be reached, and are tried every %g s: %s",
+                self._office.namespace,
+                self._times.period,
+                error,
+            )
+        elif error is None and self._trouble is not None:
+            logger.info("The Leases in %s can be reached again.", self._office.namespace)
+        self._trouble = str(error) if error is not None else None
+
+    # The watch.
+
+    async def _watch(self) -> None:
+        """Show the elector what happens to its Leases, for ever."""
+        since: str | None = None
+        while True:
+            began, error = self._clock.now(), None
+            try:
+                since = await self._follow(since)
+            except ApiError as failure:
+                since, error = None, failure
+                self.elector.lost_sight(self._clock.now())
+                self._lose_sight()
+                self._wake.set()
+            if error is not None and error.status == 403:
+                await self._look(error)
+            elif error is not None or self._clock.now() - began < self._times.period:
+                await self._rest(error)
+
+    async def _follow(self, since: str | None) -> str | None:
+        """One watch; where the next one is to go on. Raises `ApiError`."""
+        listed: list[Raw] = []
+        watch = self._office.cluster.watch(self._office.scope, since=since, patience=_PATIENCE)
+        async with contextlib.aclosing(watch) as batches:
+            async for batch in batches:
+                if batch is Mark.END_LIST:
+                    self._may_watch = True
+                    self.elector.listed(listed, self._clock.now())
+                elif not isinstance(batch, Mark):
+                    since = self._show(batch, listed) or since
+                self._wake.set()
+        return since
+
+    def _show(self, batch: Sequence[tuple[EventType | str, Raw]], listed: list[Raw]) -> str | None:
+        """Take the events of a batch; the version of the last one that a watch can go on from."""
+        version = None
+        for type_, body in batch:
+            if type_ == EventType.LISTED:
+                listed.append(body)
+                continue
+            version = metadata(body).get("resourceVersion")
+            if type_ != EventType.BOOKMARK:
+                self.elector.saw(str(type_), body, self._clock.now())
+        return version
+
+    async def _rest(self, error: ApiError | None) -> None:
+        """
+        Wait before the next watch.
+
+        Whoever leads sends a renewal in each period anyway: while the server is in trouble, that is enough.
+        """
+        self._answered.clear()
+        await self._clock.sleep(self._times.next_try(self._random))
+        while error is not None and self._holds_one() and not self._answered.is_set():
+            await self._clock.sleep(self._times.period)
+
+    def _holds_one(self) -> bool:
+        return self.elector.standing(self._clock.now()).state in (State.LEADING, State.SUSPECT)
+
+    async def _look(self, error: ApiError) -> None:
+        """Without the right to watch, ask again and again. It may be granted later."""
+        if self._may_watch:
+            self._may_watch = False
+            logger.warning("The Leases in %s can't be watched, and are read instead: %s", self._office.namespace, error)
+        until = self._clock.now() + _REVIEW
+        while self._clock.now() < until:
+            if not self._holds_one():  # whose renewals find out whether somebody has changed it
+                self.act(lambda elector, now: elector.look(now))
+            await self._clock.sleep(self._times.next_try(self._random))
+
+
+def _is_ill(error: ApiError) -> bool:
+    """Whether it is the server that fails, or the way to it, and not the request."""
+    return error.status in (0, 429) or error.status >= 500

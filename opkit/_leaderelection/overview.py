@@ -1,0 +1,138 @@
+"""
+An overview of who works, from the Leases alone: for people, and for programs that look on from outside.
+
+Takes bodies and the time of day; gives plain data, in which replicas have the names of their pods. Never for decisions:
+an age is the difference of two machines' clocks.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from opkit._core.api.body import Raw, metadata
+from opkit._core.sharding import Map, Member, UnusableMap, ranges, read, slot_of, slot_of_text
+from opkit._leaderelection import lease_metadata
+from opkit._leaderelection.record import MAP, Record, note_of
+
+
+def overview(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[str, Any]:
+    """What a Lease tells; with those of the members, if it is that of a ring."""
+    meta = metadata(lease)
+    found = {"lease": meta["name"], "namespace": meta["namespace"]}
+    if not _is_ring(lease, members):
+        return {**found, "mode": "single", **_holding(lease, now)}
+    return {**found, "mode": "scoped", **_ring(lease, members, now)}
+
+
+def _is_ring(lease: Raw, members: Sequence[Raw]) -> bool:
+    return note_of(lease, MAP) is not None or bool(members)
+
+
+def _holding(lease: Raw, now: datetime.datetime) -> dict[str, Any]:
+    """Who holds one Lease. `silent`: it was not renewed in time, so that others may take it."""
+    record = Record.of(lease)
+    age = _age(record.renewed, now)
+    return {
+        "holder": record.holder or None,
+        "since": record.acquired if record.holder else None,
+        "renewed": record.renewed,
+        "age": age,
+        "duration": record.duration,
+        "silent": bool(record.holder) and age is not None and age > record.duration,
+        "transitions": record.transitions,
+    }
+
+
+def _age(stamp: str | None, now: datetime.datetime) -> float | None:
+    try:
+        return max((now - datetime.datetime.fromisoformat(stamp or "")).total_seconds(), 0.0)
+    except (ValueError, TypeError):  # none, or one that somebody has written by hand
+        return None
+
+
+def _ring(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[str, Any]:
+    map, problem = None, None
+    try:
+        map = map_of(lease)
+    except UnusableMap as error:
+        problem = str(error)
+    bodies = {metadata(body)["name"]: body for body in members}
+    return {
+        "epoch": map.epoch if map is not None else None,
+        "slots": map.layout.slots if map is not None else None,
+        "by": map.layout.key if map is not None else None,
+        "problem": problem,
+        "members": list(_members(lease, map.members if map is not None else {}, bodies, now)),
+        "handovers": list(_handovers(lease, map, bodies)) if map is not None else [],
+    }
+
+
+def map_of(lease: Raw) -> Map | None:
+    """The map in this Lease; `None` if there is none. Raises `UnusableMap`."""
+    text = note_of(lease, MAP)
+    return read(text) if text is not None else None
+
+
+def _members(
+    lease: Raw, known: Mapping[str, Member], bodies: Mapping[str, Raw], now: datetime.datetime
+) -> Iterator[dict[str, Any]]:
+    """Those who are in the map, and those who want to be."""
+    for name in sorted(known.keys() | {name for name, body in bodies.items() if Record.of(body).holder}):
+        body = bodies.get(name, {})
+        slots = known[name].slots if name in known else frozenset()
+        yield {
+            "pod": _pod(lease, name),
+            **_holding(body, now),
+            "slots": ranges(slots),
+            "count": len(slots),
+            "serves": sorted(lease_metadata.serves_of(body)),
+            "joins": name not in known,
+            "leaves": lease_metadata.is_leaving(body),
+            # Until all of them have acted on a map, nobody takes what it gives to him.
+            "up_to_date": lease_metadata.seen_map_of(body) == metadata(lease).get("resourceVersion"),
+        }
+
+
+def _handovers(lease: Raw, map: Map, bodies: Mapping[str, Raw]) -> Iterator[dict[str, str]]:
+    """Slots that wait for what still runs in them at their former owner."""
+    for name, body in sorted(bodies.items()):
+        for other, member in map.members.items():
+            if other != name and (slots := member.slots & lease_metadata.keeps_of(body)):
+                yield {"slots": ranges(slots), "from": _pod(lease, name), "to": _pod(lease, other)}
+
+
+def _pod(lease: Raw, member: str) -> str:
+    return member.removeprefix(f"{metadata(lease)['name']}-")
+
+
+def owner(lease: Raw, members: Sequence[Raw], resource: str, body: Raw) -> dict[str, Any]:
+    """
+    Which replica has this object, in which slot, and who has to finish something there before.
+
+    `resource` is named as in `webapps.example.com`. Raises `UnusableMap`, also if the objects are divided by a function
+    of the operator's own.
+    """
+    map = map_of(lease)
+    if map is None:
+        holder = "" if _is_ring(lease, members) else Record.of(lease).holder
+        return {"owner": holder.rpartition("_")[0] or None, "slot": None, "waits_for": None}
+    slot = _slot(map, body)
+    found = map.owner(slot, resource)
+    late = (metadata(one)["name"] for one in members if slot in lease_metadata.keeps_of(one))
+    return {
+        "owner": _pod(lease, found) if found is not None else None,
+        "slot": slot,
+        "waits_for": next((_pod(lease, name) for name in late if name != found), None),
+    }
+
+
+def _slot(map: Map, body: Raw) -> int:
+    meta = metadata(body)
+    match map.layout.key:
+        case "uid":
+            return slot_of(meta["uid"], map.layout.slots)
+        case "namespace":
+            return slot_of_text(meta.get("namespace") or "", map.layout.slots)
+    raise UnusableMap(f"the objects are divided by {map.layout.key}, which the operator alone can tell")

@@ -1,0 +1,88 @@
+"""
+Errors: why handlers can't be loaded, in one line that names the author's own line.
+
+Takes an author's exception, gives a `LoadError`. Never shows a line of opkit's or of a library where there is one of
+the author's.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import linecache
+import os
+import sysconfig
+import traceback
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from opkit._registry.plan.printing import short_path
+from opkit.errors import OpkitError, Problem
+
+OURS = os.path.join(Path(__file__).parents[2], "")
+_PATHS = sysconfig.get_paths()
+LIBRARIES = tuple(os.path.join(_PATHS[name], "") for name in ("stdlib", "platstdlib", "purelib", "platlib"))
+
+
+class LoadError(OpkitError):
+    """
+    Handlers can't be loaded.
+
+    `problem` says where and what; `is_usage` whether the caller named something that does not exist.
+    The author's own error, if there is one, is the cause (`__cause__`).
+    """
+
+    def __init__(self, problem: Problem, *, is_usage: bool = False) -> None:
+        super().__init__(str(problem))
+        self.problem = problem
+        self.is_usage = is_usage
+
+
+def nothing_in(sources: Iterable[object], instead: str | None = None) -> LoadError:
+    """The error for sources that declare nothing; `instead` says what they do."""
+    if instead is not None:
+        return LoadError(Problem("", 0, f"no opkit handlers: {instead}"))
+    named = ", ".join(short_path(str(one)) if isinstance(one, Path) else str(one) for one in sources)
+    return LoadError(Problem("", 0, f"no handlers in {named}: nothing is decorated with @opkit.reconcile(...)"))
+
+
+@contextlib.contextmanager
+def told_at_the_authors_line(imported: str) -> Iterator[None]:
+    """Turn what an author's file or module raises in the block into a `LoadError`. An interruption comes through."""
+    try:
+        yield
+    except LoadError:
+        raise
+    except (Exception, SystemExit) as error:
+        raise LoadError(_problem(error, imported)) from error
+
+
+def _problem(error: BaseException, imported: str) -> Problem:
+    if isinstance(error, SyntaxError) and error.filename:
+        message = _with_line(f"{type(error).__name__}: {error.msg}", error.text)
+        return Problem(short_path(error.filename), error.lineno or 0, message)
+    frames = _author_frames(error)
+    if isinstance(error, OSError) and error.filename == imported and not frames:
+        return Problem(short_path(imported), 0, f"can't be read: {error.strerror}")
+    what = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+    if isinstance(error, ImportError) and "relative import" in str(error):
+        what += "; to load a module of a package, name it with -m, as in `-m package.handlers`"
+    if isinstance(error, SystemExit):
+        what = f"calls sys.exit({'' if error.code is None else repr(error.code)}) while it is imported"
+    if not frames:
+        return Problem("", 0, f"{short_path(imported)} can't be imported: {what}")
+    file, line = frames[-1]
+    return Problem(short_path(file), line, _with_line(what, linecache.getline(file, line)))
+
+
+def _with_line(what: str, line: str | None) -> str:
+    """The message on one line, with the author's line behind it."""
+    what = " ".join(what.split())
+    return f"{what}, in `{line.strip()}`" if line and line.strip() else what
+
+
+def _author_frames(error: BaseException) -> list[tuple[str, int]]:
+    """The lines in an author's own files that led to an error, the innermost last."""
+    frames = [(one.filename, one.lineno or 0) for one in traceback.extract_tb(error.__traceback__)]
+    frames = [(file, line) for file, line in frames if not file.startswith(("<", OURS))]
+    # Handlers may be an installed package: then its lines lie among those of libraries, and all count.
+    return [(file, line) for file, line in frames if not file.startswith(LIBRARIES)] or frames

@@ -1,0 +1,188 @@
+"""
+The compiler: from declarations to a plan, or every problem at once.
+
+Takes the declarations of a registry, gives a `Plan`, raises `RegistrationError`. A declaration with a problem still
+counts for the others, so that one mistake is told once. Never calls a handler, never touches the network.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from opkit._core.api.resource import ResourceSelector
+from opkit._core.config.settings import Settings
+from opkit._registry.declarations.declarations import (
+    Activity,
+    ActivityDeclaration,
+    ClassDeclaration,
+    Declaration,
+    DeleteDeclaration,
+    FilterDeclaration,
+    FinalizerDeclaration,
+    Mistake,
+    PermissionDeclaration,
+    PollDeclaration,
+    ReconcileDeclaration,
+    ResourceDeclaration,
+    SecondaryDeclaration,
+)
+from opkit._registry.declarations.signature import Role
+from opkit._registry.plan import options, resources
+from opkit._registry.plan.crds import compile_definitions, declared_classes
+from opkit._registry.plan.functions import compile_handler
+from opkit._registry.plan.group import Group
+from opkit._registry.plan.metrics_names import named_for_metrics
+from opkit._registry.plan.parts import Handler, Permission
+from opkit._registry.plan.permissions import permission
+from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.problems import Problems
+from opkit._registry.plan.shared_queue import find_problems
+from opkit.errors import Problem, RegistrationError
+
+# Stands for a resource that can't be read, in what else is told about a declaration.
+_UNREADABLE = ResourceSelector("unreadable", group="unreadable")
+
+# What is of no use without a reconcile handler of its resource.
+_NOUNS: dict[type[Declaration], str] = {
+    DeleteDeclaration: "delete handler",
+    FilterDeclaration: "filter",
+    FinalizerDeclaration: "finalizer",
+    SecondaryDeclaration: "mapper of secondary objects",
+    PollDeclaration: "poll",
+}
+
+# What serves no resource that is reconciled, or is what others serve.
+_APART = (ReconcileDeclaration, ActivityDeclaration, ClassDeclaration, PermissionDeclaration)
+
+
+def compile_plan(
+    declarations: tuple[Declaration, ...], mistakes: Iterable[Mistake], settings: Settings | None = None
+) -> Plan:
+    """
+    Compile all declarations of a registry; `mistakes` are what its decorators could not make one of.
+
+    `settings` decide what a plan may hold: a custom queue serves only one controller.
+    Raises `RegistrationError` with every problem.
+    """
+    compiler = _Compiler(declarations)
+    for mistake in mistakes:
+        compiler.problems.add(mistake.place, mistake.message)
+    plan = compiler.plan()
+    if found := [*compiler.problems, *find_problems(plan.resources, settings or Settings())]:
+        raise RegistrationError(found)
+    # An operator without handlers would start, do nothing, and look healthy.
+    if not plan.resources:
+        raise RegistrationError([_nothing_to_reconcile(declarations)])
+    return plan
+
+
+def _nothing_to_reconcile(declarations: tuple[Declaration, ...]) -> Problem:
+    message = "no handlers: nothing is decorated with @opkit.reconcile(...)"
+    place = declarations[0].place if declarations else None
+    return Problem(place.file, place.line, message) if place else Problem("", 0, message)
+
+
+class _Compiler:
+    """One compilation: sorts the declarations by what they concern, and has each part compiled."""
+
+    def __init__(self, declarations: tuple[Declaration, ...]) -> None:
+        self.problems = Problems()
+        self._declarations = declarations
+        self._named: dict[int, ResourceSelector] = {}
+        self._groups: list[Group] = []
+        self._strays: list[Group] = []
+
+    def plan(self) -> Plan:
+        self._name_resources()
+        self._make_groups()
+        for declaration in self._declarations:
+            # After the groups are made: what serves a resource may be declared above its reconcile handler.
+            if not isinstance(declaration, _APART):
+                self._place(declaration, self._primary(declaration))
+        # Their plans are thrown away. What is wrong inside of them is told on the way.
+        for strays in self._strays:
+            strays.plan()
+        definitions = compile_definitions(declared_classes(self._declarations), self.problems)
+        return Plan(
+            resources=named_for_metrics([group.plan() for group in self._groups]),
+            startup=self._activities(Activity.STARTUP),
+            shutdown=self._activities(Activity.SHUTDOWN),
+            logins=self._activities(Activity.LOGIN),
+            probes=self._probes(),
+            permissions=self._permissions(),
+            definitions=definitions.bodies,
+            notes=definitions.notes,
+        )
+
+    def _name_resources(self) -> None:
+        for declaration in self._declarations:
+            if isinstance(declaration, ResourceDeclaration) and not isinstance(declaration, ClassDeclaration):
+                named = self.problems.attempt(declaration.place, resources.named, declaration.resource)
+                if named is not None:
+                    self._named[id(declaration)] = named
+
+    def _make_groups(self) -> None:
+        """One group for each resource with a reconcile handler."""
+        reconciles = [one for one in self._declarations if isinstance(one, ReconcileDeclaration)]
+        found = resources.distinct(self._named[id(one)] for one in reconciles if id(one) in self._named)
+        self._groups = [Group(resource, self.problems) for resource in found]
+        for declaration in reconciles:
+            self._place(declaration, self._named.get(id(declaration)))
+
+    def _place(self, declaration: Declaration, resource: ResourceSelector | None) -> None:
+        """Put a declaration into the group of the resource that it serves."""
+        group = self._group(resource, declaration) if resource is not None else None
+        if group is None:
+            # What else is wrong with it is told all the same: by a group of which no plan is made.
+            group = Group(resource or _UNREADABLE, self.problems)
+            self._strays.append(group)
+        group.take(declaration, self._named.get(id(declaration), _UNREADABLE))
+
+    def _group(self, resource: ResourceSelector, declaration: Declaration) -> Group | None:
+        """The group of a resource; without exactly one, a problem."""
+        found = [group for group in self._groups if group.resource.may_equal(resource)]
+        if len(found) == 1:
+            return found[0]
+        if found:
+            choice = " or ".join(str(group.resource) for group in found)
+            message = f"{resource} may be {choice}: name the group and the version"
+        else:
+            message = f"a {_NOUNS[type(declaration)]} for {resource}, which has no reconcile handler"
+            served = ", ".join(str(group.resource) for group in self._groups)
+            message += f" (there are handlers for {served}; name the resource in the same words)" if served else ""
+        self.problems.add(declaration.place, message)
+        return None
+
+    def _primary(self, declaration: Declaration) -> ResourceSelector | None:
+        """The resource whose reconcile handler a declaration serves."""
+        if isinstance(declaration, (SecondaryDeclaration, PollDeclaration)):
+            return self.problems.attempt(declaration.place, options.resource, declaration.of, "of")
+        return self._named.get(id(declaration))
+
+    def _activities(self, activity: Activity) -> tuple[Handler, ...]:
+        return tuple(
+            compile_handler(declaration, Role.ACTIVITY, self.problems)
+            for declaration in self._declarations
+            if isinstance(declaration, ActivityDeclaration) and declaration.activity is activity
+        )
+
+    def _permissions(self) -> tuple[Permission, ...]:
+        found = (
+            self.problems.attempt(declaration.place, permission, declaration.options)
+            for declaration in self._declarations
+            if isinstance(declaration, PermissionDeclaration)
+        )
+        return tuple(dict.fromkeys(one for one in found if one is not None))
+
+    def _probes(self) -> tuple[tuple[str, Handler], ...]:
+        found: dict[str, Handler] = {}
+        for declaration in self._declarations:
+            if isinstance(declaration, ActivityDeclaration) and declaration.activity is Activity.PROBE:
+                handler = compile_handler(declaration, Role.ACTIVITY, self.problems)
+                name = handler.name if declaration.id is None else declaration.id
+                # It becomes a key in the answer of the liveness endpoint.
+                self.problems.attempt(declaration.place, options.text, name, "id")
+                if name in found:
+                    self.problems.add(declaration.place, f"there already is a probe {name!r}; name this one with id=")
+                found[name] = handler
+        return tuple(found.items())

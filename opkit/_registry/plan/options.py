@@ -1,0 +1,155 @@
+"""
+The options of decorators, one function each: what an author gave in, the checked value out.
+
+All raise `TypeError` or `ValueError` with one sentence that says what is expected.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from opkit._core.api.resource import ResourceSelector
+from opkit._core.api.selector import FieldSelector, LabelSelector
+from opkit._core.config.choices import ReconcileStrategy
+from opkit._core.reconcile.results import seconds
+from opkit._core.reconcile.retry import Retry
+from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
+from opkit._registry.plan.resources import named
+from opkit._registry.predicates.expressions import Filter, FilterKind, FunctionFilter, function_name
+
+_LABEL = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
+_DOMAIN = re.compile(rf"(?=.{{1,253}}\Z){_LABEL}(\.{_LABEL})*")
+_FINALIZER = re.compile(r"(?=.{1,63}\Z)[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?")
+
+
+def text(value: Any, what: str) -> str:
+    """A name of the author's choice."""
+    if not isinstance(value, str) or not value.strip():
+        raise TypeError(f"{what} must be a non-empty string, not {value!r}")
+    return value
+
+
+def flag(value: Any, what: str) -> bool:
+    if not isinstance(value, bool):
+        raise TypeError(f"{what} must be True or False, not {value!r}")
+    return value
+
+
+def order(value: Any) -> int:
+    # True is a number to Python, and never meant as one here.
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise TypeError(f"order must be an integer, not {value!r}")
+    return value
+
+
+def duration(value: Any, what: str, *, off: str) -> float | None:
+    """Seconds, more than zero; `off` says how the author turns the option off."""
+    found = seconds(value, what)
+    if found is not None and found <= 0:
+        raise ValueError(f"{what} must be more than zero seconds, not {value!r}; {off}")
+    return found
+
+
+def strategy(value: Any) -> ReconcileStrategy | None:
+    if value is None:
+        return None
+    try:
+        return ReconcileStrategy(value)
+    except ValueError:
+        names = " or ".join(f"opkit.ReconcileStrategy.{one.name}" for one in ReconcileStrategy)
+        raise ValueError(f"strategy must be {names}, not {value!r}") from None
+
+
+def retry(value: Any) -> Retry | None:
+    if value is not None and not isinstance(value, Retry):
+        raise TypeError(f"retry must be an opkit.Retry(...), not {value!r}")
+    return value
+
+
+def selector(value: Any, what: str, parse: Callable[[Any], object]) -> str | None:
+    """A selector in its canonical form; None when it selects everything."""
+    if value is not None and not isinstance(value, (str, Mapping)):
+        raise TypeError(f"{what} must be a string in Kubernetes' syntax or a dict, not {value!r}")
+    try:
+        return str(parse(value)) or None
+    except ValueError as error:
+        raise ValueError(f"{what}={value!r}: {error}") from None
+
+
+def resource(value: Any, what: str) -> ResourceSelector:
+    """A resource in an option: a bare name, the words of a decorator as a tuple, or a typed class."""
+    if not isinstance(value, (str, tuple, list, type)):
+        raise TypeError(
+            f'{what} must be a resource, as in "webapps" or ("example.com", "v1", "webapps"), not {value!r}'
+        )
+    try:
+        return named(value)
+    except TypeError as error:
+        raise TypeError(f"{what}={value!r}: {error}") from None
+
+
+def resources(value: Any, what: str) -> tuple[ResourceSelector, ...]:
+    """Several resources in an option; a single text or class is one."""
+    if isinstance(value, (str, type)):
+        value = (value,)
+    if not isinstance(value, Iterable):
+        raise TypeError(
+            f'{what} must be a list of resources, as in ["pods", ("apps", "v1", "deployments")], not {value!r}'
+        )
+    found = tuple(resource(item, f"a resource in {what}") for item in value)
+    # Two names in the list may mean one resource, which is watched once.
+    return tuple(dict.fromkeys(found))
+
+
+def event_filter(value: Any, kind: FilterKind, what: str) -> Filter | None:
+    """A filter of this kind: a filter value, or a function that becomes one."""
+    if value is None:
+        return None
+    if isinstance(value, Filter):
+        if value.kind not in (kind, FilterKind.GENERIC):
+            kinds = kind if kind is FilterKind.GENERIC else f"{kind} or generic"
+            raise TypeError(f"{what} needs a filter of kind {kinds}; `{value}` is of kind {value.kind}")
+        return value
+    if not callable(value):
+        raise TypeError(f"{what} must be a filter or a function, not {value!r}")
+    return FunctionFilter(kind, value)
+
+
+def _limit(what: str) -> Callable[[Any], float | FromSettings | None]:
+    def check(value: Any) -> float | FromSettings | None:
+        return value if value is FROM_SETTINGS else duration(value, what, off="None turns it off")
+
+    return check
+
+
+CONTROLLER: Mapping[str, Callable[[Any], Any]] = {
+    "label_selector": functools.partial(selector, what="label_selector", parse=LabelSelector.parse),
+    "field_selector": functools.partial(selector, what="field_selector", parse=FieldSelector.parse),
+    "default_filters": functools.partial(flag, what="default_filters"),
+    "owns": functools.partial(resources, what="owns"),
+    "strategy": strategy,
+    "retry": retry,
+    "timeout": _limit("timeout"),
+    "resync": _limit("resync"),
+}
+"""The options of `@opkit.reconcile` that become a field of the controller's plan as they are, each with its check."""
+
+
+def finalizer_name(value: Any, function: Any, group: str | None) -> str:
+    """The finalizer's name: the author's, or one made of the resource's group and the function's name."""
+    if value is None:
+        if not group:
+            where = "of the core group" if group == "" else "whose group is not given"
+            raise ValueError(f'a finalizer for a resource {where} needs a name, as in name="example.com/cleanup"')
+        # Servers take underscores in a finalizer, but hyphens are the custom.
+        value = f"{group}/{function_name(function).replace('_', '-').strip('-')}"
+    domain, slash, name = value.partition("/") if isinstance(value, str) else ("", "", "")
+    if not slash or not _DOMAIN.fullmatch(domain) or not _FINALIZER.fullmatch(name):
+        raise ValueError(
+            f"{value!r} is not a valid finalizer name: use domain/name, as in example.com/cleanup,"
+            " with at most 63 letters, digits, '-', '_' or '.' after the slash"
+        )
+    return str(value)

@@ -1,0 +1,74 @@
+"""Find the handlers that cannot work with a shared or custom queue."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from opkit._core.config.choices import QueueStrategy, ReconcileStrategy, Role
+from opkit._core.config.settings import Settings
+from opkit._registry.plan.parts import ControllerPlan, Handler, ResourcePlan
+from opkit.errors import Problem
+
+
+def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iterator[Problem]:
+    """Check the resources against the queue settings, which startup handlers can change after compilation."""
+    resources = list(resources)
+    if settings.queue.is_shared:
+        yield from _of_versions(resources)
+    elif settings.queue.strategy not in tuple(QueueStrategy):
+        yield from _of_custom_queue(resources)
+    if settings.queue.role is Role.ALL:
+        return
+    for resource in resources:
+        for controller in resource.controllers:
+            yield from _of_controller(controller, settings)
+
+
+def _of_custom_queue(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
+    """Reject all controllers but the first: requests name no controller, so each would drop those of the others."""
+    controllers = [(one, resource.resource) for resource in resources for one in resource.controllers]
+    for controller, resource in controllers[1:]:
+        first, first_resource = controllers[0]
+        yield Problem(
+            controller.reconcile.file,
+            controller.reconcile.line,
+            f"a second controller for {resource} (besides {first.name!r} for {first_resource}) needs a queue of its "
+            "own, but settings.queue.strategy is one object; use opkit.QueueStrategy.IN_MEMORY, or run each "
+            "controller in a separate operator",
+        )
+
+
+def _of_controller(controller: ControllerPlan, settings: Settings) -> Iterator[Problem]:
+    handler = controller.reconcile
+    if (controller.strategy or settings.reconcile.strategy) is ReconcileStrategy.BY_RESOURCE_VERSION:
+        yield _problem(
+            handler,
+            "the strategy by-resource-version can't be used with workers, each of whose writes would be taken "
+            "for a change; use by-generation",
+        )
+    if (delete := controller.delete) is not None:
+        yield _problem(
+            delete,
+            f"{delete.name}() is told of objects that are gone, which workers can't read any more; use "
+            "@opkit.finalizer",
+        )
+
+
+def _problem(handler: Handler, message: str) -> Problem:
+    return Problem(handler.file, handler.line, f"settings.queue.role: {message}")
+
+
+def _of_versions(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
+    """Controllers of one name for two versions of a kind: their objects are the same, and so would be their entries."""
+    seen: dict[tuple[str, str | None, str], ResourcePlan] = {}
+    for resource in resources:
+        for controller in resource.controllers:
+            key = (resource.resource.name, resource.resource.group, controller.name)
+            if seen.setdefault(key, resource) is not resource:
+                handler = controller.reconcile
+                yield Problem(
+                    handler.file,
+                    handler.line,
+                    f"settings.queue.strategy: {controller.name!r} is a controller of "
+                    "another version, too, which a shared queue can't tell apart; name this one with controller=",
+                )

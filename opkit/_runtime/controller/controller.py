@@ -1,0 +1,453 @@
+"""
+A controller: the rooms of the steps for one reconcile handler, connected.
+
+    store --change--> sieve --request--> lane (queue, coordinator) --> reconciler --report--> results --request--> lane
+
+Takes changes of its store; owns the controller's sieve, lane, reconciler and results.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from collections.abc import Collection, Iterable
+from typing import Protocol
+
+from opkit._core.api.body import Raw, identity, is_deleting, metadata
+from opkit._core.api.resource import ServedAs
+from opkit._core.api.selector import FieldSelector
+from opkit._core.config.choices import Role
+from opkit._core.reconcile.report import Outcome, Report, Subject
+from opkit._core.reconcile.triggers import DeleteReason, Trigger
+from opkit._core.slotted import slotted
+from opkit._registry.declarations.declarations import FromSettings
+from opkit._registry.plan.parts import ControllerPlan
+from opkit._runtime.cache.predicates import Sieve
+from opkit._runtime.cache.store import Change, ChangeType, Store
+from opkit._runtime.cache.view import View
+from opkit._runtime.controller.delete_queue import DeleteLane
+from opkit._runtime.controller.failure_events import Failures
+from opkit._runtime.controller.finalizers import Finalizers
+from opkit._runtime.controller.foreign_finalizers import attached_by
+from opkit._runtime.controller.kind import Kind
+from opkit._runtime.controller.lanes import make_lane
+from opkit._runtime.controller.reconciler import Reconciler, Steps, undecodable
+from opkit._runtime.controller.results import Results
+from opkit._runtime.controller.retry_policy import Policy, logger
+from opkit._runtime.handlers.run import Run
+from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.handlers.secondaries import Secondaries
+from opkit._runtime.handlers.tools import HandlerTools
+from opkit._runtime.observers.loop_detector import LoopDetector
+from opkit._runtime.observers.observer import Refusal
+from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
+from opkit._runtime.writer.writer import Gone
+from opkit._workqueue.queue import Added
+from opkit._workqueue.requests import RESYNC_ONLY, Request
+
+# A change that comes so soon after a run of its object is taken for the run's own doing.
+_OWN_DOING = 1.0
+
+_ADDED = frozenset({Trigger.ADDED})
+_MODIFIED = frozenset({Trigger.MODIFIED})
+_FINALIZER = frozenset({Trigger.FINALIZER})
+
+
+class Polls(Protocol):
+    """Who wants to know when objects come to be known, and when they were reconciled."""
+
+    def note_known(self, uid: str) -> None: ...
+
+    def note_run(self, uid: str) -> None: ...
+
+
+@slotted(eq=False)
+class Shared:
+    """What the controllers of one resource share."""
+
+    resource: ServedAs
+    runtime: Runtime
+    kind: Kind
+    finalizers: Finalizers
+    controllers: list[Controller] = dataclasses.field(default_factory=list)
+    polls: list[Polls] = dataclasses.field(default_factory=list)
+    secondaries: list[Secondaries] = dataclasses.field(default_factory=list)
+    kept: dict[str, bool] = dataclasses.field(default_factory=dict)
+    """With `on_leave="keep"`: whether the finalizers of an unselected object (UID) belong to this installation."""
+
+
+class Controller:
+    """One controller at work."""
+
+    def __init__(self, plan: ControllerPlan, shared: Shared, store: Store, view: View) -> None:
+        self.plan = plan
+        self.name = plan.name
+        self.store = store
+        self.view = view
+        self._fields = FieldSelector.parse(plan.field_selector) if plan.field_selector else None
+        self._shared = shared
+        shared.controllers.append(self)
+        self._runtime = runtime = shared.runtime
+        self._now = runtime.clock.now
+        self._coordinator = shared.kind.coordinator
+        self._observer = shared.kind.observer
+        settings = runtime.settings
+        self.meter = runtime.meters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
+        # With the resource in it: controllers of two resources may have one name, and are origins of different writes.
+        self.full_name = f"{plan.name}@{shared.resource.now}"
+        self.manager = field_manager(settings.name, plan.name)
+        self.finalizer_manager = finalizer_manager(settings.name, plan.name, plan.label_selector, plan.field_selector)
+        cleanups = [one.handler for one in shared.finalizers.declared]
+        handlers = (plan.reconcile, plan.on_invalid, plan.delete)
+        self.secondaries = Secondaries(self, handlers, cleanups, shared.secondaries, runtime)
+        self.tools = HandlerTools(self, shared.resource, runtime, shared.kind.memos)
+        self.sieve = Sieve(
+            controller=self.full_name,
+            filters=plan.filters,
+            strategy=plan.strategy or settings.reconcile.strategy,
+            default_filters=plan.default_filters,
+            finalizers=shared.finalizers.declared,
+            when=plan.when,
+            now=self._now,
+            errors=self.meter.filter_errors,
+        )
+        self.results = self._make_results()
+        self._reconciler = self._make_reconciler()
+        self._tells_refusals = runtime.observer.wants("on_refusal")
+        self._shares = runtime.lead.shares
+        self._loops = LoopDetector(self._now)
+        self.lane = make_lane(self, self._serve, shared.resource, runtime, shared.kind)
+        self._coordinator.join(self.lane)
+        self._deletions = self._make_delete_lane() if plan.delete is not None else None
+
+    def _make_results(self) -> Results:
+        plan, runtime = self.plan, self._runtime
+        given, default = plan.resync, runtime.settings.reconcile.resync
+        return Results(
+            controller=self.full_name,
+            resource=self._shared.resource,
+            policy=Policy(plan.retry or runtime.settings.retry, default if isinstance(given, FromSettings) else given),
+            writer=runtime.writer,
+            manager=self.manager,
+            now=self._now,
+            random=runtime.random,
+            failures=Failures(runtime.events, self.store.get) if runtime.settings.events.failures else None,
+        )
+
+    def _make_reconciler(self) -> Reconciler:
+        plan, settings, shared = self.plan, self._runtime.settings, self._shared
+        return Reconciler(
+            self,
+            steps=Steps(
+                reconcile=plan.reconcile,
+                on_invalid=plan.on_invalid,
+                delete=plan.delete,
+                timeout=settings.reconcile.timeout if isinstance(plan.timeout, FromSettings) else plan.timeout,
+                manager=self.manager,
+                auto_attach=settings.finalizers.auto_attach,
+                auto_detach=settings.finalizers.auto_detach,
+                has_condition=plan.when is not None,
+            ),
+            store=self.store,
+            view=self.view,
+            sieve=self.sieve,
+            finalizers=shared.finalizers,
+            results=self.results,
+            interrupts=self._coordinator,
+            invoker=self._runtime.invoker,
+            observer=self._observer,
+            meter=self.meter,
+            clock=self._runtime.clock,
+        )
+
+    def _make_delete_lane(self) -> DeleteLane:
+        return DeleteLane(
+            self,
+            resource=self._shared.resource,
+            runtime=self._runtime,
+            coordinator=self._coordinator,
+            reconciler=self._reconciler,
+            results=self.results,
+            asks=self.view.may_leave_unseen,
+        )
+
+    # Changes come in.
+
+    def offer(self, change: Change) -> None:
+        """Judge a change of the store, and act on it: a request, the delete handler, or nothing."""
+        if self._shares is not None and not self.is_ours(change.body):
+            return  # another replica sees it, too
+        if not self.view.shows_all:
+            seen = self.view.of(change)
+            if seen is None:
+                return
+            change = seen
+        if change.type is ChangeType.ADDED and (self._deletions is not None or self._shared.polls):
+            self._welcome(change.uid)
+        verdict = self.sieve.judge(change)
+        self.meter.events[change.type, verdict.by] += 1
+        self._observer.on_event(change.uid, change.type, self.name, verdict.accepted, verdict.by or "every filter")
+        if verdict.by == "default" and change.old is not None:
+            self._observer.on_ignored(change.uid, change.body, change.old)
+        if change.type is ChangeType.DELETED:
+            # Before anybody is told, and whatever the filters say: nothing of ours may outlive the object.
+            self._end(change)
+        if not verdict.accepted:
+            if self._tells_refusals:
+                self._tell_refusal(_WIRE[change.type], verdict.by, change.uid, change.body)
+        elif change.type is not ChangeType.DELETED:
+            self._accept(change)
+        elif self._deletions is not None and not self._is_of_another(change):
+            self._deletions.add(change)
+
+    def _is_of_another(self, change: Change) -> bool:
+        """Whether an object that was seen for its finalizers alone (`on_leave`) is selected by another controller."""
+        raw = change.old or change.body
+        return not (self.view.shows_all or self._selects(raw)) and self.is_selected(raw)
+
+    def is_selected(self, raw: Raw) -> bool:
+        """Return whether the selector of any controller of the resource matches an object."""
+        return any(controller._selects(raw) for controller in self._shared.controllers)
+
+    def _selects(self, raw: Raw) -> bool:
+        return (self._fields is None or self._fields.matches(raw)) and self.view.selects(raw)
+
+    def _welcome(self, uid: str) -> None:
+        """The object is (back) here."""
+        if self._deletions is not None:
+            self._deletions.cancel(uid)
+        for poll in self._shared.polls:
+            poll.note_known(uid)
+
+    def offer_lost(self) -> None:
+        """A complete list has been seen: what was dropped on its way to the queue comes back with it."""
+        for uid in self.sieve.lost():
+            if (raw := self.store.get(uid)) is not None:
+                self.offer(Change(ChangeType.UPDATED, uid, raw, raw))
+
+    def _tell_refusal(self, type_: str, by: str, uid: str, body: Raw) -> None:
+        self.refuse(Refusal(type_, by, self.name, self._shared.resource.now, uid, body))
+
+    def refuse(self, refusal: Refusal) -> None:
+        """Tell that a change was refused."""
+        self._observer.on_refusal(refusal)
+
+    def _accept(self, change: Change) -> None:
+        triggers = _ADDED if change.type is ChangeType.ADDED else _MODIFIED
+        body, old, begins_deletion, now = change.body, change.old, False, self._now()
+        if body["metadata"].get("deletionTimestamp"):
+            triggers |= _FINALIZER
+            # The start of a deletion is not held up by the backoff of what came before it.
+            begins_deletion = old is None or not is_deleting(old)
+        if old is not None:
+            recent = (ended := self.results.last_run.get(change.uid)) is not None and now - ended < _OWN_DOING
+            if recent or self._coordinator.is_running(change.uid):
+                if (paths := self._loops.note(change.uid, body, old)) is not None:
+                    self._warn_of_loop(change, paths)
+                self.meter.self_triggered = self._loops.repeated
+        request = Request(
+            change.uid,
+            now,
+            triggers,
+            generation=body["metadata"].get("generation"),
+            body=body,
+            afresh=begins_deletion,
+            listed=self.store.is_listing,
+        )
+        # Dropped by the conflict strategy, or by a queue that is closed: it has not been seen then.
+        if not self.add(request, now):
+            self.sieve.dropped(change)
+
+    def add(self, request: Request, now: float) -> bool:
+        """Hand a request to the coordinator; whether it was accepted."""
+        added = self._coordinator.add(self.lane, request)
+        due_in = request.due - now if request.due > now else 0.0  # a conflict strategy may have moved it
+        self._observer.on_request(
+            request.key, self.name, request.triggers, added or "discarded", due_in, request.attempt
+        )
+        accepted = added is not None and added is not Added.REFUSED
+        if accepted and self.sieve.behind and request.due <= now:
+            self.sieve.seen(request.key)  # else the end of a list could bring it back while its run begins
+        return accepted
+
+    def _warn_of_loop(self, change: Change, paths: list[str]) -> None:
+        message = (
+            f"{self.name} seems to trigger itself: it runs again and again after its own writes, though the spec "
+            f"has not changed. Fields that keep changing: {', '.join(paths) or 'only the resource version'}"
+        )
+        logger.warning(message, extra=Subject(change.body, self._shared.resource.now, self.name).log_fields())
+        self._observer.on_warning(change.uid, message)
+
+    # Other replicas.
+
+    def is_ours(self, raw: Raw) -> bool:
+        """Whether this replica has the object, if several share them."""
+        return self._shares is None or self._shares.has(self._shared.resource.now.kind_name, raw)
+
+    def let_go(self, uids: Iterable[str] | None = None) -> None:
+        """Forget all that waits for objects that are another replica's by now; among these, or all of them."""
+        for uid in self.store if uids is None else uids:
+            if (raw := self.store.get(uid)) is not None and not self.is_ours(raw):
+                self._forget(uid)
+        if self._deletions is not None:
+            self._deletions.let_go(self.is_ours)
+
+    def take(self, uid: str) -> None:
+        """This object is ours from now on: nothing is known of what another replica did with it."""
+        self._shared.kind.journal.open(uid)
+        if self.schedule(uid, 0.0, Trigger.ADDED):
+            self._welcome(uid)
+
+    # Ends.
+
+    def _end(self, change: Change) -> None:
+        """Clean up after an object that is gone, whatever the filters say about telling the author."""
+        self._forget(change.uid)
+
+    def _forget(self, uid: str) -> None:
+        self.lane.queue.cancel(uid)
+        self.results.forget(uid)
+        self.sieve.forget(uid)
+        self._loops.forget(uid)
+        self.secondaries.forget(uid)
+
+    def owes_delete(self, uid: str) -> bool:
+        """Whether the delete handler is still to be told of this object."""
+        return self._deletions is not None and uid in self._deletions
+
+    def note_told(self, uid: str) -> None:
+        """The delete handler has been told of this object, or is not to be any more."""
+        self._shared.kind.drop_memo(uid)
+
+    def stand_by(self) -> None:
+        """Another process leads, and tells its own delete handlers."""
+        if self._deletions is not None:
+            self._deletions.drop_all()
+
+    # Runs.
+
+    async def _serve(self, request: Request) -> Request | None:
+        if request.triggers == RESYNC_ONLY:
+            request.attempt, request.conflicts = 1, 0  # what was given up is tried afresh
+        if self._shares is not None and (raw := self.store.get(request.key)) is not None and not self.is_ours(raw):
+            return None
+        if self.sieve.behind:
+            self.sieve.seen(request.key)
+        lead = self._runtime.lead
+        turn = lead.turn
+        try:
+            report = await self._reconciler.run(request)
+        except RecursionError:
+            report = undecodable("it is nested too deeply")
+        if lead.is_elected and not lead.is_held_since(turn):
+            raise asyncio.CancelledError  # nothing of it can be written, and what has failed did so for that reason
+        again = await self.results.settle(request, report)
+        now = self._now()
+        self.note_run(request, report, again, now)
+        # It may have gone during the run. Nothing waits for it then, and its end is told by the change that took it.
+        body = self.store.get(request.key)
+        if body is None:
+            self.results.forget(request.key)
+            return None
+        if report.refused_by:
+            self._tell_refusal(_reason_of(request), report.refused_by, request.key, body)
+        if report.outcome is not Outcome.SKIPPED:
+            for poll in self._shared.polls:
+                poll.note_run(request.key)
+        if again is not None:
+            self._observer.on_next(request.key, self.name, again.due - now, again.triggers, again.attempt)
+        return again
+
+    def note_run(self, request: Request, report: Report, again: Request | None, now: float) -> None:
+        """A run is over by now, and this one comes next."""
+        started = request.started
+        gave_up = report.outcome is Outcome.FAILURE and (again is None or not again.in_backoff)
+        self.meter.count_run(report, started - request.due, now - started, gave_up=gave_up)
+        self._observer.on_run(request.key, self.name, request.attempt, request.triggers, report)
+
+    def make_run(self, raw: Raw, request: Request, reason: DeleteReason | None) -> Run:
+        """The run of a handler, with all that it may ask for. Raises `CancelledError` if none may begin any more."""
+        lead = self._runtime.lead
+        if lead.is_elected and not lead.is_held:
+            raise asyncio.CancelledError  # the process was stopped, while this request waited for an answer
+        # A handler is to be told of the version that its body is in.
+        resource, before = self._shared.resource.now, self._shared.resource.before
+        if before is not None and raw.get("apiVersion") == before.api_version:
+            resource = before  # while it moves, the store may still show the old version
+        return Run(
+            raw=raw,
+            resource=resource,
+            controller=self.name,
+            settings=self._runtime.settings,
+            number=next(self._runtime.run_numbers),
+            attempt=request.attempt,
+            trigger=request.triggers,
+            tools=self.tools,
+            reason=reason,
+        )
+
+    def wants(self, raw: Raw) -> bool:
+        """Whether this controller is for an object that may not be in its store."""
+        return (self._fields is None or self._fields.matches(raw)) and self.view.matches(raw)
+
+    def is_wanted(self, raw: Raw) -> bool:
+        """Whether any controller of the resource is for this object."""
+        return any(controller.wants(raw) for controller in self._shared.controllers)
+
+    def attached(self, raw: Raw) -> list[str]:
+        """Return the finalizers that this installation attached to an object, according to its `managedFields`."""
+        shared = self._shared
+        managers = [controller.finalizer_manager for controller in shared.controllers]
+        return attached_by(managers, [one.name for one in shared.finalizers.of(raw)], raw, shared.resource.now)
+
+    async def may_finalize(self, raw: Raw) -> bool:
+        """Return whether the finalizers on an unselected object belong to this installation. Raises `ApiError`."""
+        uid, kept = identity(raw), self._shared.kept
+        if self.is_selected(raw) or kept.get(uid):
+            return True
+        try:
+            # The cache has no managedFields.
+            is_attached = bool(self.attached(await self._runtime.writer.fresh(self._shared.resource.now, raw)))
+        except Gone:
+            return False
+        if uid in self.store and self._runtime.settings.queue.role is not Role.WORK:
+            kept[uid] = is_attached
+        return is_attached
+
+    async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
+        """Call our finalizers on an object, or `only` these, and remove them."""
+        return await self._reconciler.finalize(raw, request, only)
+
+    def schedule(self, uid: str, after: float, trigger: Trigger, *, afresh: bool = False) -> bool:
+        """Queue a run of a cached object, with `afresh` regardless of its backoff. Return whether it was accepted."""
+        raw = self.store.get(uid)
+        if raw is None or not self.view.matches(raw) or not self.is_ours(raw):
+            return False
+        generation, now = metadata(raw).get("generation"), self._now()
+        request = Request(uid, now + after, frozenset({trigger}), generation=generation, body=raw, afresh=afresh)
+        request.listed = trigger is Trigger.ADDED  # all that is known, or was taken over
+        return self.add(request, now)
+
+    def schedule_for_secondary(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
+        """Queue a run because a secondary object changed, and record that object for `explain`."""
+        if self.schedule(uid, 0.0, Trigger.SECONDARY):
+            self._shared.kind.journal.note_source(uid, resource, namespace, name)
+
+    def schedule_named(self, name: str, namespace: str | None, after: float, trigger: Trigger) -> bool:
+        """Ask for a run of the object that has this name now."""
+        return (uid := self.uid_of(name, namespace)) is not None and self.schedule(uid, after, trigger)
+
+    def uid_of(self, name: str, namespace: str | None) -> str | None:
+        """Return the UID of the cached object with this name."""
+        return self.store.names().get((namespace if self._shared.resource.now.namespaced else None, name))
+
+
+def _reason_of(request: Request) -> str:
+    """Why a run was asked for, in one word: that of the event, if there was one."""
+    for trigger in (Trigger.ADDED, Trigger.MODIFIED):
+        if trigger in request.triggers:
+            return str(trigger)
+    return min(map(str, request.triggers))  # any would do, but it has to be the same one each time
+
+
+_WIRE = {ChangeType.ADDED: "ADDED", ChangeType.UPDATED: "MODIFIED", ChangeType.DELETED: "DELETED"}

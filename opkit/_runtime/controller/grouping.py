@@ -1,0 +1,60 @@
+"""
+Naming: who is served together.
+
+Whoever names a resource in the same way, by its kind alone or with a version, shares its rooms, in whatever version it
+is served. Pure functions, and a view of several rooms of one kind as if they were one.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Sequence
+
+from opkit._core.api.body import Raw
+from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._runtime.cache.store import Origin
+from opkit._runtime.observers.observer import Observer
+from opkit._runtime.writer.writer import Watched
+
+Naming = tuple[str, str, str | None]
+"""Group, plural, and the version if it was named."""
+
+
+def naming_of(selector: ResourceSelector, resource: Resource) -> Naming:
+    """How this selector names a resource. The core group has one version, and will never have another."""
+    return (*resource.kind_key, selector.version if resource.group else None)
+
+
+def means(selector: ResourceSelector, naming: Naming, resource: Resource) -> bool:
+    """Whether this selector names what this resource serves in this way."""
+    return naming_of(selector, resource) == naming and dataclasses.replace(selector, version=resource.version).matches(
+        resource
+    )
+
+
+class Together:
+    """Several rooms of one kind, as far as writes are concerned: what is written concerns all of them."""
+
+    def __init__(self, members: Sequence[Watched]) -> None:
+        self._members = members
+
+    @property
+    def observer(self) -> Observer:
+        return self._members[0].observer  # versions of one kind share theirs
+
+    def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
+        return [raw for member in self._members for raw in member.bodies(name, namespace)]
+
+    def begin_write(self, name: str, namespace: str | None) -> None:
+        for member in self._members:
+            member.begin_write(name, namespace)
+
+    def end_write(
+        self, name: str, namespace: str | None, answer: Raw | None, *, origin: Origin | None, created: bool
+    ) -> None:
+        for member in self._members:
+            member.end_write(name, namespace, answer, origin=origin, created=created)
+
+    def meet(self, found: Sequence[Raw], since: float) -> None:
+        for member in self._members:
+            member.meet(found, since)

@@ -1,0 +1,335 @@
+"""
+The reconciler: one run of one object.
+
+Takes a request; reads the newest body from the store; attaches finalizers and calls the reconcile handler, or, for
+an object that is being deleted, runs its finalizers. Gives a report. Never enqueues, never decides on retries.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from contextlib import AbstractAsyncContextManager
+from typing import Any, Protocol
+
+from opkit._core.api.body import Raw, is_deleting, metadata
+from opkit._core.api.conditions import are_changed
+from opkit._core.counters import ControllerMeter
+from opkit._core.reconcile.report import Call, Outcome, Report, Subject, skipped
+from opkit._core.reconcile.results import Result, success
+from opkit._core.reconcile.triggers import DeleteReason
+from opkit._core.slotted import slotted
+from opkit._core.timing.clock import Clock
+from opkit._registry.plan.parts import Finalizer, Handler
+from opkit._runtime.cache.predicates import Sieve
+from opkit._runtime.cache.store import Store
+from opkit._runtime.cache.view import View
+from opkit._runtime.controller.finalizers import Finalizers
+from opkit._runtime.controller.results import UNSENDABLE, Results
+from opkit._runtime.handlers.invoker import Invoker
+from opkit._runtime.handlers.run import Run
+from opkit._runtime.handlers.source import typed_values
+from opkit._runtime.observers.observer import Observer
+from opkit._runtime.writer.writer import Gone
+from opkit._workqueue.requests import Request
+from opkit.errors import ApiError, InvalidObject, describe
+
+
+class Secondaries(Protocol):
+    """Prepare the `secondary` argument of handlers."""
+
+    is_used: bool
+
+    def prepared(self, primary: Raw, *handlers: Handler | None) -> AbstractAsyncContextManager[None]: ...
+
+
+class Controller(Protocol):
+    """The controller whose runs these are."""
+
+    finalizer_manager: str
+
+    @property
+    def secondaries(self) -> Secondaries: ...
+
+    async def may_finalize(self, raw: Raw) -> bool:
+        """Return whether the finalizers on an unselected object belong to this installation. Raises `ApiError`."""
+
+    def make_run(self, raw: Raw, request: Request, reason: DeleteReason | None) -> Run:
+        """The run of a handler, with all that it may ask for. Raises `CancelledError` if none may begin any more."""
+
+    def is_wanted(self, raw: Raw) -> bool:
+        """Whether any controller of the resource is for this object."""
+
+
+class Interrupts(Protocol):
+    """Who may cancel a run from outside: the coordinator."""
+
+    def is_cancelling(self, key: str) -> bool:
+        """Whether the run of this key is being cancelled by the runtime, not by its own doing."""
+
+
+@slotted(frozen=True)
+class Steps:
+    """What a reconciler does with an object, and how long it may take."""
+
+    reconcile: Handler
+    delete: Handler | None
+    timeout: float | None
+    manager: str
+    auto_attach: bool = True
+    auto_detach: bool = True
+    has_condition: bool = False
+    """Whether the object has to meet a condition (`when=`) before it is reconciled."""
+    on_invalid: Handler | None = None
+    """Called for an object that does not fit the types of `reconcile`."""
+
+
+class Reconciler:
+    """Runs the handlers of one controller."""
+
+    def __init__(
+        self,
+        controller: Controller,
+        *,
+        steps: Steps,
+        store: Store,
+        view: View,
+        sieve: Sieve,
+        finalizers: Finalizers,
+        results: Results,
+        interrupts: Interrupts,
+        invoker: Invoker,
+        observer: Observer,
+        meter: ControllerMeter,
+        clock: Clock,
+    ) -> None:
+        self._controller = controller
+        self._steps = steps
+        self._store = store
+        self._view = view
+        self._sieve = sieve
+        self._finalizers = finalizers
+        self._results = results
+        self._interrupts = interrupts
+        self._invoker = invoker
+        self._meter = meter
+        self._clock = clock
+        self._on_call = observer.on_call if observer.wants("on_call") else None
+        self._attaches = steps.auto_attach and bool(finalizers.declared)  # most controllers have none
+
+    async def run(self, request: Request) -> Report:
+        """Bring the object closer to what it should be; never raises but for its own cancellation and bugs."""
+        raw = self._store.get(request.key)
+        if raw is None:
+            return skipped("the object is gone")
+        if (reason := self._store.outdated.get(request.key)) is not None:
+            # The cached state may lack a new spec or the start of a deletion.
+            return undecodable(reason)
+        if not self._view.matches_all and not self._view.matches(raw):
+            return skipped("the selector does not match any more")
+        if raw["metadata"].get("deletionTimestamp"):
+            try:
+                if not self._view.selects(raw) and not await self._controller.may_finalize(raw):
+                    return skipped("its finalizers were not attached by this installation")
+            except ApiError as error:
+                refused = _refused("reading the object", error)
+                refused.finalizing = True
+                return refused
+            return await self.finalize(raw, request)
+        if self._steps.has_condition and not (verdict := self._sieve.admits(raw)).accepted:
+            return Report(Outcome.SKIPPED, why=f"refused by {verdict.by}", refused_by=verdict.by)
+        if self._attaches:
+            attached = await self._attach(raw)
+            if isinstance(attached, Report):
+                return attached
+            raw = attached
+            if is_deleting(raw):
+                return await self.finalize(raw, request)
+        handler = self._steps.reconcile
+        call = self._call_typed if handler.typed else self._call
+        if not self._controller.secondaries.is_used:
+            return await call(handler, raw, request)
+        async with self._controller.secondaries.prepared(raw, handler, self._steps.on_invalid):
+            return await call(handler, raw, request)
+
+    async def _attach(self, raw: Raw) -> Raw | Report:
+        """Put our finalizers on the object; the body to go on with, or why there is nothing to go on with."""
+        try:
+            # Asked again for each newer body: it may have left its selector while the patch was on its way, and nobody
+            # would take the finalizer off again.
+            attached = await self._finalizers.attach(
+                raw,
+                lambda body: self._missing(body) if self._controller.is_wanted(body) else [],
+                self._controller.finalizer_manager,
+            )
+        except Gone:
+            return skipped("the object went away before its finalizer was attached")
+        except ApiError as error:
+            return _refused(f"attaching {', '.join(self._missing(raw))}", error)
+        return attached if self._view.matches(attached) else skipped("the selector does not match any more")
+
+    def _missing(self, raw: Raw) -> list[str]:
+        return self._finalizers.missing(raw, self._sieve.wants)
+
+    async def run_delete(self, request: Request, reason: DeleteReason) -> Report:
+        """Tell the delete handler about the end of an object."""
+        assert self._steps.delete is not None and request.body is not None
+        async with self._controller.secondaries.prepared(request.body, self._steps.delete):
+            return await self._call(self._steps.delete, request.body, request, reason)
+
+    # Finalizers.
+
+    async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
+        """Call our finalizers, or `only` these, in order. Remove each one as soon as it has finished."""
+        report = skipped("being deleted, and has none of our finalizers")
+        for finalizer in self._finalizers.of(raw):
+            if only is not None and finalizer.name not in only:
+                continue
+            report = await self._finalize_one(finalizer, raw, request)
+            report.finalizing = True
+            if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED) or report.requeue_after is not None:
+                return report
+            if not self._steps.auto_detach:
+                continue
+            try:
+                left = await self._finalizers.detach(raw, finalizer.name, self._steps.manager)
+            except ApiError as error:
+                refused = _refused(f"removing the finalizer {finalizer.name}", error)
+                refused.finalizing = True
+                return refused
+            if left is None:
+                break
+            raw = left  # a change of the spec during the deletion is seen by the next finalizer
+        return report
+
+    async def _finalize_one(self, finalizer: Finalizer, raw: Raw, request: Request) -> Report:
+        if self._finalizers.has_succeeded(raw, finalizer.name):
+            return skipped(f"{finalizer.name} has succeeded already")
+        async with self._controller.secondaries.prepared(raw, finalizer.handler):
+            run = self._controller.make_run(raw, request, None)
+            report = await self._call(finalizer.handler, raw, request, run=run)
+        if report.outcome is Outcome.SUCCESS and report.requeue_after is None and run.requeue_after is not None:
+            report.result = success(run.requeue_after)
+        try:
+            await self._results.deliver(report)
+        except (ApiError, *UNSENDABLE) as error:
+            # The object is about to go: its status matters less than its end.
+            self._results.warn(report, "The patch of %s failed: %s", finalizer.handler.name, error)
+        return report
+
+    # Calling.
+
+    async def _call_typed(self, handler: Handler, raw: Raw, request: Request) -> Report:
+        """Call the reconcile handler with types of the author's, or whoever is for objects that don't fit them."""
+        run = self._controller.make_run(raw, request, None)
+        try:
+            run.typed = typed_values(handler, run)
+        except InvalidObject as error:
+            if self._steps.on_invalid is not None:
+                run.errors = error.errors
+                return await self._call(self._steps.on_invalid, raw, request, run=run)
+            report = _failed(error, str(error))
+            report.is_invalid, report.handler, report.subject = True, handler.name, _subject(run)
+            return report
+        return await self._call(handler, raw, request, run=run)
+
+    async def _call(
+        self, handler: Handler, raw: Raw, request: Request, reason: DeleteReason | None = None, run: Run | None = None
+    ) -> Report:
+        run = run or self._controller.make_run(raw, request, reason)
+        timeout, started = self._steps.timeout, self._clock.now()
+        call: Call | None = None
+        if self._on_call is not None:
+            call = _call_of(handler, run, request.key, started)
+            self._on_call(call)
+        try:
+            try:
+                returned = await self._invoker.call(handler, run, timeout)
+            finally:
+                # A cancellation that the handler has not met any more is to strike here, and not what comes after it.
+                if (task := asyncio.current_task()) is not None and task.cancelling():
+                    await asyncio.sleep(0)
+                elif "patch" in run.__dict__:  # an invalid model must not replace a cancellation
+                    run.patch._follow_models()
+            report = Report(Outcome.SUCCESS) if returned is None else _report_of(returned, handler)
+        except asyncio.CancelledError as error:
+            if self._interrupts.is_cancelling(request.key):
+                calls = self._meter.calls[handler.name, Outcome.CANCELLED]
+                calls[0] += 1
+                calls[1] += self._clock.now() - started
+                if call is not None:
+                    call.outcome, call.duration = Outcome.CANCELLED, self._clock.now() - started
+                raise
+            _withdraw_cancellation()
+            report = _failed(error, "the handler was cancelled, but not by opkit")
+        except TimeoutError as error:
+            expired = timeout is not None and self._clock.now() - started >= timeout
+            # Without a text it is asyncio's: the author's own would be no reason to speak of our limit.
+            ours = expired and not str(error)
+            report = _failed(error, f"took longer than {timeout} s" if ours else describe(error))
+            report.timed_out = expired
+        except BaseException as error:
+            # A handler must not end the operator, whatever it raises: SystemExit is a failure of this run.
+            report = _failed(error, describe(error))
+        report.handler, report.duration = handler.name, self._clock.now() - started
+        made = run.__dict__  # with only what the handler asked for
+        report.subject = _subject(run)
+        calls = self._meter.calls[handler.name, report.outcome]
+        calls[0] += 1
+        calls[1] += report.duration
+        report.patch = made.get("patch") or None
+        if "conditions" in made and are_changed(run.conditions):
+            report.conditions = run.conditions
+        if call is not None:
+            call.duration = report.duration
+            call.outcome, call.result, call.error = report.outcome, report.result, report.error
+            report.call = call
+        return report
+
+
+def _subject(run: Run) -> Subject:
+    return Subject(run.raw, run.resource, run.controller, run.number, run.attempt)
+
+
+def _call_of(handler: Handler, run: Run, uid: str, started: float) -> Call:
+    return Call(
+        handler=handler.name,
+        name=metadata(run.raw).get("name"),
+        namespace=run.namespace,
+        uid=uid,
+        attempt=run.attempt,
+        trigger=run.trigger,
+        at=started,
+        controller=run.controller,
+    )
+
+
+def _report_of(returned: Any, handler: Handler) -> Report:
+    if not isinstance(returned, Result):
+        error = TypeError(
+            f"{handler.name} returned {type(returned).__name__}; return None, opkit.success(...) or opkit.failure(...)"
+        )
+        return _failed(error, str(error))
+    if returned.ok:
+        return Report(Outcome.SUCCESS, result=returned)
+    return Report(Outcome.FAILURE, why=returned.message, result=returned, error=returned.error)
+
+
+def _failed(error: BaseException, why: str) -> Report:
+    return Report(Outcome.FAILURE, why=why, error=error)
+
+
+def undecodable(reason: str) -> Report:
+    """Return the report of a run whose object can't be used."""
+    return _refused("reading the object", ApiError(f"{reason}; edit the object", status=422, reason="Undecodable"))
+
+
+def _refused(what: str, error: ApiError) -> Report:
+    return Report(Outcome.FAILURE, why=f"{what}: {error}", error=error, by_runtime=True, handler=what)
+
+
+def _withdraw_cancellation() -> None:
+    """The handler cancelled its own task: that must not end the run of the rooms around it."""
+    task = asyncio.current_task()
+    while task is not None and task.cancelling():
+        task.uncancel()

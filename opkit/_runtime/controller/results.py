@@ -1,0 +1,230 @@
+"""
+Results: what becomes of a finished run.
+
+Takes a report; sends the handler's patch, also after a failed run, tells of the outcome in the log, and gives the
+request that the policy has for the object next. Never runs the author's code, never touches a queue.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections.abc import Callable
+from typing import Any
+
+from opkit._core.api.body import identity
+from opkit._core.api.conditions import Conditions
+from opkit._core.api.resource import Resource, ServedAs
+from opkit._core.reconcile.report import Outcome, Report, Subject
+from opkit._runtime.controller.failure_events import Failures
+from opkit._runtime.controller.retry_policy import Policy, is_throttled, logger
+from opkit._runtime.writer.delivery import Delivery
+from opkit._runtime.writer.writer import Gone, Writer
+from opkit._workqueue.requests import Request
+from opkit.errors import ApiError, NotFound, describe, is_not_leading, is_permanent, is_temporary, shortened
+
+# Not JSON, or no mapping where one belongs: what the author put into a patch.
+UNSENDABLE = (TypeError, ValueError, RecursionError)
+
+
+class Results:
+    """The results of one controller's runs."""
+
+    def __init__(
+        self,
+        *,
+        controller: str,
+        resource: ServedAs,
+        policy: Policy,
+        writer: Writer,
+        manager: str,
+        now: Callable[[], float],
+        random: random.Random,
+        failures: Failures | None = None,
+    ) -> None:
+        """`failures` tells people that an object fails; without it, only the log does."""
+        self.policy = policy
+        self._controller = controller
+        self._resource = resource
+        self._writer = writer
+        self._manager = manager
+        self._now = now
+        self._random = random
+        self._failures = failures
+        self.last_run: dict[str, float] = {}
+        """When the last run of each object (UID) ended."""
+        self.failing: dict[str, str] = {}
+        """Objects (UID) whose last run failed, with the message."""
+        self.invalid: set[str] = set()
+        """Those (UID) of them that do not fit the types of the handler."""
+        self._has_told_loss = False
+
+    async def settle(self, request: Request, report: Report) -> Request | None:
+        """Send what the run wants to be written; give the request that comes next, if any."""
+        if (report.patch is not None or report.conditions is not None) and report.outcome is not Outcome.CANCELLED:
+            await self._write(report)
+        if report.outcome is Outcome.SUCCESS:
+            if self.failing:
+                self._recovered(request.key)
+        elif report.outcome is Outcome.FAILURE:
+            self.failing[request.key] = report.why = shortened(report.why)
+            (self.invalid.add if report.is_invalid else self.invalid.discard)(request.key)
+        self._log(request, report)
+        now = self._now()
+        if report.outcome is not Outcome.SKIPPED:
+            self.last_run[request.key] = now
+        again = self.policy.after(request, report, now, self._random)
+        if report.outcome is Outcome.FAILURE and self._failures is not None:
+            was_race = again is not None and again.conflicts > 0
+            if not (was_race or is_throttled(report)):
+                self._failures.tell(request.key, report)
+        return again
+
+    def _recovered(self, uid: str) -> None:
+        self.invalid.discard(uid)
+        if self.failing.pop(uid, None) is not None and self._failures is not None:
+            self._failures.forget(uid)
+
+    # Writing.
+
+    async def _write(self, report: Report) -> None:
+        """Send the run's patch. If that fails, the run has failed, unless it had failed already."""
+        try:
+            await self.deliver(report)
+        except ApiError as error:
+            if isinstance(error, NotFound) and error.is_about_an_object:
+                return  # the object is gone, and its deletion is on its way to us
+            if is_not_leading(error):
+                raise asyncio.CancelledError from error  # nothing of this run counts: whoever leads does it again
+            if report.outcome is Outcome.FAILURE:
+                self.warn(report, "The patch of the failed run failed, too: %s", error)
+                return
+            report.by_runtime = True
+            report.fail(f"the patch failed: {error}", error)
+        except UNSENDABLE as error:
+            if report.outcome is not Outcome.FAILURE:
+                report.fail(f"the patch can't be sent: {describe(error)}", error)
+
+    async def deliver(self, report: Report) -> None:
+        """
+        Send a run's patch: the status to its subresource where there is one, the rest to the object.
+
+        Each part is a request of its own, and the refusal of one does not hold up the other. Raises `ApiError`, and
+        `ValueError` if the handler has set conditions in two ways.
+        """
+        patch, conditions, subject = report.patch or {}, report.conditions, report.subject
+        report.patch = report.conditions = None
+        if subject is None or not (patch or conditions is not None):
+            return
+        if conditions is not None:
+            _check_status(patch)
+        lost = await self._send(subject, patch, conditions)
+        if lost and not self._has_told_loss:
+            self._has_told_loss = True
+            logger.warning(
+                "The server drops %s of what is written to %s: the kind has no such field.",
+                " and ".join(lost),
+                self._resource.now.kind_name,
+                extra=subject.log_fields(),
+            )
+
+    async def _send(self, subject: Subject, patch: dict[str, Any], conditions: Conditions | None) -> list[str]:
+        """Send a patch to the version of the kind that it was made for; the fields that are not kept."""
+        served = self._resource.now
+        if subject.resource.namespaced != served.namespaced:
+            # A scope can't be changed in place: the definition was made anew, and its old objects went with it.
+            raise Gone.was(subject.body)
+        if subject.resource == served:
+            return await self._delivery(served, subject).send(patch, conditions)
+        try:
+            # The run's own version fits its patch. Once that is withdrawn, the one that is served now has to do.
+            return await self._delivery(subject.resource, subject).send(patch, conditions)
+        except NotFound as error:
+            if error.is_about_an_object:
+                raise
+            return await self._delivery(self._resource.now, subject).send(patch, conditions)
+
+    def _delivery(self, resource: Resource, subject: Subject) -> Delivery:
+        meta = subject.body["metadata"]
+        return Delivery(
+            self._writer,
+            resource,
+            meta["name"],
+            meta.get("namespace"),
+            origin=(self._controller, identity(subject.body)),
+            manager=self._manager,
+            only=subject.body,
+        )
+
+    async def send_last_patch(self, report: Report, *, lives: bool) -> None:
+        """Send the patch of a delete handler, if the object lives on and has only left the selector."""
+        if report.patch is None and report.conditions is None:
+            return
+        if lives:
+            await self._write(report)
+        else:
+            self.warn(
+                report,
+                "The patch of %s is not sent, because the object is gone. To write to an object before "
+                "it is gone, use a finalizer.",
+                report.handler,
+            )
+
+    def delay(self, failures: int) -> float:
+        """The retry policy's delay after so many failures."""
+        return self.policy.retry.delay(failures, self._random.random())
+
+    def forget(self, uid: str) -> None:
+        """The object is gone."""
+        self.last_run.pop(uid, None)
+        self._recovered(uid)
+
+    # Telling.
+
+    def warn(self, report: Report, message: str, *details: Any) -> None:
+        """Log something about the object of a run."""
+        logger.warning(message, *details, extra=report.log_fields())
+
+    def _log(self, request: Request, report: Report) -> None:
+        if report.outcome is Outcome.SUCCESS:
+            if report.finalizing and report.requeue_after is not None:
+                logger.info(
+                    "%s is not finished, and is called again in %g s.",
+                    report.handler,
+                    report.requeue_after,
+                    extra=report.log_fields(),
+                )
+            elif logger.isEnabledFor(logging.INFO):
+                triggers = ", ".join(sorted(request.triggers))
+                logger.info(
+                    "%s succeeded in %.3f s (%s).", report.handler, report.duration, triggers, extra=report.log_fields()
+                )
+        elif report.outcome is Outcome.FAILURE:
+            # What the author raised on purpose, and what the server said, needs no traceback.
+            expected = (
+                report.by_runtime
+                or report.error is None
+                or is_temporary(report.error)
+                or isinstance(report.error, ApiError)
+                or is_permanent(report.error)
+                or (report.is_invalid and report.error.__cause__ is None)
+            )
+            logger.log(
+                logging.WARNING if expected else logging.ERROR,
+                "%s failed (attempt %d): %s",
+                report.handler,
+                request.attempt,
+                report.why,
+                exc_info=None if expected else report.error,
+                extra=report.log_fields(),
+            )
+
+
+def _check_status(patch: dict[str, Any]) -> None:
+    """Raise `ValueError` if a patch leaves no room for the conditions that the same handler has set."""
+    status = patch.get("status", {})
+    if not isinstance(status, dict):
+        raise ValueError("the handler has set both `patch.status` as a whole and `conditions`; set its fields instead")
+    if "conditions" in status:
+        raise ValueError('the handler has set both `patch.status["conditions"]` and `conditions`; use one of them')

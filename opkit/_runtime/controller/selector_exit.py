@@ -1,0 +1,145 @@
+"""
+Leaving: objects that no controller's selector matches any more, and our finalizers on them.
+
+Such an object must not become undeletable (semantics: 8.11). Takes the UIDs and last bodies of objects that seem to
+have left; asks the server what has become of them, and takes our finalizers off, after calling them if the settings say
+so. Also finds, once at the start, those that left while nobody was watching.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection
+from typing import Protocol
+
+from opkit._core.api.body import Raw, identity, is_deleting, reference
+from opkit._core.api.resource import ServedAs
+from opkit._core.config.choices import OnLeave
+from opkit._core.reconcile.report import Outcome, Report
+from opkit._core.reconcile.triggers import Trigger
+from opkit._runtime.controller.finalizers import Finalizers
+from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.writer.writer import Gone
+from opkit._workqueue.coordinator import Coordinator, Lane
+from opkit._workqueue.queue import InMemoryQueue
+from opkit._workqueue.requests import Request
+from opkit.errors import ApiError
+
+logger = logging.getLogger("opkit.finalizers")
+
+_FINALIZER = frozenset({Trigger.FINALIZER})
+
+# A look at everything is a request in the same lane, to have its turn there. With a space in it, its key is no UID.
+_SWEEP = "sweep "
+
+
+class Controller(Protocol):
+    """Any controller of the resource."""
+
+    def is_wanted(self, raw: Raw) -> bool:
+        """Whether any controller of the resource is for this object."""
+
+    def is_ours(self, raw: Raw) -> bool:
+        """Whether this replica has the object, if several share them."""
+
+    def attached(self, raw: Raw) -> list[str]:
+        """Return the finalizers that this installation attached to an object."""
+
+    async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
+        """Call our finalizers on an object, or `only` these, and remove them."""
+
+
+class Leaving:
+    """The finalizers of one resource on objects that have left."""
+
+    def __init__(
+        self,
+        controller: Controller,
+        *,
+        resource: ServedAs,
+        runtime: Runtime,
+        finalizers: Finalizers,
+        coordinator: Coordinator,
+    ) -> None:
+        self._controller = controller
+        self._resource = resource
+        self._runtime = runtime
+        self._finalizers = finalizers
+        self._policy = runtime.settings.finalizers.on_leave
+        self._coordinator = coordinator
+        # Urgent, since it is about the same objects as delete handlers: nobody waits for what is theirs.
+        self._lane = Lane(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
+        coordinator.join(self._lane)
+        self._terminating: set[str] = set()
+        """The queued objects (UID) whose deletion began while they were selected."""
+
+    def note(self, body: Raw, *, was_selected: bool = True, was_deleting: bool = False) -> None:
+        """Check an unselected object. Unless it `was_selected` here, it may belong to another installation."""
+        if self._finalizers.of(body) and self._policy is not OnLeave.KEEP and self._controller.is_ours(body):
+            if was_deleting:
+                self._terminating.add(identity(body))
+            self._add(identity(body), body, was_selected)
+
+    def sweep(self, namespace: str | None) -> None:
+        """Look once for objects that left while nobody was watching, in this namespace or everywhere."""
+        if self._finalizers.declared and self._policy is not OnLeave.KEEP:
+            self._add(f"{_SWEEP}{namespace or ''}", {}, False)
+
+    def _add(self, key: str, body: Raw, was_selected: bool) -> None:
+        # `listed` survives a merge only if both requests have it.
+        request = Request(key, self._runtime.clock.now(), _FINALIZER, body=body, listed=not was_selected)
+        self._coordinator.add(self._lane, request)
+
+    async def _serve(self, request: Request) -> Request | None:
+        try:
+            if request.key.startswith(_SWEEP):
+                await self._look_around(request.key.removeprefix(_SWEEP) or None)
+                return None
+            if (again := await self._let_go(request)) is None:
+                self._terminating.discard(request.key)
+            return again
+        except ApiError as error:
+            logger.warning("Finalizers of unselected %s can't be removed yet: %s", self._resource.now, error)
+            return self._again(request, request.attempt + 1)
+
+    def _again(self, request: Request, attempt: int, delay: float | None = None) -> Request:
+        if delay is None:
+            delay = self._runtime.settings.retry.delay(request.attempt, self._runtime.random.random())
+        due = self._runtime.clock.now() + delay
+        return Request(request.key, due, _FINALIZER, attempt=attempt, body=request.body, listed=request.listed)
+
+    async def _let_go(self, request: Request) -> Request | None:
+        """Remove our finalizers from an object that is still unselected. Return the next request, if there is one."""
+        assert request.body is not None
+        try:
+            raw = await self._runtime.writer.fresh(self._resource.now, request.body)
+        except Gone:
+            return None
+        # It has come back meanwhile, or another controller, or another replica, is for it.
+        if self._controller.is_wanted(raw) or not self._controller.is_ours(raw):
+            return None
+        only = self._controller.attached(raw) if request.listed else None
+        if only is not None and not only:
+            return None
+        is_pending = request.key in self._terminating
+        if is_pending and self._runtime.exchange is not None:
+            logger.warning(
+                "%s left its selector during its deletion, so no worker can finish its finalizers. Make it match the "
+                "selector again, or skip the cleanup and remove them with kubectl edit.",
+                reference(raw),
+            )
+            return None
+        if is_pending or self._policy is OnLeave.FINALIZE:
+            report = await self._controller.finalize(raw, request, only)
+            if report.outcome not in (Outcome.SUCCESS, Outcome.SKIPPED):
+                return self._again(request, request.attempt + 1, report.requeue_after)
+            return None if report.requeue_after is None else self._again(request, 1, report.requeue_after)
+        level = logging.WARNING if is_deleting(raw) else logging.INFO
+        logger.log(level, "%s is no longer selected: its finalizers are removed without calling them.", reference(raw))
+        await self._finalizers.strip(raw, self._runtime.settings.name, only)
+        return None
+
+    async def _look_around(self, namespace: str | None) -> None:
+        for raw in await self._runtime.cluster.list(self._resource.now, namespace):
+            if not self._controller.is_wanted(raw) and self._controller.is_ours(raw) and self._controller.attached(raw):
+                self._add(identity(raw), raw, False)

@@ -1,0 +1,474 @@
+"""
+The `cluster` argument of handlers: the API as the runtime sees it.
+
+`Cluster` is awaited in async handlers; `BlockingCluster` is the same for handlers in threads. Both resolve
+names of resources, fill in the handled object's namespace, read from the server itself and write through the `Writer`.
+They never cache an object.
+"""
+
+from __future__ import annotations
+
+import builtins
+import contextlib
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
+from typing import Any, TypeVar, get_args, overload
+
+from opkit._client.transport.retries import own_conflict
+from opkit._core.api.body import Body, Raw, finalizers, identity, metadata
+from opkit._core.api.protocol import Cluster as Server
+from opkit._core.api.protocol import PatchType, Propagation
+from opkit._core.api.resource import Resource, ResourceSelector, path_segment
+from opkit._core.crd.objects import Answer, Object, as_json, body_of, words_of
+from opkit._core.slotted import slotted
+from opkit._runtime.cache.progress import version_number
+from opkit._runtime.cache.store import Origin
+from opkit._runtime.handlers.calls import Calls
+from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_eviction, manifest_of
+from opkit._runtime.writer import finalizer_list
+from opkit._runtime.writer.delivery import Delivery
+from opkit._runtime.writer.ownership import Claim, controller_of
+from opkit._runtime.writer.writer import Gone, Writer
+from opkit.errors import ApiError, NotFound
+
+ResourceName = str | Sequence[str] | Resource
+"""How handlers name a resource: `"deployments"`, `("apps", "v1", "deployments")`, as in the decorators."""
+AnyResource = ResourceName | type[Object]
+"""The same, or a typed class."""
+AnyBody = Mapping[str, Any] | Object
+"""An object that plays a part: its body, or a typed one."""
+
+T = TypeVar("T")
+Typed = TypeVar("Typed", bound=Object)
+
+
+@slotted(frozen=True, eq=False)
+class Handled:
+    """The object that a handler is called for."""
+
+    resource: Resource
+    raw: Raw
+    is_wanted: Callable[[Raw], bool]
+    """Whether a controller of the resource is for an object."""
+    finalizer_manager: str
+
+    def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
+        """Its body, if it is the one of this name: then that very object is meant, and no later one of its name."""
+        meta = metadata(self.raw)
+        is_meant = resource.kind_key == self.resource.kind_key and (name, namespace) == (
+            meta.get("name"),
+            meta.get("namespace"),
+        )
+        return self.raw if is_meant else None
+
+
+class Cluster:
+    """
+    The Kubernetes API, for async handlers.
+
+    Bodies are plain dicts. The namespace defaults to that of the handled object, for namespaced resources; `list`
+    without one covers all namespaces. If the handled object has been replaced by another one with the same name, writes
+    to that name are refused (`NotFound`). Every method raises `opkit.ApiError` or a subclass.
+    """
+
+    def __init__(
+        self,
+        server: Server,
+        writer: Writer,
+        *,
+        manager: str,
+        namespace: str | None = None,
+        origin: Origin | None = None,
+        handled: Handled | None = None,
+        calls: Calls | None = None,
+    ) -> None:
+        self._server = server
+        self._writer = writer
+        self._manager = manager
+        self._namespace = namespace
+        self._origin = origin
+        self._handled = handled
+        self._calls = calls if calls is not None else Calls()  # one that is empty counts as false
+        self._seen: dict[tuple[str, str | None, str], int] = {}
+        """The resource versions of the watched objects that this run has read, by kind, namespace and name."""
+
+    @overload
+    def get(self, resource: type[Typed], name: str, namespace: str | None = None) -> Coroutine[Any, Any, Typed]: ...
+
+    @overload
+    def get(self, resource: ResourceName, name: str, namespace: str | None = None) -> Coroutine[Any, Any, Body]: ...
+
+    def get(self, resource: AnyResource, name: str, namespace: str | None = None) -> Coroutine[Any, Any, Any]:
+        """Get the current object from the server, as an object of the class if one is given. Raises `NotFound`."""
+        # Noted as soon as it is called, and not when it is awaited: so a forgotten `await` is found.
+        return self._calls.note("get", self._get(resource, name, namespace))
+
+    async def _get(self, resource: AnyResource, name: str, namespace: str | None) -> Any:
+        path_segment(name, "name")
+
+        def read(target: Resource) -> Awaitable[Sequence[Raw]]:
+            async def get() -> Sequence[Raw]:
+                return [await self._server.get(target, name, self._within(target, namespace))]
+
+            return self._read(target, get)
+
+        (found,) = await self._ask(resource, read)
+        return _given(resource, found)
+
+    @overload
+    def list(
+        self,
+        resource: type[Typed],
+        namespace: str | None = None,
+        label_selector: str | None = None,
+        field_selector: str | None = None,
+    ) -> Coroutine[Any, Any, builtins.list[Typed]]: ...
+
+    @overload
+    def list(
+        self,
+        resource: ResourceName,
+        namespace: str | None = None,
+        label_selector: str | None = None,
+        field_selector: str | None = None,
+    ) -> Coroutine[Any, Any, builtins.list[Body]]: ...
+
+    def list(
+        self,
+        resource: AnyResource,
+        namespace: str | None = None,
+        label_selector: str | None = None,
+        field_selector: str | None = None,
+    ) -> Coroutine[Any, Any, builtins.list[Any]]:
+        """List the objects that match the selectors, in one namespace or in all."""
+        return self._calls.note("list", self._list(resource, namespace, label_selector, field_selector))
+
+    async def _list(
+        self, resource: AnyResource, namespace: str | None, labels: str | None, fields: str | None
+    ) -> builtins.list[Any]:
+        def read(target: Resource) -> Awaitable[Sequence[Raw]]:
+            return self._read(target, lambda: self._server.list(target, namespace, labels, fields))
+
+        found = await self._ask(resource, read)
+        return [_given(resource, raw) for raw in found]
+
+    async def _read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
+        found = await self._writer.read(resource, request)
+        for raw in found if self._writer.watches(resource) else ():
+            meta = metadata(raw)
+            self._seen[resource.kind_name, meta.get("namespace"), meta.get("name", "")] = version_number(raw) or 0
+        return found
+
+    def create(self, body: Mapping[str, Any], owner: AnyBody | None = None) -> Coroutine[Any, Any, Body]:
+        """
+        Create an object. Raises `AlreadyExists`.
+
+        `owner` becomes its controller, so it is deleted with the owner. If the existing object has another controller,
+        the error is also an `AlreadyOwned`.
+
+        An Eviction evicts the Pod of its name and returns a Status. It raises `NotFound` if there is no such Pod, and
+        an `ApiError` with status 429 if a PodDisruptionBudget forbids it.
+        """
+        return self._calls.note("create", self._create(body, owner))
+
+    async def _create(self, body: Mapping[str, Any], owner: AnyBody | None) -> Body:
+        prepared = manifest_of(body, "create")
+        if is_eviction(prepared):
+            if owner is not None:
+                raise ValueError("an Eviction is not stored, so it can't have an owner; remove owner=")
+            return await self._evict(prepared)
+        target = await self._complete(prepared, owner)
+        namespace = metadata(prepared).get("namespace")
+        with _known_path():
+            return Body.of(
+                await self._writer.create(
+                    target, prepared, namespace, origin=self._origin, manager=self._manager, has_owner=owner is not None
+                )
+            )
+
+    async def _evict(self, eviction: Raw) -> Body:
+        meta = eviction["metadata"]
+
+        def send(pods: Resource) -> Awaitable[Raw]:
+            namespace = meta["namespace"] = self._within(pods, meta.get("namespace"))
+            # As in `delete`, the name of the handled Pod does not mean a recreated one.
+            if (handled := self._meant(pods, meta["name"], namespace)) is not None:
+                options = eviction.get("deleteOptions") or {}
+                preconditions = {"uid": identity(handled), **(options.get("preconditions") or {})}
+                eviction["deleteOptions"] = {**options, "preconditions": preconditions}
+            return self._writer.evict(pods, meta["name"], namespace, eviction)
+
+        return Body.of(await self._ask(("v1", "pods"), send))
+
+    def apply(
+        self,
+        body: Mapping[str, Any],
+        owner: AnyBody | None = None,
+        force: bool = False,
+        manager: str | None = None,
+    ) -> Coroutine[Any, Any, Body]:
+        """
+        Server-side apply: create the object, or change only the fields in `body`.
+
+        `manager` is the field manager, by default `<operator>/<controller>`. Fields that the same manager applied
+        earlier and that are missing now are removed. Raises `Conflict` if another manager owns a field that this would
+        change; `force` takes over its ownership. With `owner`, raises `AlreadyOwned` if another object controls it,
+        even with `force`. A Secret's `stringData` is sent as `data`, so that dropped keys are removed.
+        """
+        return self._calls.note("apply", self._apply(body, owner, force, manager))
+
+    async def _apply(self, body: Mapping[str, Any], owner: AnyBody | None, force: bool, manager: str | None) -> Body:
+        prepared = manifest_of(body, "apply")
+        target = await self._complete(prepared, owner)
+        meta = metadata(prepared)
+        if (handled := self._meant(target, meta["name"], meta.get("namespace"))) is not None:
+            # With a UID in it, the server refuses the apply where a namesake has taken the name.
+            meta.setdefault("uid", identity(handled))
+        # The answer goes into the stores of what is watched. Else nobody has it but us: the call that most runs make is
+        # to cost no copy.
+        own = Body.of if self._writer.watches(target) else Body.taking
+        if target.kind_key == ("", "secrets"):
+            encode_string_data(prepared)
+        claim = self._claim(controller_of(prepared) if owner is not None else None, manager)
+        with _known_path(), _no_own_conflict(prepared):
+            return own(
+                await self._writer.apply(
+                    target,
+                    meta["name"],
+                    meta.get("namespace"),
+                    prepared,
+                    manager=manager or self._manager,
+                    force=force,
+                    origin=self._origin,
+                    claim=claim,
+                )
+            )
+
+    def _claim(self, owner: Raw | None, manager: str | None) -> Claim:
+        handled = self._handled
+        uid = identity(handled.raw) if handled is not None else None
+
+        async def check_owner() -> None:
+            if handled is not None and owner is not None and owner["uid"] == uid:
+                await self._writer.fresh(handled.resource, handled.raw)
+
+        return Claim(owner, uid if not manager else None, check_owner)
+
+    def patch(
+        self,
+        resource: AnyResource,
+        name: str,
+        namespace: str | None,
+        patch: Mapping[str, Any] | Sequence[Mapping[str, Any]],
+        type: PatchType = "merge",
+    ) -> Coroutine[Any, Any, Body]:
+        """Patch an object. A merge patch is not sent if it would change nothing in the body that opkit knows."""
+        return self._calls.note("patch", self._patch(resource, name, namespace, patch, type, None))
+
+    def patch_status(
+        self,
+        resource: AnyResource,
+        name: str,
+        namespace: str | None,
+        patch: Mapping[str, Any] | Sequence[Mapping[str, Any]],
+        type: PatchType = "merge",
+    ) -> Coroutine[Any, Any, Body]:
+        """
+        Patch the status of an object. `patch` is `{"status": {...}}`, or only the inner part.
+
+        Uses the status subresource if there is one, and the object itself otherwise.
+        """
+        is_model = not isinstance(patch, Mapping | Sequence | Object)
+        patch = as_json(patch, nulls=True)
+        # A status model may have a field named `status`. It is the outer form only if that field holds an object.
+        if isinstance(patch, dict) and ("status" not in patch or (is_model and not isinstance(patch["status"], dict))):
+            patch = {"status": patch}
+        return self._calls.note("patch_status", self._patch(resource, name, namespace, patch, type, "status"))
+
+    def replace(self, body: Mapping[str, Any]) -> Coroutine[Any, Any, Body]:
+        """Replace the object on the server with this body. Raises `Conflict` if it has changed since it was read."""
+        return self._calls.note("replace", self._replace(body))
+
+    async def _replace(self, body: Mapping[str, Any]) -> Body:
+        prepared = manifest_of(body, "replace")
+        target = await self._complete(prepared, None)
+        meta = metadata(prepared)
+        with _known_path(), _no_own_conflict(prepared):
+            answer = await self._writer.replace(
+                target, meta["name"], meta.get("namespace"), prepared, origin=self._origin, manager=self._manager
+            )
+        return Body.of(answer)
+
+    def delete(
+        self,
+        resource: AnyResource,
+        name: str,
+        namespace: str | None = None,
+        uid: str | None = None,
+        propagation: Propagation = "background",
+    ) -> Coroutine[Any, Any, None]:
+        """
+        Delete an object. Raises `NotFound`, or `Conflict` if it does not have the given `uid`.
+
+        `propagation` decides what happens to the objects that it owns: they are deleted after it (`"background"`),
+        deleted before it (`"foreground"`), or kept (`"orphan"`).
+        """
+        return self._calls.note("delete", self._delete(resource, name, namespace, uid, propagation))
+
+    async def _delete(
+        self, resource: AnyResource, name: str, namespace: str | None, uid: str | None, propagation: Propagation
+    ) -> None:
+        path_segment(name, "name")
+        if propagation not in get_args(Propagation):
+            raise ValueError(f"propagation must be one of {', '.join(get_args(Propagation))}, not {propagation!r}")
+
+        def send(target: Resource) -> Awaitable[Raw]:
+            within = self._within(target, namespace)
+            # By its name, the handled object means that very one, and not whoever has its name by now.
+            meant = self._meant(target, name, within) if uid is None else None
+            wanted = metadata(meant).get("uid") if meant else uid
+            return self._writer.delete(target, name, within, uid=wanted, propagation=propagation, origin=self._origin)
+
+        await self._ask(resource, send)
+
+    def attach_finalizer(self, name: str) -> Coroutine[Any, Any, None]:
+        """Attach a finalizer to the handled object, for operators that set `finalizers.auto_attach` to false."""
+        return self._calls.note("attach_finalizer", self._attach_finalizer(name))
+
+    async def _attach_finalizer(self, name: str) -> None:
+        handled = self._one_handled()
+        found = await self._writer.fresh(handled.resource, handled.raw)
+
+        def missing(body: Raw) -> list[str]:
+            # On what has left its selector it would stay for ever: nobody would take it off again.
+            return [name] if name not in finalizers(body) and handled.is_wanted(body) else []
+
+        await finalizer_list.append(self._writer, handled.resource, found, missing, handled.finalizer_manager)
+
+    def detach_finalizer(self, name: str) -> Coroutine[Any, Any, None]:
+        """Remove a finalizer from the handled object, for operators that set `finalizers.auto_detach` to false."""
+        return self._calls.note("detach_finalizer", self._detach_finalizer(name))
+
+    async def _detach_finalizer(self, name: str) -> None:
+        handled = self._one_handled()
+        try:
+            found = await self._writer.fresh(handled.resource, handled.raw)
+            await finalizer_list.remove(self._writer, handled.resource, found, name, self._manager)
+        except Gone:
+            pass  # and the finalizer with it
+
+    def _one_handled(self) -> Handled:
+        if self._handled is None:
+            raise TypeError("there is no object here that could have a finalizer")
+        return self._handled
+
+    async def _patch(
+        self,
+        resource: AnyResource,
+        name: str,
+        namespace: str | None,
+        patch: Any,
+        type: PatchType,
+        subresource: str | None,
+    ) -> Body:
+        path_segment(name, "name")
+        # The author may change the same dict again while the request waits for an answer.
+        wanted = as_json(patch, nulls=True)
+        # A version of the author's own is what the author wants to be held against.
+        has_own_fence = isinstance(patch, Mapping) and "resourceVersion" in (patch.get("metadata") or {})
+
+        def send(target: Resource) -> Awaitable[Raw]:
+            where = self._within(target, namespace)
+            delivery = Delivery(
+                self._writer,
+                target,
+                name,
+                where,
+                origin=self._origin,
+                manager=self._manager,
+                only=None if has_own_fence else self._meant(target, name, where),
+                seen=self._seen.get((target.kind_name, where, name), 0),
+            )
+            if subresource is not None:
+                return delivery.patch_status(wanted, type)
+            return delivery.patch(wanted, type)
+
+        with _no_own_conflict(wanted):
+            return Body.of(await self._ask(resource, send))
+
+    async def _ask(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T:
+        """Send a request to a resource; once more if the server has served it in another way since we looked."""
+        target = await self._resolve(resource)
+        try:
+            return await request(target)
+        except NotFound as error:
+            if error.is_about_an_object:
+                raise
+            renewed = await self._resolve(resource)
+            with _known_path():
+                # Asked in the same way, the server would say the same.
+                if renewed.shape == target.shape:
+                    raise
+                return await request(renewed)
+
+    def _meant(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
+        return self._handled.named(resource, name, namespace) if self._handled is not None else None
+
+    async def _resolve(self, resource: AnyResource) -> Resource:
+        if isinstance(resource, Resource):
+            return resource
+        if isinstance(resource, type):
+            resource = words_of(resource)
+        words = (resource,) if isinstance(resource, str) else tuple(resource)
+        return await self._server.resolve(ResourceSelector.parse(*words))
+
+    def _within(self, target: Resource, namespace: str | None) -> str | None:
+        if not target.namespaced:
+            return None
+        if namespace is not None:
+            path_segment(namespace, "namespace")
+            return namespace
+        if self._namespace is None:
+            message = f"{target.kind_name} are namespaced, and this handler has no default namespace; specify one"
+            raise ApiError(message, status=400, reason="BadRequest")
+        return self._namespace
+
+    async def _complete(self, prepared: Raw, owner: AnyBody | None) -> Resource:
+        """Add the namespace and the owner to a manifest, and return its resource."""
+        group, _, version = prepared["apiVersion"].rpartition("/")
+        # By its kind, as in a manifest: a body does not name its plural.
+        target = await self._server.resolve(ResourceSelector(name=prepared["kind"], group=group, version=version))
+        meta = prepared["metadata"]
+        namespace = self._within(target, meta.get("namespace"))
+        if namespace is not None:
+            meta["namespace"] = namespace
+        if owner is not None:
+            add_owner(prepared, body_of(owner))
+        return target
+
+
+def _given(resource: AnyResource, raw: Raw) -> Any:
+    """What the server has given, in the form that its resource was asked for."""
+    return resource(Answer(raw)) if isinstance(resource, type) else Body.of(raw)
+
+
+@contextlib.contextmanager
+def _known_path() -> Iterator[None]:
+    """Keep a 404 for an unknown URL path, as from a proxy or a starting server, from passing as a missing object."""
+    try:
+        yield
+    except NotFound as error:
+        if "path" not in error.details:
+            raise
+        message = f"the server does not serve the path {error.details['path']}: {error.message}"
+        raise ApiError(message, status=404, reason="Unsupported") from None
+
+
+@contextlib.contextmanager
+def _no_own_conflict(payload: Any) -> Iterator[None]:
+    """Report a lost response as such: after a `Conflict`, handlers read the object and make their change again."""
+    try:
+        yield
+    except ApiError as error:
+        if (earlier := own_conflict(error, payload)) is None:
+            raise
+        raise earlier from None

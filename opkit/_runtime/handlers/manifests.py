@@ -1,0 +1,89 @@
+"""Check and complete the manifests that handlers send."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from opkit._core.api.body import Raw, metadata
+from opkit._core.api.resource import path_segment
+from opkit._core.crd.objects import Object, as_json
+from opkit._runtime.writer.ownership import already_owned, controller_of, is_namesake
+
+
+def manifest_of(body: Any, verb: str) -> Raw:
+    """Return a copy of a body for `cluster.<verb>`. Raises `TypeError` or `ValueError` if it identifies no object."""
+    if isinstance(body, Object):
+        raise TypeError(f"a {type(body).__name__} can't be sent as a whole: use the handler's patch, or send a dict")
+    manifest = as_json(body)
+    if not isinstance(manifest, dict):
+        raise TypeError(f"cluster.{verb}() takes one manifest as a dict, not a {type(body).__name__}")
+    if missing := [key for key in ("apiVersion", "kind") if not (isinstance(manifest.get(key), str) and manifest[key])]:
+        raise TypeError(
+            f"cluster.{verb}(): the body needs apiVersion and kind; set {' and '.join(missing)} to a string"
+        )
+    meta = manifest["metadata"] = manifest.get("metadata") or {}
+    if not isinstance(meta, dict):
+        raise TypeError(f"cluster.{verb}(): metadata must be a dict, not a {type(meta).__name__}")
+    if is_eviction(manifest) and verb != "create":
+        raise ValueError(f"cluster.{verb}(): an Eviction can only be created; use cluster.create()")
+    if verb != "create" or is_eviction(manifest):
+        if not meta.get("name"):
+            hint = ", or use cluster.create() for generateName" if verb != "create" and "generateName" in meta else ""
+            raise ValueError(f"cluster.{verb}(): the {manifest['kind']} has no name; set metadata.name{hint}")
+        path_segment(meta["name"], "name")
+    return manifest
+
+
+def is_eviction(manifest: Raw) -> bool:
+    """Return whether a manifest is an Eviction, which is posted to a subresource of its Pod."""
+    return manifest["kind"] == "Eviction" and manifest["apiVersion"] in ("policy/v1", "policy/v1beta1")
+
+
+def encode_string_data(secret: Raw) -> None:
+    """Move `stringData` to `data`. The server records no owner for converted keys, and so never removes them."""
+    strings, data = secret.get("stringData"), secret.get("data") or {}
+    if not isinstance(strings, dict) or not isinstance(data, dict):
+        return
+    for key in [key for key, value in strings.items() if isinstance(value, str)]:  # the server reports other types
+        if re.search("[\ud800-\udfff]", strings[key]):  # a UnicodeEncodeError would contain the value
+            raise ValueError(f"stringData[{key!r}] is not valid Unicode; put binary values in `data`, base64-encoded")
+        data[key] = base64.b64encode(strings.pop(key).encode()).decode()
+        secret["data"] = data
+    if not strings:
+        del secret["stringData"]
+
+
+def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
+    """Name the owner as the controller whose deletion takes this object along."""
+    meta, owning = child["metadata"], metadata(dict(owner))
+    needed = {key: owner.get(key) for key in ("apiVersion", "kind")}
+    needed |= {f"metadata.{key}": owning.get(key) for key in ("name", "uid")}
+    if missing := [key for key, value in needed.items() if not value]:
+        raise ValueError(f"the owner has no {', '.join(missing)}; pass the handler's body, or a result of `cluster`")
+    if owning.get("namespace") is not None and owning["namespace"] != meta.get("namespace"):
+        what = f"an object in {meta['namespace']!r}" if meta.get("namespace") else "a cluster-scoped object"
+        raise ValueError(
+            f"an owner in namespace {owning['namespace']!r} can't own {what}: Kubernetes would garbage-collect it"
+        )
+    reference = {
+        "apiVersion": owner["apiVersion"],
+        "kind": owner["kind"],
+        "name": owning["name"],
+        "uid": owning["uid"],
+        "controller": True,
+        # Whoever deletes the owner in the foreground waits for this one.
+        "blockOwnerDeletion": True,
+    }
+    controller = controller_of(child)
+    if controller is not None and controller.get("uid") != owning["uid"] and not is_namesake(controller, reference):
+        raise already_owned(child, controller)
+    # Others stay: an object may have several owners, of which one is the controller.
+    others = [
+        item
+        for item in meta.get("ownerReferences") or []
+        if item is not controller and item.get("uid") != owning["uid"]
+    ]
+    meta["ownerReferences"] = [*others, reference]

@@ -1,0 +1,90 @@
+"""What the rooms of all resources share: clock, randomness, settings, the doors to the API server, threads."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import dataclasses
+import random
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from opkit._core.api.body import identity
+from opkit._core.api.protocol import Cluster
+from opkit._core.config.settings import Settings
+from opkit._core.counters import Meters
+from opkit._core.slotted import slotted
+from opkit._core.timing.clock import Clock
+from opkit._leaderelection.leader_state import Lead
+from opkit._runtime.handlers.invoker import Invoker
+from opkit._runtime.handlers.run import current_run
+from opkit._runtime.handlers.threads import in_loop_thread, wait_for
+from opkit._runtime.handlers.values import Memo
+from opkit._runtime.observers.observer import Observer
+from opkit._runtime.recorder.recorder import EventRecorder
+from opkit._runtime.writer.writer import Writer
+
+if TYPE_CHECKING:
+    from opkit._client.injected.writes import ClientWrite
+    from opkit._runtime.cache.store import Origin
+    from opkit._workqueue.queue_client import Exchange
+
+T = TypeVar("T")
+
+
+@slotted(eq=False)
+class Runtime:
+    """The shared parts of a running operator."""
+
+    clock: Clock
+    random: random.Random
+    settings: Settings
+    cluster: Cluster
+    """The door for reads."""
+    writer: Writer
+    """The door for writes."""
+    invoker: Invoker
+    lead: Lead
+    events: EventRecorder
+    memo: Memo
+    loop: asyncio.AbstractEventLoop
+    observer: Observer
+    meters: Meters
+    run_numbers: Iterator[int]
+    """A number for each run, by which logs and `explain` name it."""
+    exchange: Exchange | None = None
+    """The dealings with the queue that several processes share, if they do."""
+    _client_writes: collections.deque[tuple[ClientWrite, Origin | None]] = dataclasses.field(
+        default_factory=collections.deque
+    )
+
+    def record(self, write: ClientWrite) -> None:
+        """Pass the write of an injected client to the writer, from any thread."""
+        if not self.writer.listeners:
+            return  # no handler can call `secondary()`
+        run = current_run.get()
+        origin = (run.controller, identity(run.raw)) if run is not None else None
+        self._client_writes.append((write, origin))
+        # No waiting: the loop may be blocked on this thread.
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self.loop.call_soon_threadsafe(self.flush_client_writes)
+
+    def flush_client_writes(self) -> None:
+        """Process the recorded writes of injected clients, in the loop's thread."""
+        while self._client_writes:
+            self.writer.record(*self._client_writes.popleft())
+
+    def in_loop(self, function: Callable[..., T], *args: Any) -> T:
+        """
+        Call a function of the runtime in the loop's thread and give its result, from whatever thread.
+
+        From another thread it blocks until the loop has come to it.
+        """
+        if in_loop_thread(self.loop):
+            return function(*args)
+
+        async def call() -> T:
+            return function(*args)
+
+        return wait_for(call(), self.loop)

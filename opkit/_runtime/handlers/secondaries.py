@@ -1,0 +1,193 @@
+"""Implement the `secondary` argument of handlers, which returns a complete result or raises `NotSynced`."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
+from typing import Any, Protocol
+
+from opkit._core.api.body import Body, Raw, identity, reference
+from opkit._core.api.protocol import Topology
+from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.crd.objects import Answer, Object, words_of
+from opkit._core.reconcile.triggers import Trigger
+from opkit._registry.plan.parts import Handler
+from opkit._runtime.cache.store import Origin, Store
+from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.observers.observer import Write
+from opkit.errors import ApiError, NotSynced
+
+# Seconds until a failed refresh is repeated, for handlers that catch NotSynced and so are not retried.
+_REFRESH_RETRY = 10.0
+
+
+class Reader(Protocol):
+    """Provide the objects of one secondary resource. See `opkit._runtime.sources.reader`."""
+
+    @property
+    def resource(self) -> Resource: ...
+
+    def read(self, primary: Raw) -> list[Raw]: ...
+
+    def needs_refresh(self, primary: Raw) -> bool: ...
+
+    async def refresh(self, primary: Raw) -> None: ...
+
+    def release(self, uid: str) -> None: ...
+
+    def forget(self, uid: str) -> None: ...
+
+    def invalidate(self) -> None: ...
+
+    def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None: ...
+
+
+class Controller(Protocol):
+    """Schedule runs of primary objects."""
+
+    name: str
+    store: Store
+
+    def schedule(self, uid: str, after: float, trigger: Trigger, *, afresh: bool = False) -> bool: ...
+
+
+class Secondaries:
+    """Provide the secondary objects of one controller to its handlers."""
+
+    def __init__(
+        self,
+        controller: Controller,
+        handlers: Iterable[Handler | None],
+        finalizers: Collection[Handler],
+        group: list[Secondaries],
+        runtime: Runtime,
+    ) -> None:
+        """Join `group`, which has one member for each controller of the resource."""
+        self._controller = controller
+        self._finalizers = finalizers
+        self._group = group
+        group.append(self)
+        self._runtime = runtime
+        self.is_used = any(
+            one is not None and ("secondary" in one.arguments or one.wants_all(one.function))
+            for one in (*handlers, *finalizers)
+        )
+        """Whether any handler can call `secondary()`. If none can, writes are not tracked."""
+        self._callers: set[Handler] = set()
+        self._readers: list[Reader] = []
+        self._unserved: dict[ResourceSelector, str | None] = {}
+        """Declared resources without a watch, each with the reason; `None` if the server has no such resource."""
+        self._unrefreshed: dict[str, dict[Reader, str]] = {}
+        """The readers that each active run (UID) can't use, with the reason."""
+        self._waiting: dict[str, None] = {}
+        if self.is_used:
+            runtime.writer.listeners.append(self._on_write)
+
+    def attach(self, reader: Reader) -> None:
+        """Make a secondary resource available to handlers."""
+        self._readers.append(reader)
+
+    def follow(self, declared: Iterable[ResourceSelector], topology: Topology) -> None:
+        """Record which of the declared secondary resources are not served."""
+        self._unserved = {one: topology.unresolved.get(one) for one in declared if topology.resource_for(one) is None}
+        self.wake()
+
+    def wake(self) -> None:
+        """Reconcile the objects whose handlers got `NotSynced`, regardless of their backoff."""
+        for member in self._group:
+            waiting, member._waiting = member._waiting, {}
+            for uid in waiting:
+                member._controller.schedule(uid, 0.0, Trigger.SECONDARY, afresh=True)
+
+    def invalidate(self) -> None:
+        """Check the caches against the API server before their next use."""
+        for reader in self._readers:
+            reader.invalidate()
+
+    def forget(self, uid: str) -> None:
+        """Drop the state of a primary object."""
+        self._waiting.pop(uid, None)
+        for reader in self._readers:
+            reader.forget(uid)
+
+    @contextlib.asynccontextmanager
+    async def prepared(self, primary: Raw, *handlers: Handler | None) -> AsyncIterator[None]:
+        """Send the requests that `secondary()` needs for one call of a handler; it can't wait for them itself."""
+        uid = identity(primary)
+        readers = [reader for member in self._visible_to(handlers[0]) for reader in member._readers]
+        problems = self._unrefreshed[uid] = {
+            reader: "have to be read from the API server; the next run does that"
+            for reader in readers
+            if reader.needs_refresh(primary)
+        }
+        try:
+            # Most handlers with **kwargs never call it, and should not pay for the lists.
+            is_needed = any(one and ("secondary" in one.arguments or one in self._callers) for one in handlers)
+            for reader in list(problems) if is_needed else ():
+                try:
+                    await reader.refresh(primary)
+                    del problems[reader]
+                except ApiError as error:
+                    problems[reader] = f"can't be listed: {error}"
+            yield
+        finally:
+            self._unrefreshed.pop(uid, None)
+            for reader in readers:
+                reader.release(uid)
+            if uid not in self._controller.store:
+                self.forget(uid)
+
+    def bind(self, handler: Handler, primary: Raw) -> Callable[[str], list[Body]]:
+        """Return the `secondary` function for one call of a handler."""
+
+        def secondary(resource: str | type[Object]) -> list[Any]:
+            self._callers.add(handler)
+            found = self._runtime.in_loop(self._read, resource, primary, self._visible_to(handler))
+            return [resource(Answer(body)) for body in found] if isinstance(resource, type) else found
+
+        return secondary
+
+    def _visible_to(self, handler: Handler | None) -> list[Secondaries]:
+        """Return whose resources a handler can read. Any controller may call a finalizer, so it reads those of all."""
+        return self._group if handler in self._finalizers else [self]
+
+    def _read(self, resource: str | type[Object], primary: Raw, members: list[Secondaries]) -> list[Body]:
+        self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
+        available = [reader for member in members for reader in member._readers]
+        reasons = {one: reason for member in members for one, reason in member._unserved.items()}
+        selector = ResourceSelector.parse(*(words_of(resource) if isinstance(resource, type) else (resource,)))
+        readers = [one for one in available if selector.select([one.resource])]
+        unserved = [one for one in reasons if one.may_equal(selector)]
+        if not readers and not unserved:
+            name = self._controller.name
+            watched = sorted({one.resource.plural for one in available} | {one.name for one in reasons})
+            if not watched:
+                raise LookupError(f"{name} watches no secondary resources; name them in owns=[...]")
+            raise LookupError(f"{name} does not watch {resource!r} as secondary; it watches: {', '.join(watched)}")
+        uid = identity(primary)
+        problems = self._unrefreshed.get(uid, {})
+        try:
+            for one in unserved:
+                if (reason := reasons[one]) is not None:
+                    raise NotSynced(f"{one} can't be watched yet: {reason}")
+            for reader in readers:
+                if reader in problems:
+                    raise NotSynced(f"{reader.resource.kind_name} {problems[reader]}")
+            found = {identity(raw): raw for reader in readers for raw in reader.read(primary)}
+        except NotSynced:
+            if any(reader in problems or reader.needs_refresh(primary) for reader in readers):
+                self._controller.schedule(uid, _REFRESH_RETRY, Trigger.SECONDARY)
+            if self._runtime.exchange is None:
+                self._waiting[uid] = None
+            raise
+        return [Body.of(raw) for raw in sorted(found.values(), key=reference)]
+
+    def _on_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
+        for selector in self._unserved:
+            if selector.select([write.resource]):
+                self._unserved[selector] = self._unserved[selector] or "its CRD has just been installed"
+        uid = origin[1] if origin is not None else None
+        primary = uid if any(uid in member._controller.store for member in self._group) else None
+        for reader in self._readers:
+            if reader.resource.kind_key == write.resource.kind_key:
+                reader.on_write(write, response, primary)

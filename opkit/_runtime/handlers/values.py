@@ -1,0 +1,222 @@
+"""
+Values: what functions of the author are handed by name, beyond plain parts of their object.
+
+Public, so that authors can annotate their parameters: `opkit.Patch`, `opkit.Memo`, `opkit.Stopping` and the rest.
+"""
+
+from __future__ import annotations
+
+import threading
+import types
+from collections.abc import Mapping
+from typing import Any, Protocol
+
+from opkit._core.api.body import clone, map_at
+from opkit._core.api.placeholder import dump_as_dict
+from opkit._core.crd.objects import Object, is_model
+
+
+class Memo(dict[str, Any]):
+    """A place for an author's own values: a dict whose keys are attributes too. One for each object."""
+
+    def __getattr__(self, name: str) -> Any:
+        try:
+            return self[name]
+        except KeyError as error:
+            raise AttributeError(name) from error
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        self[name] = value
+
+    def __delattr__(self, name: str) -> None:
+        try:
+            del self[name]
+        except KeyError as error:
+            raise AttributeError(name) from error
+
+
+class PatchMeta(dict[str, Any]):
+    """Hold the metadata of a patch: a plain dict with kopf's shortcuts, which add nothing until they are written to."""
+
+    @property
+    def labels(self) -> dict[str, str | None]:
+        return map_at(self, "labels")
+
+    @labels.setter
+    def labels(self, value: dict[str, str | None]) -> None:
+        self["labels"] = value
+
+    @property
+    def annotations(self) -> dict[str, str | None]:
+        return map_at(self, "annotations")
+
+    @annotations.setter
+    def annotations(self, value: dict[str, str | None]) -> None:
+        self["annotations"] = value
+
+
+class Patch(dict[str, Any]):
+    """
+    The changes that a handler wants to its object, sent after the run: a merge patch that grows by use.
+
+    `patch.spec`, `patch.status`, `patch.metadata` (also `patch.meta`) are made when they are first touched. A model can
+    be assigned to the first two: what differs from the object is written, and fields that it does not know stay.
+    `patch.metadata.labels` and `patch.metadata.annotations` work as in kopf; the value `None` removes a key.
+    """
+
+    def __init__(self, *args: Any, stored: Mapping[str, Any] = types.MappingProxyType({}), **kwargs: Any) -> None:
+        """Like a dict; `stored` is the object that it is for."""
+        super().__init__(*args, **kwargs)
+        self._stored = stored
+        self._models: dict[str, tuple[Any, dict[str, Any], dict[str, Any]]] = {}
+        """The model that is assigned to a part, its changes at that time, and the dict that stands for the part."""
+
+    @property
+    def spec(self) -> dict[str, Any]:
+        return self._branch("spec")
+
+    @spec.setter
+    def spec(self, value: Any) -> None:
+        self._assign("spec", value)
+
+    @property
+    def status(self) -> dict[str, Any]:
+        return self._branch("status")
+
+    @status.setter
+    def status(self, value: Any) -> None:
+        self._assign("status", value)
+
+    def clear(self) -> None:
+        super().clear()
+        self._models.clear()
+
+    def setdefault(self, key: str, default: Any = None) -> Any:
+        found = super().setdefault(key, default)
+        # Converting it later would detach the dict that the caller holds.
+        return self.metadata if key == "metadata" and isinstance(found, dict) else found
+
+    def _branch(self, part: str) -> dict[str, Any]:
+        if part not in self:
+            # A model without changes has a dict that is not in the patch yet.
+            _, changed, unused = self._models.get(part, (None, None, {}))
+            self[part] = {} if changed or unused else unused
+        branch: dict[str, Any] = self[part]
+        return branch
+
+    def _assign(self, part: str, value: Any) -> None:
+        """Take a dict as it is, and of a model what differs from the object."""
+        self._models.pop(part, None)
+        if isinstance(value, dict):
+            self[part] = value
+            return
+        if not is_model(type(value)):
+            raise TypeError(f"patch.{part} takes a dict or a model, not {value!r}")
+        self.pop(part, None)
+        changed = self._changes(part, value)
+        branch = clone(changed)
+        self._models[part] = (value, changed, branch)
+        if changed:
+            self[part] = branch
+
+    def _changes(self, part: str, model: Any) -> dict[str, Any]:
+        # Imported late, because it loads pydantic.
+        from opkit._core.crd.changes import changes
+
+        # The server fills in the defaults of a spec, except those that are meant to stay absent.
+        return changes(self._stored.get(part), model, defaults=part == "status")
+
+    def _follow_models(self) -> None:
+        """Add the changes made to a model after its assignment, unless its part was replaced or removed since."""
+        for part, (model, before, branch) in self._models.items():
+            if self.get(part, None if before or branch else branch) is branch:
+                _merge_edits(branch, before, self._changes(part, model))
+                if branch:
+                    self[part] = branch
+
+    @property
+    def metadata(self) -> PatchMeta:
+        branch = self.get("metadata")
+        if not isinstance(branch, PatchMeta):
+            dump_as_dict(PatchMeta)
+            branch = self["metadata"] = PatchMeta(branch or {})
+        return branch
+
+    meta = metadata
+
+
+def _merge_edits(patch: dict[str, Any], before: dict[str, Any], after: dict[str, Any]) -> None:
+    """Apply the difference between `before` and `after` to a copy of `before`, whose own edits take precedence."""
+    for key in {**before, **after}:
+        current, old, new = (one.get(key, ...) for one in (patch, before, after))
+        if current == old and new is ...:
+            del patch[key]
+        elif current == old:
+            patch[key] = new
+        elif isinstance(current, dict) and isinstance(new, dict):
+            _merge_edits(current, old if isinstance(old, dict) else {}, new)
+
+
+class Stopping:
+    """
+    A flag that is set when a run should end early: shutdown, leadership lost, timeout.
+
+    For handlers in threads, which can't be cancelled: look at it, or wait on it instead of sleeping.
+    """
+
+    __slots__ = ("_is_set", "_waiting")
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._waiting: list[threading.Event] = []  # one of each thread that waits: few handlers do at all
+
+    def __bool__(self) -> bool:
+        return self._is_set
+
+    def is_set(self) -> bool:
+        """Whether the run should end."""
+        return self._is_set
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Wait until it is set, at most `timeout` seconds; whether it is. Blocks: for threads only."""
+        event = threading.Event()
+        self._waiting.append(event)
+        try:
+            # Set in between by another thread that has not seen the event.
+            return self._is_set or event.wait(timeout)
+        finally:
+            self._waiting.remove(event)
+
+    def set(self) -> None:
+        """Ask the run to end. opkit does that; in tests of a handler by itself, the test does."""
+        self._is_set = True
+        for event in list(self._waiting):
+            event.set()
+
+
+class Requeue(Protocol):
+    """Asks for another run: of this object, or of the one that has this name. Whether it was accepted."""
+
+    def __call__(self, after: float = 0, name: str | None = None, namespace: str | None = None) -> bool: ...
+
+
+class Event(Protocol):
+    """
+    Posts a Kubernetes Event about the handled object, or `about` another one. Returns at once.
+
+    `type` is `Normal` or `Warning`. `action` is what was done or tried, by default the name of the handler. `reason`
+    and `action` are by convention one word in CamelCase; they are truncated to 128 bytes, and the message to 1024.
+    `related` is a second object that plays a part. Objects are typed ones, or bodies with their kind and name. Raises
+    `ValueError` for another type, an empty reason or action, or an object without a kind or a name.
+    """
+
+    def __call__(
+        self,
+        reason: str,
+        message: str,
+        type: str = "Normal",
+        *,
+        action: str | None = None,
+        related: Mapping[str, Any] | Object | None = None,
+        about: Mapping[str, Any] | Object | None = None,
+    ) -> None: ...

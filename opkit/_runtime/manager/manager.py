@@ -1,0 +1,354 @@
+"""
+Assembly: connects the rooms, and owns the order of start and stop.
+
+Start: startup handlers, then frozen settings, then the credentials, then streams.
+Stop: streams (nothing new comes in), queues, running handlers with their grace, then shutdown handlers and what is
+still to be written (removals of finalizers, Events), then the lead, so that another replica begins when nothing of this
+one can follow any more, and last the connection that all of them may need. Whatever of the
+author's is under way when the stop is asked for, a startup handler or a login too, gets the same grace
+(semantics: 10.6).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import copy
+import itertools
+import logging
+import random
+from collections.abc import AsyncIterator, Callable, Collection
+from typing import TYPE_CHECKING, Any
+
+from opkit._client.transport.kopf_settings import ignored_settings
+from opkit._core.api.protocol import Cluster
+from opkit._core.config.choices import LeaderElectionMode, Role
+from opkit._core.config.settings import Settings
+from opkit._core.counters import Meters
+from opkit._core.timing.clock import Clock
+from opkit._leaderelection.leader_state import Lead
+from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.shared_queue import find_problems
+from opkit._runtime.handlers.invoker import Invoker
+from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.handlers.threads import Pool
+from opkit._runtime.handlers.values import Memo
+from opkit._runtime.manager.activities import Probes, shut_down, start_up
+from opkit._runtime.manager.leadership import GiveUp, Leading
+from opkit._runtime.manager.stopping import Stop, Stopped
+from opkit._runtime.manager.watches import Watches
+from opkit._runtime.observers.observer import Observer
+from opkit._runtime.recorder.recorder import EventRecorder
+from opkit._runtime.writer.ownership import Ownership
+from opkit._runtime.writer.writer import Writer
+from opkit.errors import RegistrationError, StartupError
+
+if TYPE_CHECKING:
+    from opkit._leaderelection.election import Election
+    from opkit._workqueue.queue_client import Exchange
+
+logger = logging.getLogger("opkit.operator")
+
+# Seconds for what is still to be posted when everything else has ended.
+_LAST_EVENTS = 2.0
+
+# Seconds that removals of finalizers get at least: a cleanup that is done need not be done again then.
+_LAST_REMOVALS = 10.0
+
+# Seconds that shutdown handlers get even if running handlers have used up the grace.
+_LAST_TURN = 3.0
+
+# Seconds for everything to be listed before a shared queue is asked for work.
+_LISTING = 30.0
+
+Connect = Callable[[Settings, Lead], contextlib.AbstractAsyncContextManager[Cluster]]
+"""Opens the connection to a cluster once the settings are final. It sends no write without the lead."""
+
+Elect = Callable[[Settings, Leading], "Election"]
+"""Begins to take part in the election that the settings want."""
+
+MakeInvoker = Callable[[Pool, Callable[[str], Any] | None], Invoker]
+"""Makes what calls the author's functions."""
+
+
+class Assembly:
+    """A running operator: all rooms, connected. To be made in the loop that it runs in."""
+
+    def __init__(
+        self,
+        plan: Plan,
+        *,
+        settings: Settings,
+        connect: Connect,
+        namespaces: frozenset[str],
+        clusterwide: bool,
+        clock: Clock,
+        random: random.Random,
+        observer: Observer,
+        meters: Meters,
+        clients: Callable[[str], Any] | None = None,
+        make_invoker: MakeInvoker = Invoker,
+        elect: Elect | None = None,
+        moment: Callable[[], float] | None = None,
+        give_up: GiveUp | None = None,
+    ) -> None:
+        """
+        `moment` is the clock of the election. `give_up` ends the process if something goes on that another replica is
+        about to begin; without it, `run` raises `LeadershipLost`.
+        """
+        self.plan = plan
+        self.settings = settings
+        self.clock = clock
+        self._connect = connect
+        self._namespaces = namespaces
+        self._clusterwide = clusterwide
+        self._random = random
+        self._observer = observer
+        self._meters = meters
+        self._memo = Memo()
+        self._arguments = {"settings": settings, "memo": self._memo, "logger": logging.getLogger("opkit.activities")}
+        self._stop = Stop(clock, lambda: settings.shutdown.grace)
+        self._lead = Lead(moment or clock.now, meters.lease)
+        self.leading = Leading(self._lead, give_up)
+        self._elect = elect
+        self._election: Election | None = None
+        self._dealing: asyncio.Task[None] | None = None
+        """The exchange with a shared queue."""
+        self._pool = Pool(lambda: settings.parallel.threads or settings.parallel.limit)
+        self._invoker = make_invoker(self._pool, clients)
+        self._probes = Probes(plan.probes, self._arguments, self._invoker)
+        self.watches: Watches | None = None
+        self.runtime: Runtime | None = None
+
+    async def run(self) -> None:
+        """
+        Run until `stop` is called, and then stop in order.
+
+        Raises `StartupError`, `CredentialsError`, `LeadershipLost`, and `ApiError` with status 401 if the credentials
+        are refused.
+        """
+        try:
+            await self._run()
+        except Stopped:
+            pass  # told where it was cut off
+        finally:
+            self._probes.cancel()
+            self._pool.close()
+
+    async def _run(self) -> None:
+        stop = self._stop
+        await stop.bound(start_up(self.plan.startup, self._arguments, self._invoker, stop), "A startup handler")
+        if stop.is_asked:
+            return
+        try:
+            self.settings.check()
+        except ValueError as error:
+            raise StartupError(f"invalid settings: {error}") from error
+        if problems := list(find_problems(self.plan.resources, self.settings)):
+            raise RegistrationError(problems)  # startup handlers may have chosen a role that the plan was not made for
+        if self.settings.queue.role is Role.WORK:
+            self.settings.leader_election.mode = LeaderElectionMode.NONE  # else one worker would work, and no watcher
+        self.settings.freeze()
+        for warning in ignored_settings(self.settings.touched_kopf):
+            logger.warning("%s", warning)
+        if self.settings.leader_election.mode is not LeaderElectionMode.NONE:
+            self._lead.is_elected = True
+            self._lead.lose()  # until it is gained
+        if self.settings.leader_election.mode is LeaderElectionMode.SCOPED:
+            self._share()
+        if self.settings.queue.is_shared and self.settings.queue.role is not Role.WATCH:
+            self._lead.is_elected = True  # in a way: what is taken from the queue can be lost
+        # Only now: how to log in is among the settings, and a startup handler may have changed them.
+        async with contextlib.AsyncExitStack() as connection:
+            connecting = connection.enter_async_context(self._connect(self.settings, self._lead))
+            cluster = await stop.bound(connecting, "The login")
+            connection.push_async_callback(self._give_back)
+            try:
+                await self._serve(cluster)
+            finally:
+                # At the same time: a server that hangs must not use up the time that a pod has to shut down.
+                await asyncio.gather(self._finish_writes(), self._shut_down())
+
+    def _share(self) -> None:
+        """Have a part of the objects only, which changes with the number of replicas."""
+        from opkit._leaderelection.shard_ownership import Agreed, Shards, Slots
+        from opkit._runtime.manager.cached_shards import Portions
+        from opkit._runtime.manager.handover import Sharing
+
+        settings = self.settings.leader_election
+        scope = settings.scope or Shards()
+        self._lead.shares = shares = Slots(scope) if isinstance(scope, Shards) else Agreed(scope)
+
+        def gave_up(map: str | None, keeps: Collection[int]) -> None:
+            if self._election is not None:
+                self._election.gave_up(map, keeps)
+
+        portions = Portions(shares) if isinstance(shares, Slots) and not settings.warm else None
+        self.leading.sharing = Sharing(
+            shares, self.clock, settings.handover_grace, gave_up, self._meters.lease, portions
+        )
+
+    def _on_listed(self, kinds: Collection[str]) -> None:
+        if self.runtime is not None and self.runtime.exchange is not None:
+            self.runtime.exchange.begin()
+        if self._election is not None:
+            self._election.serve(kinds)
+
+    async def _give_back(self) -> None:
+        """Let another replica begin, unless something of ours goes on that nothing can end."""
+        if self._election is not None:
+            self.leading.retire()
+            await self._election.end(is_at_rest=not (self.leading.at_work() or self._pool.handlers.working()))
+
+    async def _shut_down(self) -> None:
+        shutting_down = shut_down(self.plan.shutdown, self._arguments, self._invoker)
+        with contextlib.suppress(Stopped):
+            await self._stop.bound(shutting_down, "A shutdown handler", at_least=_LAST_TURN)
+
+    async def _finish_writes(self) -> None:
+        """Wait for opkit's own writes that the last runs have led to."""
+        if self.runtime is None or self.watches is None:
+            return
+        removals = [removal for served in self.watches for removal in served.finalizers.removals()]
+        # Events too only now: handlers may have posted some with their last words.
+        await asyncio.gather(self._stop.end(removals, at_least=_LAST_REMOVALS), self.runtime.events.flush(_LAST_EVENTS))
+
+    async def probe(self) -> dict[str, Any]:
+        """Call the probes; what they give, by their names."""
+        return await self._probes.results()
+
+    async def _serve(self, cluster: Cluster) -> None:
+        async with self._rooms(cluster) as watches:
+            serving = asyncio.create_task(watches.run(), name="watches")
+            stopping = asyncio.create_task(self._stop.wait(), name="stop signal")
+            ends = {serving, stopping, self.leading.failure}
+            if self._dealing is not None:
+                ends.add(self._dealing)
+            if self.settings.leader_election.mode is not LeaderElectionMode.NONE and self._elect is not None:
+                self._election = self._elect(self.settings, self.leading)
+                ends.add(self._election.running)
+            try:
+                await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                # Whatever ended it: the grace of what is under way begins now.
+                self._stop.ask()
+                if self._election is not None:
+                    self._election.leave()
+                for task in (serving, stopping):
+                    task.cancel()
+                await asyncio.wait({serving, stopping})
+            for end in ends:
+                if end.done() and not end.cancelled() and (error := end.exception()) is not None:
+                    raise error
+
+    @contextlib.asynccontextmanager
+    async def _rooms(self, cluster: Cluster) -> AsyncIterator[Watches]:
+        """The rooms, from the connection on until everything in them has ended."""
+        settings, lead = self.settings, self._lead
+        names = [controller.name for plan in self.plan.resources for controller in plan.controllers]
+        names += [poll.handler.name for plan in self.plan.resources for poll in plan.polls]
+        writer = Writer(cluster, self._observer, lead, self._meters.writes, Ownership(cluster, settings.name, names))
+        self.runtime = runtime = Runtime(
+            clock=self.clock,
+            random=self._random,
+            settings=settings,
+            cluster=cluster,
+            writer=writer,
+            invoker=self._invoker,
+            lead=lead,
+            events=EventRecorder(
+                writer, self.clock, settings.name, random=self._random, outcomes=self._meters.kubernetes_events
+            ),
+            memo=self._memo,
+            loop=asyncio.get_running_loop(),
+            observer=self._observer,
+            meters=self._meters,
+            run_numbers=itertools.count(_first_number(self._random)),
+            exchange=self._make_exchange() if settings.queue.is_shared else None,
+        )
+        self.watches = watches = Watches(
+            self.plan,
+            runtime,
+            namespaces=self._namespaces,
+            clusterwide=self._clusterwide,
+            on_listed=self._on_listed,
+            portions=self.leading.sharing.portions if self.leading.sharing is not None else None,
+        )
+        writer.look_into(watches.get)
+        self.leading.serve(runtime, watches)
+        if runtime.exchange is not None:
+            self._dealing = asyncio.create_task(runtime.exchange.run(), name="shared queue")
+            # What can't be listed must not hold up all others for ever.
+            self.clock.call_at(self.clock.now() + _LISTING, runtime.exchange.begin)
+        try:
+            yield watches
+        finally:
+            await self._close(watches, runtime)
+            if self._dealing is not None and runtime.exchange is not None:
+                await runtime.exchange.finish()
+                self._dealing.cancel()
+
+    def _make_exchange(self) -> Exchange:
+        """Connect this process to the queue that it shares with others."""
+        from opkit._leaderelection.pod_identity import Whereabouts
+        from opkit._workqueue.queue_client import Exchange
+
+        settings, chance = self.settings, self._random
+        backlog: Any = settings.queue.strategy
+        return Exchange(
+            backlog,
+            clock=self.clock,
+            lead=self._lead,
+            hold=settings.queue.hold,
+            limit=settings.queue.limit,
+            holder=Whereabouts.here().identity(chance),
+            delay=lambda failures: settings.retry.delay(failures, chance.random()),
+            listener=self.leading,
+            meter=self._meters.backlog,
+            watches=settings.queue.role is not Role.WORK,  # there may be many workers
+        )
+
+    async def _close(self, watches: Watches, runtime: Runtime) -> None:
+        # In the order of the way itself: first nothing comes in, then nothing begins, then what runs may end. Nothing
+        # is waited for before the queues are closed, or runs would go on starting for as long as a poll cleans up.
+        ending = watches.close()
+        for served in watches:
+            served.coordinator.close()
+        runtime.invoker.stop_runs()
+        # A handler that looks at `stopping` ends by itself; the others get the grace, and are cancelled after it.
+        # What has not ended with the lead is not waited for again: whoever called has to know at once that it goes on.
+        is_lost = self.leading.failure.done()
+        await asyncio.gather(*([] if is_lost else [self._drain(watches)]), self._stop.end(ending))
+        # Shutdown handlers still need the other threads.
+        self._pool.handlers.close()
+
+    async def _drain(self, watches: Watches) -> None:
+        """Give running handlers their grace, all at the same time, and name those that did not make use of it."""
+        grace, remaining = self.settings.shutdown.grace, self._stop.remaining
+        kinds = {id(served.coordinator): served for served in watches}  # versions of one kind share theirs
+        unfinished, _ = await asyncio.gather(
+            asyncio.gather(*(served.coordinator.drain(remaining) for served in kinds.values())),
+            self._pool.activities.wait(remaining),
+        )
+        for served, left in zip(kinds.values(), unfinished, strict=True):
+            for lane, uid in left:
+                logger.warning("%s on %s did not end within %g s and was cancelled.", lane, served.name_of(uid), grace)
+
+    def hold_back(self) -> None:
+        """Begin no run any more. Can be called from any thread, and in a signal handler."""
+        self._lead.is_leaving = True
+
+    def stop(self) -> None:
+        """Begin to stop. To be called in the loop's thread; more than once does no harm."""
+        self.hold_back()
+        self._stop.ask()
+
+    def stuck(self) -> list[str]:
+        """What still runs in threads: nothing can end it but the end of the process."""
+        return self._pool.working()
+
+
+def _first_number(chance: random.Random) -> int:
+    """Where to begin to count runs: elsewhere in each process, so that the logs of several don't mix them up."""
+    # Of a copy: who looks at the numbers must not change the history that a seed makes.
+    return copy.copy(chance).getrandbits(47) + 1

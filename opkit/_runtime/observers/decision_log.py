@@ -1,0 +1,191 @@
+"""
+The journal: for each object, the last decisions and why they were taken.
+
+An observer that keeps a tuple per decision, cheap enough for every event, and renders them as data only when somebody
+asks. Never keeps a body.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable
+from typing import Any
+
+from opkit._core.api.body import Raw
+from opkit._core.reconcile.report import Outcome, Report, run_id
+from opkit._core.reconcile.triggers import Trigger
+from opkit._registry.predicates.defaults import ignored_parts
+from opkit._runtime.observers.observer import Observer, Write
+
+KEPT = 50
+"""Decisions per object (semantics: 15.1)."""
+
+_FULL = KEPT + 10  # where they are cut: now and then, rather than each time
+
+_CHANGES = 5
+"""Changes by others among them, at least: what an object's retries say fills the rest within minutes."""
+
+_GONE = 200
+"""Objects of a resource that are gone and still explained: the last ones, since each keeps its decisions."""
+
+# Each kind of decision, with the names of what follows (at, kind) in its tuple.
+_FIELDS: dict[str, tuple[str, ...]] = {
+    "event": ("type", "controller", "accepted", "by", "changed"),
+    "request": ("controller", "trigger", "added", "due_in", "attempt"),
+    "run": ("controller", "handler", "attempt", "trigger", "outcome", "duration", "message", "run"),
+    "write": ("verb", "resource", "subresource", "sent", "why"),
+    "next": ("controller", "due_in", "trigger", "attempt"),
+    "dropped": ("controller", "why"),
+    "warning": ("message",),
+}
+
+Decision = tuple[Any, ...]
+
+
+class Journal(Observer):
+    """The decisions about the objects of one kind."""
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        self._now = now
+        self._decisions: dict[str, list[Decision]] = {}
+        self._gone: dict[str, list[Decision]] = {}
+        self._names_of_gone: dict[str, str] = {}
+
+    # What is noted: the kind of a decision, and the details that it has, in their order.
+
+    def on_event(self, uid: str, type: str, controller: str, accepted: bool, by: str) -> None:
+        decisions = self._decisions.get(uid)
+        if decisions is None:  # an object comes to be known, or comes back
+            decisions = self._decisions[uid] = self._gone.pop(uid, [])
+        decisions.append((self._now(), "event", type, controller, accepted, by, ()))
+        if len(decisions) > _FULL:
+            _cut(decisions)
+
+    def on_ignored(self, uid: str, new: Raw, old: Raw) -> None:
+        if decisions := self._decisions.get(uid):
+            decisions[-1] = (*decisions[-1][:-1], ignored_parts(new, old))
+
+    def on_request(
+        self, uid: str, controller: str, triggers: frozenset[Trigger], added: str, due_in: float, attempt: int
+    ) -> None:
+        if (decisions := self._decisions.get(uid)) is not None:
+            decisions.append((self._now(), "request", controller, triggers, added, due_in, attempt))
+            if len(decisions) > _FULL:
+                _cut(decisions)
+
+    def note_source(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
+        """Add the secondary object that caused it to the request that has just been recorded."""
+        if (decisions := self._decisions.get(uid)) and decisions[-1][1] == "request":
+            decisions[-1] = (*decisions[-1][:7], resource, namespace, name)
+
+    def on_run(self, uid: str, controller: str, attempt: int, triggers: frozenset[Trigger], report: Report) -> None:
+        if report.outcome is Outcome.SKIPPED:
+            self._note(uid, "dropped", controller, report.why)
+            return
+        run = report.subject.run if report.subject is not None else 0
+        # A deletion is told when the object is forgotten already.
+        decisions = self._decisions.get(uid) or self._gone.get(uid)
+        if decisions is not None:
+            decisions.append(
+                (
+                    self._now(),
+                    "run",
+                    controller,
+                    report.handler,
+                    attempt,
+                    triggers,
+                    report.outcome,
+                    report.duration,
+                    report.why,
+                    run,
+                )
+            )
+            if len(decisions) > _FULL:
+                _cut(decisions)
+
+    def on_next(self, uid: str, controller: str, due_in: float, triggers: frozenset[Trigger], attempt: int) -> None:
+        self._note(uid, "next", controller, due_in, triggers, attempt)
+
+    def on_settled_write(self, uid: str, write: Write, sent: bool, why: str) -> None:
+        self._note(uid, "write", write.verb, write.resource, write.subresource, sent, why)
+
+    def on_warning(self, uid: str, message: str) -> None:
+        self._note(uid, "warning", message)
+
+    def _note(self, uid: str, kind: str, *details: Any) -> None:
+        decisions = self._decisions.get(uid)
+        if decisions is None and (decisions := self._gone.get(uid)) is None:
+            return  # the last words of what is forgotten already, or of what no controller has been shown
+        decisions.append((self._now(), kind, *details))
+        if len(decisions) > _FULL:
+            _cut(decisions)
+
+    def open(self, uid: str) -> None:
+        """The object is this replica's from now on, and no event has told of it."""
+        self._decisions.setdefault(uid, [])
+
+    def close(self, uid: str, name: str) -> None:
+        """The object is gone: keep its decisions for a while, so that its end can be explained by its name."""
+        decisions = self._decisions.pop(uid, None)
+        if decisions is None:
+            return
+        self._gone[uid] = decisions
+        self._names_of_gone[name] = uid
+        if len(self._gone) > _GONE:
+            del self._gone[next(iter(self._gone))]
+            self._names_of_gone = {name: uid for name, uid in self._names_of_gone.items() if uid in self._gone}
+
+    def explain_gone(self, name: str) -> list[dict[str, Any]]:
+        """The last decisions about the object that had this name (`namespace/name`) last."""
+        return self.explain(self._names_of_gone.get(name, ""))
+
+    def gone(self) -> list[str]:
+        """The names of gone objects whose decisions are kept."""
+        return list(self._names_of_gone)
+
+    def explain(self, uid: str) -> list[dict[str, Any]]:
+        """The last decisions about an object, oldest first, as plain data. `at` is the clock's monotonic seconds."""
+        decisions = list(self._decisions.get(uid) or self._gone.get(uid) or ())
+        _cut(decisions)
+        return [_render(decision) for decision in decisions]
+
+    def __len__(self) -> int:
+        """How many living objects have decisions."""
+        return len(self._decisions)
+
+
+def _cut(decisions: list[Decision]) -> None:
+    """Keep the last decisions, and the last changes by others even if they are older."""
+    begin = len(decisions) - KEPT
+    if begin <= 0:
+        return
+    # From the end on: where changes are frequent, which is where this is, the last ones are soon found.
+    newest = (place for place in reversed(range(len(decisions))) if _is_change(decisions[place]))
+    changes = sorted(itertools.islice(newest, _CHANGES))
+    while (older := sum(place < begin for place in changes)) + len(decisions) - begin > KEPT:
+        begin += 1
+    decisions[:begin] = [decisions[place] for place in changes[:older]]
+
+
+def _is_change(decision: Decision) -> bool:
+    """Whether it tells of an update that somebody else has made."""
+    return bool(decision[1] == "event" and decision[2] == "UPDATED" and decision[5] != "write-echo")
+
+
+def _render(decision: Decision) -> dict[str, Any]:
+    at, kind, *details = decision
+    record: dict[str, Any] = {"at": at, "what": kind}
+    if kind == "request" and len(details) > len(_FIELDS[kind]):
+        *details, resource, namespace, source = details
+        record["source"] = f"{resource} {namespace}/{source}" if namespace else f"{resource} {source}"
+    for name, value in zip(_FIELDS[kind], details, strict=True):
+        record[name] = sorted(str(item) for item in value) if isinstance(value, frozenset) else _plain(value)
+    if kind == "run":
+        record["run"] = run_id(record["run"]) if record["run"] else None
+    return record
+
+
+def _plain(value: Any) -> Any:
+    if isinstance(value, tuple):
+        return [str(item) for item in value]
+    return value if value is None or isinstance(value, (bool, int, float)) else str(value)

@@ -1,0 +1,1 @@
+"""Record Kubernetes Events about handled objects."""

@@ -1,0 +1,106 @@
+"""Hold the states of secondary objects that are newer than the cache, until their watch catches up."""
+
+from __future__ import annotations
+
+import collections
+from collections.abc import Iterable
+
+from opkit._core.api.body import Raw, identity, metadata
+from opkit._runtime.cache.progress import Scope, WatchProgress, version_number
+from opkit._runtime.cache.store import Store
+from opkit._runtime.sources.secondary import Key, Name, name_of
+
+# The response to a delete has no resource version, so tombstones expire by number.
+_MAX_TOMBSTONES = 10_000
+
+
+class Overlay:
+    """Index API responses by primary object, and merge them into what a cache returns."""
+
+    def __init__(self, store: Store, progress: WatchProgress) -> None:
+        self._store = store
+        self._progress = progress
+        self._entries: dict[Scope, collections.OrderedDict[Name, tuple[Raw, tuple[Key, ...]]]] = {}
+        self._index: dict[Key, dict[Name, Raw]] = {}
+        self._deleted: collections.OrderedDict[str, None] = collections.OrderedDict()
+
+    def is_ahead(self, raw: Raw) -> bool:
+        """Return whether the cache does not yet reflect this state of an object."""
+        namespace, name = name_of(raw)
+        version = version_number(raw)
+        if version is None:
+            return identity(raw) not in self._store
+        if version <= (version_number(self._store.find(name, namespace, own_writes=False)) or 0):
+            return False
+        reached = self._progress.versions.get(self._progress.scope_of(namespace), 0)
+        return version > reached or self._store.holds_events(name, namespace)
+
+    def put(self, raw: Raw, keys: tuple[Key, ...]) -> None:
+        """Record a state of an object, with the primary objects that it belongs to."""
+        name = name_of(raw)
+        scope = self._progress.scope_of(name[0])
+        if (known := self._get(name)) is not None:
+            if (version_number(known) or 0) > (version_number(raw) or 0):
+                return  # responses can arrive out of order
+            self._remove(scope, name)
+        self._entries.setdefault(scope, collections.OrderedDict())[name] = (raw, keys)
+        for key in keys:
+            self._index.setdefault(key, {})[name] = raw
+
+    def delete(self, uid: str) -> None:
+        """Record that an object no longer exists."""
+        self._deleted[uid] = None
+        if len(self._deleted) > _MAX_TOMBSTONES:
+            self._deleted.popitem(last=False)
+
+    def uids(self, namespace: str | None, name: str | None) -> set[str]:
+        """Return the UIDs of the cached and recorded objects with a namespace and name. `None` matches any."""
+        if name is not None:
+            return {identity(raw) for raw in (self._get((namespace, name)), self._store.find(name, namespace)) if raw}
+        recorded = [(key, identity(raw)) for entries in self._entries.values() for key, (raw, _) in entries.items()]
+        return {uid for key, uid in (*self._store.names().items(), *recorded) if namespace in (None, key[0])}
+
+    def merge(self, cached: Iterable[Raw], keys: Iterable[Key]) -> list[Raw]:
+        """Return the objects of the primary object with these keys, given its cached ones."""
+        found = {
+            name_of(raw): raw
+            for raw in cached
+            if (newer := self._get(name_of(raw))) is None or not self.is_ahead(newer)
+        }
+        for key in keys:
+            found.update((name, raw) for name, raw in self._index.get(key, {}).items() if self.is_ahead(raw))
+        return [raw for raw in found.values() if identity(raw) not in self._deleted]
+
+    def prune(self, scope: Scope) -> None:
+        """Drop the oldest entries of a scope, as far as the cache reflects them."""
+        entries = self._entries.get(scope)
+        while entries and not self.is_ahead(entries[name := next(iter(entries))][0]):
+            self._remove(scope, name)
+
+    def clear(self, scope: Scope) -> None:
+        """Drop all entries of a scope."""
+        for name in list(self._entries.get(scope, ())):
+            self._remove(scope, name)
+        self._entries.pop(scope, None)
+        if scope in self._progress.scopes:
+            self._deleted.clear()  # a rollback brings deleted objects back
+
+    def _get(self, name: Name) -> Raw | None:
+        entries = self._entries.get(self._progress.scope_of(name[0]))
+        return entries[name][0] if entries and name in entries else None
+
+    def _remove(self, scope: Scope, name: Name) -> None:
+        for key in self._entries[scope].pop(name)[1]:
+            del self._index[key][name]
+            if not self._index[key]:
+                del self._index[key]
+
+
+def is_removed(verb: str, response: Raw) -> bool:
+    """Return whether the response to a write says that the object no longer exists."""
+    meta = metadata(response)
+    if not meta.get("deletionTimestamp"):
+        return verb == "delete"
+    if response.get("kind") == "Namespace" and (response.get("spec") or {}).get("finalizers"):
+        return False
+    return not meta.get("finalizers") and not meta.get("deletionGracePeriodSeconds")

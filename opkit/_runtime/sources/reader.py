@@ -1,0 +1,217 @@
+"""
+Read the objects of one secondary resource for `secondary()`.
+
+The result is the cache plus the responses to this process's writes. If that could miss a write, the API server is
+queried before the handler is called: after a write with an unknown outcome, after a takeover from another replica, and
+for every run from a shared queue (semantics: 13.8, 13.9).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import re
+from collections.abc import Callable
+
+from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.protocol import Mark, WatchScope
+from opkit._core.api.resource import Resource
+from opkit._runtime.cache.progress import Scope, WatchProgress
+from opkit._runtime.cache.store import Store
+from opkit._runtime.handlers.runtime import Runtime
+from opkit._runtime.observers.observer import Write
+from opkit._runtime.sources.overlay import Overlay, is_removed
+from opkit._runtime.sources.secondary import Dependents, keys_of
+from opkit.errors import ApiError, NotSynced
+
+logger = logging.getLogger("opkit.secondary")
+
+_Query = tuple[str | None, str | None]
+"""A namespace and a name to list. `None` matches any."""
+
+
+class SecondaryReader:
+    """Provide the objects of one secondary resource to the runs of one controller."""
+
+    def __init__(
+        self, dependents: Dependents, store: Store, progress: WatchProgress, runtime: Runtime, wake: Callable[[], None]
+    ) -> None:
+        self._dependents = dependents
+        self._progress = progress
+        self._runtime = runtime
+        self._wake = wake
+        self._is_shared = runtime.exchange is not None
+        self._overlay = Overlay(store, progress)
+        self._snapshots: dict[str, Overlay] = {}
+        """What was listed for each run from a shared queue, by the UID of its primary object."""
+        self._listed_for: dict[str, list[str | None]] = {}
+        """The namespaces that each snapshot covers."""
+        self._unknown: dict[str, set[_Query]] = {}
+        """Writes with an unknown outcome, by the UID of the primary object whose run sent them."""
+        self._stale: set[_Query] = set()
+        """What any run has to list before it uses the cache."""
+        self._unwatched: set[Scope] = set()
+        """The namespaces outside the watches in which this process has written secondary objects."""
+        self._refreshing = asyncio.Lock()
+
+    @property
+    def resource(self) -> Resource:
+        """Return the secondary resource."""
+        return self._dependents.resource
+
+    # Reading.
+
+    def read(self, primary: Raw) -> list[Raw]:
+        """Return the objects of a primary object. Raises `NotSynced`."""
+        uid, kind = identity(primary), self.resource.kind_name
+        if uid in self._unknown:
+            raise NotSynced(f"a write to {kind} failed with an unknown outcome; they are read again for the next run")
+        if (snapshot := self._snapshots.get(uid)) is not None:
+            return snapshot.merge((), keys_of(primary))
+        for namespace in self._namespaces(primary):
+            scope = self._progress.scope_of(namespace)
+            if scope in self._progress.scopes and scope not in self._progress.synced:
+                where = f" in namespace {scope}" if scope is not None else ""
+                raise NotSynced(
+                    f"{kind}{where} have not been listed, or the last list failed; if this persists, check the log for "
+                    "the watch error and that the operator has the RBAC permissions list and watch"
+                )
+        return self._overlay.merge(self._dependents.of(primary), keys_of(primary))
+
+    def needs_refresh(self, primary: Raw) -> bool:
+        """Return whether a run of this object needs `refresh` before `read`."""
+        return self._is_shared or bool(self._stale) or self._refreshing.locked() or identity(primary) in self._unknown
+
+    async def refresh(self, primary: Raw) -> None:
+        """List whatever the cache may be missing for a run of this object. Raises `ApiError`."""
+        uid, namespaces = identity(primary), self._namespaces(primary)
+        if self._is_shared:
+            snapshot = self._snapshots[uid] = Overlay(Store(), WatchProgress())
+            self._listed_for[uid] = namespaces
+            for namespace in namespaces:
+                await self._list((namespace, None), snapshot, primary)
+            return
+        async with self._refreshing:
+            for query in sorted(self._stale, key=str):
+                if None in (query[0], *namespaces) or query[0] in namespaces:
+                    self._stale.discard(query)  # first, because it may become stale again during the request
+                    try:
+                        await self._list(query, self._overlay)
+                    except BaseException:
+                        self._stale.add(query)
+                        raise
+        for query in sorted(self._unknown.get(uid, ()), key=str):
+            await self._list(query, self._overlay)
+        self._unknown.pop(uid, None)
+
+    def release(self, uid: str) -> None:
+        """Drop what was listed for a run that has ended."""
+        if self._is_shared:
+            self._snapshots.pop(uid, None)
+            self._listed_for.pop(uid, None)
+            self.forget(uid)
+
+    def forget(self, uid: str) -> None:
+        """Drop the state of a primary object."""
+        self._unknown.pop(uid, None)
+
+    def invalidate(self) -> None:
+        """Require a list before the next read, because the watch may lag behind another replica's writes."""
+        self._stale.update((scope, None) for scope in self._progress.synced)
+
+    def _namespaces(self, primary: Raw) -> list[str | None]:
+        """Return the namespaces that can hold the objects of a primary object."""
+        namespace, scopes = metadata(primary).get("namespace"), self._progress.scopes
+        if scopes and namespace and self._dependents.owner is not None and self.resource.namespaced:
+            return [namespace]
+        if self._is_shared and scopes and None not in scopes:
+            # Workers also get objects from outside their own namespaces.
+            scopes |= self._unwatched | ({namespace} if namespace else set())
+        return sorted(scopes, key=str)
+
+    async def _list(self, query: _Query, overlay: Overlay, primary: Raw | None = None) -> None:
+        """Record the current objects in an overlay; with `primary`, only those that belong to it."""
+        namespace, name = query
+        selector = "metadata.name=" + re.sub(r"[\\,=]", r"\\\g<0>", name) if name else None
+        scope = WatchScope(self.resource, namespace, field_selector=selector)
+        missing = overlay.uids(namespace, name)
+
+        async def stream() -> None:
+            # Unlike `list`, this never has all objects in memory at once.
+            async with contextlib.aclosing(self._runtime.cluster.watch(scope)) as batches:
+                async for batch in batches:
+                    if batch is Mark.END_LIST:
+                        return
+                    for _, raw in () if isinstance(batch, Mark) else batch:
+                        missing.discard(identity(raw))
+                        if primary is None or not set(keys_of(primary)).isdisjoint(self._dependents.related(raw)):
+                            self._put(overlay, raw)
+            raise ApiError(f"the list of {scope} ended early", status=502)
+
+        await self._runtime.writer.bounded(stream)
+        for uid in missing:
+            overlay.delete(uid)
+
+    # Writes.
+
+    def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
+        """Record the response to a write by the run of a primary object (UID). `None` is an unknown outcome."""
+        if not self._is_tracked(write, response, primary):
+            return
+        if response is None:
+            queries = self._stale if primary is None else self._unknown.setdefault(primary, set())
+            if primary is not None or not self._is_shared:
+                queries.add((write.namespace, write.name or None))
+            return
+        for overlay in self._snapshots.values() if self._is_shared else (self._overlay,):
+            if not is_removed(write.verb, response):
+                self._put(overlay, response)
+                continue
+            uid = metadata(response).get("uid") or (response.get("details") or {}).get("uid")
+            for one in [uid] if uid else overlay.uids(write.namespace, write.name):
+                overlay.delete(one)
+
+    def _is_tracked(self, write: Write, response: Raw | None, primary: str | None) -> bool:
+        """Return whether a write has to be recorded. Warn about secondary objects that no watch covers."""
+        scope = self._progress.scope_of(write.namespace)
+        if scope in self._progress.scopes or scope in self._listed_for.get(primary or "", ()):
+            return True
+        if response is None or not self._progress.scopes:
+            return False
+        if write.verb == "delete" or not self._dependents.related(response):
+            return self._is_shared or bool(
+                self._overlay.uids(write.namespace, metadata(response).get("name", write.name))
+            )
+        if scope not in self._unwatched:
+            self._unwatched.add(scope)
+            logger.warning(
+                "%s %s is in a namespace that is not watched, so secondary() can miss its changes, and won't find it "
+                "after a restart. Add the namespace with -n, or read it with cluster.get().",
+                self.resource.kind,
+                reference(response),
+            )
+        return True
+
+    def _put(self, overlay: Overlay, raw: Raw) -> None:
+        if metadata(raw).get("name") and overlay.is_ahead(raw):
+            if not self._runtime.settings.watch.keep_managed_fields:
+                raw["metadata"].pop("managedFields", None)
+            overlay.put(raw, self._dependents.related(raw))
+
+    # Watch progress.
+
+    def on_synced(self) -> None:
+        """Reconcile the objects that wait for the list."""
+        self._wake()
+
+    def on_advanced(self, scope: Scope) -> None:
+        """Drop the responses that the watch has caught up with."""
+        self._overlay.prune(scope)
+
+    def on_reset(self, scope: Scope) -> None:
+        """Drop all responses of a scope."""
+        self._overlay.clear(scope)
+        if scope not in self._progress.scopes:
+            for queries in (self._stale, *self._unknown.values()):
+                queries -= {query for query in queries if scope in (None, query[0])}

@@ -1,0 +1,227 @@
+"""
+Secondary objects: how their changes lead to runs of the primary objects that they concern.
+
+Takes the changes of a secondary resource; gives requests for primaries, of the old body and of the new one. Keeps an
+index from primaries to their secondary objects, for handlers that ask for them. Has filters of its own, and no default
+ones (semantics: 2.18). Never writes.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+from opkit._core.api.body import Raw, identity, metadata, reference
+from opkit._core.api.resource import Resource, ServedAs
+from opkit._core.safe_text import safe_repr
+from opkit._runtime.cache.predicates import Sieve
+from opkit._runtime.cache.store import Change, ChangeType, Origin, Store
+from opkit._runtime.controller.controller import Controller
+from opkit._runtime.observers.observer import Refusal
+
+logger = logging.getLogger("opkit.secondary")
+
+# Objects that were met and not shown. What ends while it is read stays among them until the next list.
+_MOST_MET = 10_000
+
+Name = tuple[str | None, str]
+"""Namespace and name."""
+
+Key = str | Name
+"""A primary: by its UID, or by its name."""
+
+Relate = Callable[[Raw], Iterable[Key]]
+"""The primaries that a secondary object concerns."""
+
+_WIRE = {ChangeType.ADDED: "ADDED", ChangeType.UPDATED: "MODIFIED", ChangeType.DELETED: "DELETED"}
+
+
+def owners(resource: Resource) -> Relate:
+    """The relation by owner reference, whether it names the controller or not."""
+
+    def relate(raw: Raw) -> Iterator[Key]:
+        for owner in metadata(raw).get("ownerReferences") or ():
+            group, _, _ = str(owner.get("apiVersion") or "").rpartition("/")
+            if owner.get("kind") == resource.kind and group == resource.group and owner.get("uid"):
+                yield str(owner["uid"])
+
+    return relate
+
+
+def name_of(raw: Raw) -> Name:
+    """Return the namespace and name of an object."""
+    meta = metadata(raw)
+    return meta.get("namespace"), str(meta.get("name"))
+
+
+def keys_of(primary: Raw) -> tuple[Key, ...]:
+    """Return the keys under which secondary objects can refer to a primary object."""
+    return str(metadata(primary).get("uid")), name_of(primary)
+
+
+def named(result: Any, namespace: str | None, *, namespaced: bool) -> Iterator[Name]:
+    """
+    The primaries that a mapper names: a name, a pair of namespace and name, or an iterable of those.
+
+    Raises `TypeError` for anything else.
+    """
+    if result is None:
+        return
+    if isinstance(result, str):
+        if result and namespaced and namespace is None:
+            raise TypeError(f"a mapper of a cluster-scoped resource must return (namespace, name), not {result!r}")
+        yield (namespace if namespaced else None, result)
+    elif isinstance(result, tuple) and len(result) == 2 and isinstance(result[1], str):
+        if result[0] is not None and not isinstance(result[0], str):
+            raise TypeError(f"expected a pair of namespace and name, not {safe_repr(result)}")
+        yield (result[0] if namespaced else None, result[1])
+    elif isinstance(result, Iterable) and not isinstance(result, (bytes, dict)):
+        for item in result:
+            yield from named(item, namespace, namespaced=namespaced)
+    else:
+        raise TypeError(f"a mapper must return names, or pairs of namespace and name, not {safe_repr(result)}")
+
+
+class Dependents:
+    """The objects of one secondary resource, as one controller's primaries have them."""
+
+    def __init__(
+        self,
+        *,
+        resource: ServedAs,
+        store: Store,
+        controller: Controller,
+        relate: Relate,
+        sieve: Sieve,
+        owner: str | None = None,
+    ) -> None:
+        """`owner` is the kind of the primary objects, if `relate` tells them by owner references."""
+        self._resource = resource
+        self._store = store
+        self._controller = controller
+        self._relate = relate
+        self._sieve = sieve
+        self.owner = owner
+        self._keys: dict[str, tuple[Key, ...]] = {}
+        self._uids: dict[Key, set[str]] = {}
+        self._met: dict[Name, tuple[Key, ...]] = {}
+        """Objects that runs go by and no watch has shown yet, with the primaries that each concerns."""
+
+    @property
+    def resource(self) -> Resource:
+        """The secondary resource."""
+        return self._resource.now
+
+    def adopt(self) -> None:
+        """Take what the store knows already, as if it had been added now."""
+        for uid in self._store:
+            if (raw := self._store.get(uid)) is not None:
+                self.offer(Change(ChangeType.ADDED, uid, raw))
+
+    def offer(self, change: Change) -> None:
+        """Take a change of a secondary object: keep the index, and ask for runs of the primaries it concerns."""
+        # Before any filter is asked: a change that is refused may still give the object another owner.
+        concerned = self._index(change)
+        name = name_of(change.body)
+        # An event about a previous owner says nothing to a primary that has used the object since.
+        if (met := self._met.pop(name, None)) and (waiting := tuple(key for key in met if key not in concerned)):
+            self._met[name] = waiting
+        if not concerned:
+            return
+        verdict = self._sieve.judge(change)
+        # A child that was written by the run of its owner is no news to that owner; to any other it is.
+        others = [key for key in concerned if not self._is_writer(key, change.origin)]
+        by = verdict.by if not verdict.accepted else "write-echo" if not others else ""
+        if by:
+            self._controller.refuse(
+                Refusal(_WIRE[change.type], by, self._controller.name, self.resource, change.uid, change.body)
+            )
+            return
+        self._ask_for(others, name)
+
+    def _ask_for(self, primaries: Iterable[Key], source: Name) -> None:
+        for key in primaries:
+            if uid := key if isinstance(key, str) else self._controller.uid_of(key[1], key[0]):
+                self._controller.schedule_for_secondary(uid, self.resource.kind, *source)
+
+    def meet(self, raw: Raw, is_late: bool) -> None:
+        """
+        A run has written or read a secondary object, and goes by it.
+
+        If it ends while the watch is away, the next list shows nothing of it, as the store does: only this tells then
+        that something has changed. `is_late` tells that such a list came before the answer of that run's request.
+        """
+        namespace, name = name_of(raw)
+        # The deletion of a cached object reaches only the primaries in the index, which lags behind a change of owner.
+        indexed = self._keys.get(self._store.names().get((namespace, name), ""), ())
+        keys = tuple(key for key in self.related(raw) if key not in indexed)
+        if is_late:
+            self._ask_for(keys, (namespace, name))
+        elif keys:
+            self._met[namespace, name] = keys
+            if len(self._met) > _MOST_MET:
+                del self._met[next(iter(self._met))]
+
+    def end_list(self, namespace: str | None) -> None:
+        """
+        All objects of a namespace, or of all of them, are known: what was met there and is not among them is gone.
+
+        A list that is older than the object does not show it either. That costs a spare run.
+        """
+        for name in [name for name in self._met if namespace in (None, name[0])]:
+            self._ask_for(self._met.pop(name), name)
+
+    def forget(self, uid: str) -> None:
+        """A secondary object is not kept any more, and lives on: that concerns nobody here."""
+        self._sieve.forget(uid)
+        self._move(uid, self._keys.get(uid, ()), ())
+
+    def _is_writer(self, key: Key, origin: Origin | None) -> bool:
+        """Whether a primary is the one whose own run has made this change (semantics: 13.4)."""
+        if origin is None or origin[0] != self._controller.full_name:
+            return False
+        if isinstance(key, str):
+            return key == origin[1]
+        namespace, name = key
+        raw = self._controller.store.find(name, namespace)
+        return raw is not None and identity(raw) == origin[1]
+
+    def _index(self, change: Change) -> set[Key]:
+        """Bring the index up to date; the primaries of the old body and of the new one."""
+        before = self._keys.get(change.uid, ())
+        # Also for a deletion: a mapper that uses an index may name other primaries than it did before.
+        after = self.related(change.body, before)
+        self._move(change.uid, before, () if change.type is ChangeType.DELETED else after)
+        # Both: an object that moves from one primary to another concerns the old one as well.
+        return {*before, *after}
+
+    def _move(self, uid: str, before: tuple[Key, ...], after: tuple[Key, ...]) -> None:
+        for key in before:
+            self._uids[key].discard(uid)
+            if not self._uids[key]:
+                del self._uids[key]
+        for key in after:
+            self._uids.setdefault(key, set()).add(uid)
+        if after:
+            self._keys[uid] = after
+        else:
+            self._keys.pop(uid, None)
+
+    def related(self, raw: Raw, before: tuple[Key, ...] = ()) -> tuple[Key, ...]:
+        """Return the primaries of a secondary object, or `before` if the mapper raises."""
+        try:
+            return tuple(dict.fromkeys(self._relate(raw)))  # two references to the same object are common
+        except Exception:
+            # Who it concerns is not known now; those that it concerned before have to look.
+            logger.exception("The mapper of %s failed on %s.", self.resource, reference(raw))
+            return before
+
+    def of(self, primary: Raw) -> list[Raw]:
+        """Return the cached secondary objects of a primary."""
+        uids = {uid for key in keys_of(primary) for uid in self._uids.get(key, ())}
+        return [raw for uid in uids if (raw := self._store.get(uid)) is not None]
+
+    def __len__(self) -> int:
+        """How many secondary objects concern somebody."""
+        return len(self._keys)

@@ -1,0 +1,117 @@
+"""Name the operator's field managers, and recognize its own entries in `metadata.managedFields`."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Collection, Iterator
+from typing import Any
+
+from opkit._core.api.body import Raw, metadata
+
+# The API server's limit.
+_MAX_LENGTH = 128
+
+
+def field_manager(operator: str, controller: str) -> str:
+    """Return the field manager of a controller's writes (semantics: 7.11)."""
+    return f"{operator}/{controller}"[:_MAX_LENGTH]
+
+
+def finalizer_manager(operator: str, controller: str, labels: str | None, fields: str | None) -> str:
+    """
+    Return the field manager with which a controller attaches finalizers (semantics: 8.12).
+
+    With a selector, the name identifies the installation, and survives a rename of the handler.
+    """
+    if not labels and not fields:
+        return field_manager(operator, controller)
+    terms = [sorted("".join((selector or "").split()).split(",")) for selector in (labels, fields)]
+    suffix = f"/selector-{hashlib.sha256(json.dumps(terms).encode()).hexdigest()[:10]}"
+    return operator[: _MAX_LENGTH - len(suffix)] + suffix
+
+
+def managers_of_finalizer(raw: Raw, name: str) -> set[str]:
+    """Return the field managers that own a finalizer on an object."""
+    return _managers_of(raw, "f:finalizers", f"v:{json.dumps(name)}")
+
+
+def former_managers(live: Raw, desired: Raw, owner: str, operator: str, current: Collection[str]) -> dict[str, bool]:
+    """
+    Return the managers of a child that may be former names of ours, each with whether the evidence is sufficient.
+
+    The operator's name alone proves nothing, because it defaults to the same for all. A former manager must also have
+    set the reference to the `owner` (UID), and have applied some of the same fields.
+    """
+    names = {
+        name
+        for name in _managers_of(live, "f:ownerReferences", f'k:{{"uid":"{owner}"}}')
+        if name not in current and (name == operator or name.startswith(f"{operator}/"))
+    }
+    applied = {
+        one["manager"]: _significant(one.get("fieldsV1") or {}) for one in _entries(live) if _is_apply(one, names)
+    }
+    return {name: _overlaps(fields, desired) for name, fields in applied.items() if fields}
+
+
+def transferred(live: Raw, former: Collection[str], manager: str) -> list[Raw]:
+    """Return an object's `managedFields`, with the applied fields of `former` moved to `manager`."""
+    moved = [entry for entry in _entries(live) if _is_apply(entry, {*former, manager})]
+    fields: Raw = {}
+    for entry in moved:
+        fields = _union(fields, entry.get("fieldsV1") or {}) if fields else entry.get("fieldsV1") or {}
+    kept = [entry for entry in _entries(live) if entry not in moved]
+    return [*kept, {**moved[-1], "manager": manager, "fieldsV1": fields}]
+
+
+def _entries(raw: Raw) -> Iterator[Raw]:
+    return (entry for entry in metadata(raw).get("managedFields") or () if isinstance(entry, dict))
+
+
+def _is_apply(entry: Raw, names: Collection[str]) -> bool:
+    return entry.get("manager") in names and entry.get("operation") == "Apply" and not entry.get("subresource")
+
+
+def _managers_of(raw: Raw, field: str, item: str) -> set[str]:
+    return {
+        entry.get("manager", "")
+        for entry in _entries(raw)
+        if item in (entry.get("fieldsV1") or {}).get("f:metadata", {}).get(field, ())
+    }
+
+
+def _significant(fields: Raw) -> Raw:
+    """Return the fields that identify a manager. Metadata counts only if there is no other: labels are often shared."""
+    content = {key: value for key, value in fields.items() if key != "f:metadata"}
+    if content.keys() & {"f:data", "f:stringData", "f:binaryData"}:
+        # All writers of a Secret or ConfigMap set these to the same values.
+        content = {key: value for key, value in content.items() if key not in ("f:type", "f:immutable")}
+    if "f:stringData" in content:  # applied as `data` now
+        content["f:data"] = {**content.get("f:data", {}), **content["f:stringData"]}
+    meta = {key: value for key, value in fields.get("f:metadata", {}).items() if key != "f:ownerReferences"}
+    return content or ({"f:metadata": meta} if meta else {})
+
+
+def _overlaps(fields: Raw, value: Any) -> bool:
+    """Return whether a manifest sets any field of a FieldsV1 set, apart from the keys of list items."""
+    for step, below in fields.items():
+        kind, text = step[:2], step[2:]
+        if kind == "f:" and isinstance(value, dict) and text in value:
+            if not below or _overlaps(below, value[text]):
+                return True
+        elif kind == "v:" and isinstance(value, list) and json.loads(text) in value:
+            return True
+        elif kind == "k:" and isinstance(value, list):
+            key = json.loads(text)
+            rest = {name: one for name, one in below.items() if name[2:] not in key}
+            for item in value:
+                # The server adds defaults to keys, such as the protocol of a port.
+                if isinstance(item, dict) and key.items() <= (key | item).items() and _overlaps(rest, item):
+                    return True
+    return False
+
+
+def _union(one: Raw, other: Raw) -> Raw:
+    if bool(one) != bool(other):
+        return {".": {}, **one, **other}  # an empty node stands for the field itself
+    return {**one, **other} | {step: _union(one[step], other[step]) for step in one.keys() & other.keys()}

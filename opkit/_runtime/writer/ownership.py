@@ -1,0 +1,284 @@
+"""
+Write children without taking them from another owner, and take over the fields of former field managers.
+
+All objects of a controller share one field manager, so the server would let an apply replace the owner reference. Each
+apply with an owner therefore carries a precondition, and the child is read only if that fails (semantics: 7.15, 7.16).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import functools
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+
+from opkit._client.transport.retries import is_version_on_create, own_conflict
+from opkit._core.api.body import Raw, metadata, reference
+from opkit._core.api.protocol import Cluster, is_optional_request
+from opkit._core.api.resource import Resource
+from opkit._core.slotted import slotted
+from opkit._runtime.writer.field_managers import field_manager, former_managers, transferred
+from opkit.errors import AlreadyExists, AlreadyOwned, ApiError, Conflict, Forbidden, NotFound
+
+logger = logging.getLogger("opkit.objects")
+
+# An apply ignores the resource version when it creates the object, and conflicts if one exists.
+_IF_ABSENT = {"resourceVersion": "1"}
+
+_ATTEMPTS = 6
+
+# Forgetting an uncached child costs two more requests at its next apply.
+_MAX_REMEMBERED = 50_000
+
+# Seconds. A manager that returns after a takeover is still running, and must not be fought in a loop.
+_TAKEOVER_INTERVAL = 300.0
+
+
+class _AlreadyOwnedOnCreate(AlreadyOwned, AlreadyExists):
+    """Let handlers catch a rejected `create` as either error."""
+
+
+_AlreadyOwnedOnCreate.__name__ = AlreadyOwned.__name__
+
+
+@slotted(frozen=True, eq=False)
+class Claim:
+    """Describe on whose behalf a child is applied."""
+
+    owner: Raw | None
+    """The controller reference that `owner=` has added."""
+    handled: str | None
+    """The UID of the handled object, if the apply uses its controller's own field manager."""
+    check_owner: Callable[[], Awaitable[object]]
+    """Raise `ApiError` if the owner no longer exists."""
+
+
+def controller_of(raw: Raw) -> Raw | None:
+    """Return the owner reference of an object's controller."""
+    return next((one for one in metadata(raw).get("ownerReferences") or () if one.get("controller")), None)
+
+
+def already_owned(child: Raw, controller: Raw, cls: type[AlreadyOwned] = AlreadyOwned) -> AlreadyOwned:
+    """Return the error for a child that another object controls."""
+    return cls(
+        f"{child.get('kind')} {reference(child)} is controlled by {controller.get('kind')} {controller.get('name')}; "
+        "give the child another name, or remove that owner reference",
+        details={"name": metadata(child).get("name"), "owner": dict(controller)},
+    )
+
+
+def is_namesake(one: Raw, other: Raw) -> bool:
+    """Return whether two owner references have the same API group, kind and name."""
+    keys = {(str(ref.get("apiVersion")).rpartition("/")[0], ref.get("kind"), ref.get("name")) for ref in (one, other)}
+    return len(keys) == 1
+
+
+def _is_controlled(raw: Raw, uid: str | None) -> bool:
+    return (controller := controller_of(raw)) is not None and controller.get("uid") == uid
+
+
+def _is_field_conflict(error: ApiError) -> bool:
+    return any(cause.get("reason") == "FieldManagerConflict" for cause in error.details.get("causes") or ())
+
+
+class Ownership:
+    """Send the creates and applies of children for one operator."""
+
+    def __init__(self, cluster: Cluster, operator: str = "", controllers: Iterable[str] = ()) -> None:
+        self._cluster = cluster
+        self._operator = operator
+        self._current = {field_manager(operator, name) for name in controllers}
+        self._reported: set[str] = set()
+        self._creating = asyncio.Lock()
+        self._applied: collections.OrderedDict[str, tuple[str, str]] = collections.OrderedDict()
+        """The UIDs of uncached children and of their controllers, by path."""
+        self._forced: collections.OrderedDict[tuple[str, str], None] = collections.OrderedDict()
+        """The children (path) that each manager has applied with `force`, after looking for former managers."""
+        self._taken: collections.OrderedDict[tuple[str, str], float] = collections.OrderedDict()
+        """When a manager last took over fields of a child (UID)."""
+
+    async def create(self, resource: Resource, body: Raw, namespace: str | None, *, manager: str | None) -> Raw:
+        """Create a child. Raises `AlreadyExists`, which is also `AlreadyOwned` if it has another controller."""
+        try:
+            return await self._cluster.create(resource, body, namespace, manager=manager)
+        except AlreadyExists as error:
+            try:
+                live = await self._get(resource, body) if metadata(body).get("name") else {}
+            except ApiError:
+                raise error from None
+            if (other := controller_of(live)) is not None and not is_namesake(other, controller_of(body) or {}):
+                raise already_owned(body, other, _AlreadyOwnedOnCreate) from None
+            raise
+
+    async def apply(
+        self,
+        resource: Resource,
+        body: Raw,
+        claim: Claim,
+        cached: Sequence[Raw],
+        *,
+        manager: str,
+        force: bool,
+        fence: Callable[[], None],
+    ) -> Raw:
+        """Apply a child. `fence` raises if this process may no longer write. Raises `AlreadyOwned`."""
+        self._current.add(manager)
+        meta = metadata(body)
+        path = resource.path(meta.get("namespace"), meta["name"])
+        precondition = self._assume(path, claim, cached)
+        if precondition is None or ("resourceVersion" in meta and precondition is _IF_ABSENT):
+            precondition = await self._check(await self._read(resource, body, fence), claim)
+        # Force takes the conflicting fields from a former manager, and with them the evidence that it is ours.
+        defers_force = force and claim.handled is not None and (path, manager) not in self._forced
+        for _ in range(_ATTEMPTS):
+            fence()
+            try:
+                response = await self._send(resource, body, precondition, manager, force and not defers_force, fence)
+            except ApiError as error:
+                # Fields of a former manager can cause either: a conflict, or an invalid mix of old and new values.
+                if error.status not in (409, 422) or own_conflict(error, body):
+                    raise
+                needs_force = defers_force and _is_field_conflict(error)
+                try:
+                    live = await self._read(resource, body, fence)
+                except ApiError as failure:
+                    is_expected = needs_force or (precondition is _IF_ABSENT and error.status == 409)
+                    raise failure if is_expected else error from None
+                tried, precondition = precondition, await self._check(live, claim)
+                is_taken = live is not None and await self._take_over(resource, live, body, claim, manager, fence)
+                if needs_force and not is_taken:
+                    defers_force = False
+                elif precondition == tried and not is_taken:
+                    raise
+                continue
+            if not await self._take_over(resource, response, body, claim, manager, fence):
+                self._remember(path, response, claim.owner if not cached else None)
+                if force and claim.handled is not None:
+                    self._remember_forced(path, manager)
+                return response
+            precondition = await self._check(response, claim)  # the next apply removes the dropped fields
+        raise Conflict(f"{body.get('kind')} {reference(body)} keeps changing while it is applied")
+
+    async def _send(
+        self, resource: Resource, body: Raw, precondition: Raw, manager: str, force: bool, fence: Callable[[], None]
+    ) -> Raw:
+        """Send one apply with a precondition."""
+        meta = metadata(body)
+        apply = functools.partial(
+            self._cluster.apply, resource, meta["name"], meta.get("namespace"), manager=manager, force=force
+        )
+        try:
+            return await apply({**body, "metadata": {**precondition, **meta}} if precondition else body)
+        except ApiError as error:
+            if precondition is not _IF_ABSENT or not is_version_on_create(error):
+                raise
+        # Kubernetes 1.20 rejects this precondition for Services. The lock replaces it within this process.
+        async with self._creating:
+            if await self._read(resource, body, fence) is not None:
+                raise Conflict(f"{body.get('kind')} {reference(body)} was created by another request")
+            fence()
+            return await apply(body)
+
+    def _assume(self, path: str, claim: Claim, cached: Sequence[Raw]) -> Raw | None:
+        """Return the precondition for what is known of a child, or `None` if it has to be read."""
+        if claim.owner is None:
+            return {}
+        if cached:
+            is_ours = all(_is_controlled(raw, claim.owner["uid"]) for raw in cached)
+            return _pinned(cached[0], "uid") if is_ours else None
+        if path not in self._applied:
+            return _IF_ABSENT
+        child, owner = self._applied[path]
+        return {"uid": child} if owner == claim.owner["uid"] else None
+
+    def _remember(self, path: str, child: Raw, owner: Raw | None) -> None:
+        self._applied.pop(path, None)
+        if owner is not None and (uid := metadata(child).get("uid")):
+            self._applied[path] = (uid, owner["uid"])
+            if len(self._applied) > _MAX_REMEMBERED:
+                self._applied.popitem(last=False)
+
+    def _remember_forced(self, path: str, manager: str) -> None:
+        self._forced[path, manager] = None
+        if len(self._forced) > _MAX_REMEMBERED:
+            self._forced.popitem(last=False)
+
+    async def _check(self, live: Raw | None, claim: Claim) -> Raw:
+        """Return the precondition for the current state of a child. Raises `AlreadyOwned`."""
+        if claim.owner is None:
+            return {}
+        if live is None:
+            return _IF_ABSENT
+        if _is_controlled(live, claim.owner["uid"]):
+            return _pinned(live, "uid")  # not its version, which changes with every status update
+        if (other := controller_of(live)) is not None:
+            if not is_namesake(other, claim.owner):
+                raise already_owned(live, other)
+            # A recreated owner inherits the child, but a late run of its predecessor must not take it back.
+            await claim.check_owner()
+        return _pinned(live, "resourceVersion")
+
+    async def _take_over(
+        self, resource: Resource, live: Raw, body: Raw, claim: Claim, manager: str, fence: Callable[[], None]
+    ) -> bool:
+        """Move the fields of former managers to `manager`. Return whether the apply has to be sent again."""
+        if claim.handled is None or not _is_controlled(live, claim.handled):
+            return False
+        candidates = former_managers(live, body, claim.handled, self._operator, self._current)
+        former = [name for name, is_ours in candidates.items() if is_ours]
+        for name in sorted(candidates.keys() - former - self._reported):
+            self._reported.add(name)
+            logger.warning(
+                "%s %s: the fields of the field manager %s are kept, because it may belong to another operator. If it "
+                "is a former name of %s, remove its obsolete fields with kubectl edit.",
+                live.get("kind"),
+                reference(live),
+                name,
+                manager,
+            )
+        if not former:
+            return False
+        meta, now = metadata(live), asyncio.get_running_loop().time()
+        what = (live.get("kind"), reference(live), ", ".join(former))
+        while self._taken and now - next(iter(self._taken.values())) > _TAKEOVER_INTERVAL:
+            self._taken.popitem(last=False)
+        if (meta["uid"], manager) in self._taken:
+            logger.warning(
+                "%s %s: the field manager %s is still in use. If it belongs to another operator, give each operator "
+                "its own settings.name.",
+                *what,
+            )
+            return False
+        patch = {"metadata": {**_pinned(live, "resourceVersion"), "managedFields": transferred(live, former, manager)}}
+        fence()
+        try:
+            await self._cluster.patch(resource, meta["name"], meta.get("namespace"), patch, manager=manager)
+        except (Conflict, NotFound):
+            return True
+        self._taken[meta["uid"], manager] = now
+        logger.info("%s %s: moved the fields of the former field manager %s to %s.", *what, manager)
+        return True
+
+    async def _read(self, resource: Resource, body: Raw, fence: Callable[[], None]) -> Raw | None:
+        """Return the current state of a child, or `None` if it does not exist."""
+        try:
+            try:
+                return await self._get(resource, body)
+            except Forbidden:
+                # An apply must work with the patch permission alone. An empty patch returns the object unchanged.
+                fence()
+                return await self._cluster.patch(resource, metadata(body)["name"], metadata(body).get("namespace"), {})
+        except NotFound:
+            return None
+
+    async def _get(self, resource: Resource, body: Raw) -> Raw:
+        token = is_optional_request.set(True)
+        try:
+            return await self._cluster.get(resource, metadata(body)["name"], metadata(body).get("namespace"))
+        finally:
+            is_optional_request.reset(token)
+
+
+def _pinned(raw: Raw, field: str) -> Raw:
+    return {field: value} if (value := metadata(raw).get(field)) else {}

@@ -1,0 +1,187 @@
+"""
+A backlog in this process, for tests, and as the shortest example of an engine.
+
+Takes and gives what `Backlog` says. What it holds can be given to further clients in the same loop, those of other
+operators too. Its clock is that of the loop, so that time may be virtual.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import itertools
+import uuid
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from opkit._workqueue.backlog import Counts, End, Entry, Hold, Place, Taken, Waiting, merge_entries, moved, returned
+from opkit.errors import BacklogUnavailable
+
+
+@dataclasses.dataclass(slots=True)
+class _Held:
+    """An object that somebody runs."""
+
+    entry: Entry
+    token: int
+    holder: str
+    until: float
+
+
+@dataclasses.dataclass(eq=False)
+class Data:
+    """What the clients share. The times in it are those of the loop's clock."""
+
+    waiting: dict[Place, Entry] = dataclasses.field(default_factory=dict)
+    held: dict[tuple[str, str], _Held] = dataclasses.field(default_factory=dict)
+    tokens: Iterator[int] = dataclasses.field(default_factory=lambda: itertools.count(1))
+    identity: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)
+    news: dict[MemoryBacklog, defaultdict[tuple[str, str], asyncio.Event]] = dataclasses.field(default_factory=dict)
+    """What each client has not looked at yet, by resource and controller."""
+
+    def empty(self) -> None:
+        """Lose everything, as an engine does that was restarted without its files."""
+        self.waiting.clear()
+        self.held.clear()
+        self.identity = uuid.uuid4().hex
+
+
+class MemoryBacklog:
+    """A client of such data: of new ones, unless those of another client are given."""
+
+    def __init__(self, data: Data | None = None) -> None:
+        self.data = data if data is not None else Data()
+        self.is_cut = False
+        """It can't reach the data, until this is false again."""
+
+    def _now(self) -> float:
+        """The engine's time; raises `BacklogUnavailable` while it can't be reached."""
+        if self.is_cut:
+            raise BacklogUnavailable("the queue in memory is away")
+        return asyncio.get_running_loop().time()
+
+    async def open(self) -> None:
+        self._now()
+        self.data.news[self] = defaultdict(asyncio.Event)
+
+    async def close(self) -> None:
+        self.data.news.pop(self, None)
+
+    async def identity(self) -> str:
+        self._now()
+        return self.data.identity
+
+    async def put(self, entries: Sequence[Entry]) -> None:
+        now = self._now()
+        for entry in entries:
+            self._put(entry, now)
+
+    def _put(self, entry: Entry, now: float) -> None:
+        """Merge an entry into what waits, by the one rule for that."""
+        arriving = moved(entry, now)
+        waiting = self.data.waiting.get(entry.place)
+        self.data.waiting[entry.place] = arriving if waiting is None else merge_entries(waiting, arriving)
+        self._tell(entry.resource, entry.controller)
+
+    def _tell(self, resource: str, controller: str) -> None:
+        for news in self.data.news.values():
+            news[resource, controller].set()
+
+    async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
+        now, data = self._now(), self.data
+        data.news[self][resource, controller].clear()
+        free = [
+            entry
+            for place, entry in data.waiting.items()
+            if place[:2] == (resource, controller) and (resource, place.uid) not in data.held
+        ]
+        due = sorted((entry for entry in free if entry.request.due <= now), key=_by_urgency)
+        holds = []
+        for entry in due[:limit]:
+            del data.waiting[entry.place]
+            held = data.held[resource, entry.request.key] = _Held(entry, next(data.tokens), holder, now + hold)
+            holds.append(Hold(moved(entry, -now), held.token))
+        if len(due) > limit:
+            return Taken(holds)
+        later = min((entry.request.due for entry in free if entry.request.due > now), default=None)
+        return Taken(holds, None if later is None else later - now)
+
+    async def wait(self, resource: str, controller: str, timeout: float) -> None:
+        self._now()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                await self.data.news[self][resource, controller].wait()
+        self._now()
+
+    async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
+        now, lost = self._now(), []
+        for one in holds:
+            if (held := self._held(one)) is not None and held.until > now:
+                held.until = now + hold
+            else:
+                lost.append(one)
+        return lost
+
+    def _held(self, hold: Hold) -> _Held | None:
+        held = self.data.held.get((hold.entry.resource, hold.entry.request.key))
+        return held if held is not None and held.token == hold.token else None
+
+    async def done(self, ends: Sequence[End]) -> Sequence[Hold]:
+        now, lost = self._now(), []
+        for end in ends:
+            if self._held(end.hold) is None:
+                lost.append(end.hold)
+                continue
+            self._release(end.hold.entry)
+            if end.again is not None:
+                self._put(end.again, now)
+        return lost
+
+    def _release(self, entry: Entry) -> None:
+        """Let others have the object, for whatever controller."""
+        del self.data.held[entry.resource, entry.request.key]
+        for place in self.data.waiting:
+            if (place.resource, place.uid) == (entry.resource, entry.request.key):
+                self._tell(place.resource, place.controller)
+
+    async def reclaim(self, delay: Callable[[Entry], float]) -> Sequence[Entry]:
+        now, back = self._now(), []
+        for held in [held for held in self.data.held.values() if held.until <= now]:
+            entry = returned(moved(held.entry, -now), delay)
+            self._release(entry)
+            self._put(entry, now)
+            back.append(entry)
+        return back
+
+    async def cancel(self, places: Sequence[Place]) -> None:
+        self._now()
+        for place in places:
+            self.data.waiting.pop(place, None)
+
+    async def waiting(
+        self, resource: str | None = None, uid: str | None = None, limit: int = 1000
+    ) -> Sequence[Waiting]:
+        now = self._now()
+        held = [
+            Waiting(moved(one.entry, -now), one.holder, max(0.0, one.until - now)) for one in self.data.held.values()
+        ]
+        waiting = [Waiting(moved(entry, -now)) for entry in self.data.waiting.values()]
+        waiting.sort(key=lambda one: one.entry.request.due)
+        found = [
+            one
+            for one in held + waiting
+            if resource in (None, one.entry.resource) and uid in (None, one.entry.request.key)
+        ]
+        return found[:limit]
+
+    async def counts(self) -> Mapping[tuple[str, str], Counts]:
+        counts: defaultdict[tuple[str, str], list[int]] = defaultdict(lambda: [0, 0, 0])
+        for one in await self.waiting(limit=len(self.data.waiting) + len(self.data.held)):
+            kind = 2 if one.holder is not None else int(one.entry.request.due > 0)
+            counts[one.entry.resource, one.entry.controller][kind] += 1
+        return {place: Counts(*numbers) for place, numbers in counts.items()}
+
+
+def _by_urgency(entry: Entry) -> tuple[int, float]:
+    return entry.priority, entry.request.due

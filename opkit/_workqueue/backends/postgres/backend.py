@@ -1,0 +1,238 @@
+"""
+A backlog in PostgreSQL.
+
+Takes and gives what `Backlog` says. Entries are merged here, and never in SQL: the statements write a merged entry only
+where still the row waits that it was merged with, and otherwise give the one that waits now.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import math
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple, TypeVar
+
+from opkit._workqueue.backends.encoding import from_text, to_text
+from opkit._workqueue.backends.postgres import statements as sql
+from opkit._workqueue.backlog import Counts, End, Entry, Hold, Place, Taken, Waiting, merge_entries, returned
+from opkit.errors import BacklogError
+
+T = TypeVar("T")
+
+# One text, and not an array for each column: the driver would look at each value several times.
+_encode = json.JSONEncoder(separators=(",", ":")).encode
+
+BATCH = 1000
+"""Entries that are written at once. More of them would keep others waiting."""
+
+
+_Key = tuple[str, int]
+"""An object's UID, and the token of its hold, if it has one."""
+
+
+class _Draft(NamedTuple):
+    """What is to be written for an object."""
+
+    entry: Entry | None
+    version: str | None = None
+    """Of the row that it was merged with."""
+
+
+class PostgresBacklog:
+    """
+    A client of the backlog in the schema `name`.
+
+    Its role needs the right to make that schema, or all rights on it if it is there. PgBouncer in transaction mode
+    won't do: LISTEN and settings need a connection of their own. A standby that takes over without the last second has
+    lost holds, too, and may give their objects to others, unless replication is synchronous. Raises `BacklogError` if
+    the driver is not installed.
+    """
+
+    def __init__(self, url: str, *, name: str = "opkit") -> None:
+        try:
+            from opkit._workqueue.backends.postgres.connections import Connections
+        except ModuleNotFoundError:
+            raise BacklogError("a queue in PostgreSQL needs asyncpg: pip install asyncpg") from None
+        if not 0 < len(name.encode()) < 64:
+            raise BacklogError(f"a queue in PostgreSQL has a name of 1 to 63 letters, not {name!r}")
+        self._connections = Connections(url, name, self._hear)
+        self._news: defaultdict[tuple[str, str], _News] = defaultdict(_News)
+
+    async def open(self) -> None:
+        await self._connections.open()
+
+    async def close(self) -> None:
+        await self._connections.close()
+
+    async def identity(self) -> str:
+        await self._connections.fetch(sql.CHECK_WRITABLE)
+        while not (rows := await self._connections.fetch(sql.IDENTITY)):
+            await self._connections.fetch(sql.MARK)
+        return str(rows[0][0])
+
+    async def put(self, entries: Sequence[Entry]) -> None:
+        for queue, batch in _batches(entries, lambda entry: (entry.resource, entry.controller)):
+            await self._write(sql.PUT, queue, {(entry.request.key, 0): entry for entry in batch})
+
+    async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
+        news = self._news[resource, controller]
+        look = news.begin()
+        *rows, others = await self._connections.fetch(sql.TAKE, resource, controller, limit, holder, hold)
+        holds = [Hold(_entry(row, resource, controller), row["token"]) for row in rows]
+        holds.sort(key=lambda hold: (hold.entry.priority, hold.entry.request.due))
+        if len(holds) < limit:
+            news.end(look, others["rest"], others["is_stuck"])
+        return Taken(holds, others["rest"])
+
+    async def wait(self, resource: str, controller: str, timeout: float) -> None:
+        news, until = self._news[resource, controller], time.monotonic() + timeout
+        while not news.is_there.is_set() and (left := until - time.monotonic()) > 0:
+            await self._connections.listen()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min(left, sql.SILENCE)):
+                    await news.is_there.wait()
+
+    def _hear(self, message: str | None) -> None:
+        """Note what a client has done, this one or another; `None`: nobody knows."""
+        try:
+            resource, controller, due, is_over = json.loads(message or "")
+        except (ValueError, TypeError):
+            # Another program, or another opkit, may use the same channel.
+            for news in self._news.values():
+                news.is_there.set()
+            return
+        for place, news in self._news.items():
+            if place[0] == resource:
+                news.hear(due if place[1] == controller else math.inf, is_over)
+
+    async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
+        given = [(one.entry.request.key, one.entry.resource, one.token) for one in holds]
+        columns = [list(column) for column in zip(*sorted(given), strict=True)] or [[], [], []]
+        kept = {tuple(row) for row in await self._connections.fetch(sql.EXTEND, *columns, hold)}
+        return [one for one, key in zip(holds, given, strict=True) if key not in kept]
+
+    async def done(self, ends: Sequence[End]) -> Sequence[Hold]:
+        return await self._end(ends, is_overdue=False)
+
+    async def _end(self, ends: Sequence[End], *, is_overdue: bool) -> list[Hold]:
+        """Let go of these; gives those that are lost, or of which the time is not over, if only such are meant."""
+        lost = []
+        for queue, batch in _batches(ends, lambda end: (end.hold.entry.resource, end.hold.entry.controller)):
+            holds = {(end.hold.entry.request.key, end.hold.token): end for end in batch}
+            agains = {key: end.again for key, end in holds.items()}
+            lost += [holds[key].hold for key in await self._write(sql.END, queue, agains, is_overdue)]
+        return lost
+
+    async def _write(
+        self, statement: str, queue: tuple[str, str], entries: Mapping[_Key, Entry | None], *more: object
+    ) -> list[_Key]:
+        """Write entries, each merged with the one that waits; gives those that the statement says nothing about."""
+        drafts = {key: _Draft(entry) for key, entry in entries.items()}
+        silent: list[_Key] = []
+        moment = None
+        while drafts:
+            news = json.dumps([*queue, min(_due(draft) for draft in drafts.values()), statement is sql.END])
+            # All write in one order, and so never wait for each other in a circle.
+            given = _encode([_row(key, drafts[key]) for key in sorted(drafts)])
+            rows = await self._connections.fetch(statement, *queue, news, moment, given, *more)
+            silent += drafts.keys() - {(row["uid"], row["token"]) for row in rows}
+            left = [row for row in rows if not row["is_over"]]
+            drafts = {(row["uid"], row["token"]): _draft(row, queue, entries) for row in left}
+            moment = left[0]["moment"] if left else None
+        return silent
+
+    async def reclaim(self, delay: Callable[[Entry], float]) -> Sequence[Entry]:
+        ends = []
+        for row in await self._connections.fetch(sql.OVERDUE):
+            entry = _entry(row, row["resource"], row["controller"])
+            ends.append(End(Hold(entry, row["token"]), returned(entry, delay)))
+        # Others who ask at the same time find the same, and only one of them puts it back.
+        lost = {id(hold) for hold in await self._end(ends, is_overdue=True)}
+        return [end.hold.entry for end in ends if id(end.hold) not in lost]
+
+    async def cancel(self, places: Sequence[Place]) -> None:
+        for queue, batch in _batches(places, lambda place: place[:2]):
+            await self._connections.fetch(sql.CANCEL, *queue, [place.uid for place in batch])
+
+    async def waiting(
+        self, resource: str | None = None, uid: str | None = None, limit: int = 1000
+    ) -> Sequence[Waiting]:
+        rows = await self._connections.fetch(sql.WAITING, resource, uid, limit)
+        return [Waiting(_entry(row, row["resource"], row["controller"]), row["holder"], row["left"]) for row in rows]
+
+    async def counts(self) -> Mapping[tuple[str, str], Counts]:
+        rows = await self._connections.fetch(sql.COUNTS)
+        return {(resource, controller): Counts(*numbers) for resource, controller, *numbers in rows}
+
+
+class _News:
+    """What a controller of this client has not looked at yet."""
+
+    def __init__(self) -> None:
+        self.is_there = asyncio.Event()
+        self._looks = 0
+        self.begin()
+
+    def begin(self) -> int:
+        """A look begins, which has this number: whatever is heard from now on is new."""
+        self.is_there.clear()
+        self._next, self._is_stuck = math.inf, True
+        self._looks += 1
+        return self._looks
+
+    def end(self, look: int, next_in: float | None, is_stuck: bool) -> None:
+        """It has found when the next entry is due, and whether some wait only for others to let go of their objects."""
+        if look == self._looks:
+            self._next = math.inf if next_in is None else time.monotonic() + next_in
+            self._is_stuck = is_stuck
+
+    def hear(self, due: float, is_over: bool) -> None:
+        """Something is due in so many seconds; or an object is free, for any controller."""
+        if time.monotonic() + due < self._next or (is_over and self._is_stuck):
+            self.is_there.set()
+
+
+def _batches(items: Iterable[T], queue_of: Callable[[T], tuple[str, str]]) -> Iterator[tuple[tuple[str, str], list[T]]]:
+    """Items by resource and controller, not too many at once."""
+    queues: defaultdict[tuple[str, str], list[T]] = defaultdict(list)
+    for item in items:
+        queues[queue_of(item)].append(item)
+    for queue, found in queues.items():
+        for start in range(0, len(found), BATCH):
+            yield queue, found[start : start + BATCH]
+
+
+def _due(draft: _Draft) -> float:
+    return math.inf if draft.entry is None else draft.entry.request.due
+
+
+def _row(key: _Key, draft: _Draft) -> dict[str, object]:
+    """What the statements take of a draft. The times in its text count from when it is due."""
+    uid, token = key
+    if (entry := draft.entry) is None:
+        return {"uid": uid, "token": token}
+    due = entry.request.due
+    return {
+        "uid": uid,
+        "token": token,
+        "priority": entry.priority,
+        "rest": due,
+        "entry": to_text(entry, -due),
+        "version": draft.version,
+    }
+
+
+def _entry(row: Any, resource: str, controller: str) -> Entry:
+    return from_text(row["entry"], Place(resource, controller, row["uid"]), 0.0, -row["rest"])
+
+
+def _draft(row: Any, queue: tuple[str, str], entries: Mapping[_Key, Entry | None]) -> _Draft:
+    """The next try for an entry, after what waits at its place has changed."""
+    arriving = entries[row["uid"], row["token"]]
+    if arriving is None or row["entry"] is None:
+        return _Draft(arriving)
+    return _Draft(merge_entries(_entry(row, *queue), arriving), row["version"])

@@ -1,0 +1,1 @@
+"""Store a shared queue in Redis or Valkey."""

@@ -1,0 +1,186 @@
+"""
+A backlog in Redis 6.2 and newer, or in Valkey.
+
+Takes and gives what `Backlog` says. Redis orders and holds the entries; what arrives where another one waits is merged
+here, and stored unless that has changed meanwhile.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import json
+import math
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+
+from opkit._workqueue.backends.encoding import from_text, to_text
+from opkit._workqueue.backlog import Counts, End, Entry, Hold, Place, Taken, Waiting, merge_entries, returned
+from opkit.errors import BacklogError
+
+_BATCH = 500
+"""Changes in one request: Redis serves nobody else meanwhile."""
+
+_FURTHEST = 1e9
+"""Seconds beyond which no time has a meaning."""
+
+
+@dataclasses.dataclass(slots=True)
+class _Change:
+    """An object to let go of, an entry to store, or both at once."""
+
+    hold: Hold | None
+    entry: Entry | None
+    waiting: str = ""
+    """What waits at the entry's place, as far as is known."""
+    since: int = 0
+    """From when the entry's times count; 0: from when it is stored."""
+
+    def row(self) -> list[object]:
+        """The change as the script takes it."""
+        held = None if self.hold is None else _held(self.hold)
+        entry = self.entry
+        if entry is None:
+            return [held, None]
+        if self.waiting:
+            entry = merge_entries(_read(entry.place, self.waiting, self.since), entry)
+        rest = _microseconds(entry.request.due)
+        return [held, [*entry.place, self.waiting, self.since, rest, entry.priority, to_text(entry, 0.0)]]
+
+
+@dataclasses.dataclass(slots=True)
+class _News:
+    """Whether there may be something new for one controller of this client."""
+
+    event: asyncio.Event = dataclasses.field(default_factory=asyncio.Event)
+    next_due: float = math.inf
+    """When the client looks again in any case, by the engine's clock: what is due later is nothing new to it."""
+
+
+def _microseconds(seconds: float) -> int:
+    return round(min(max(seconds, -_FURTHEST), _FURTHEST) * 1e6)
+
+
+def _held(hold: Hold) -> list[object]:
+    return [hold.entry.resource, hold.entry.request.key, str(hold.token)]
+
+
+def _read(place: Place, stored: str, now: int) -> Entry:
+    """An entry as it is stored, with its times counted from `now`."""
+    _, since, due, text = stored.split(" ", 3)
+    return from_text(text, place, (int(due) - int(since)) / 1e6, (now - int(since)) / 1e6)
+
+
+def _read_hold(resource: str, uid: str, stored: str, now: int) -> Waiting:
+    """Who holds an object, as it is stored."""
+    _, until, names, entry = stored.split("\n", 3)
+    controller, holder = json.loads(names)
+    left = max(0.0, (int(until) - now) / 1e6)
+    return Waiting(_read(Place(resource, controller, uid), entry, now), holder, left)
+
+
+class RedisBacklog:
+    """A client of the queue that goes by this name. Raises `BacklogError` if the driver is not installed."""
+
+    def __init__(self, url: str, *, name: str = "opkit") -> None:
+        try:
+            from opkit._workqueue.backends.redis.connections import Connections
+        except ImportError:
+            raise BacklogError("a queue in Redis needs redis-py: pip install redis") from None
+        if not name or "}" in name:
+            raise BacklogError(f"a queue in Redis has a name without braces, not {name!r}")
+        self._connections = Connections(url, name, self._hear)
+        self._news: defaultdict[tuple[str, str], _News] = defaultdict(_News)
+
+    async def open(self) -> None:
+        await self._connections.open()
+
+    async def close(self) -> None:
+        await self._connections.close()
+
+    async def identity(self) -> str:
+        return await self._connections.identity()
+
+    async def put(self, entries: Sequence[Entry]) -> None:
+        await self._change([_Change(None, entry) for entry in entries])
+
+    async def done(self, ends: Sequence[End]) -> Sequence[Hold]:
+        lost = await self._change([_Change(end.hold, end.again) for end in ends])
+        return [change.hold for change in lost if change.hold is not None]
+
+    async def _change(self, changes: Sequence[_Change]) -> list[_Change]:
+        """Carry them out, each as a whole. Gives those whose hold was lost."""
+        lost = []
+        for start in range(0, len(changes), _BATCH):
+            left = changes[start : start + _BATCH]
+            while left:
+                now, gone, outdated = await self._connections.run("change", [change.row() for change in left])
+                lost += [left[number - 1] for number in gone]
+                again = []
+                for number, waiting in outdated:
+                    change = left[number - 1]
+                    change.waiting, change.since = waiting, change.since or now
+                    again.append(change)
+                left = again
+        return lost
+
+    async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
+        news = self._news[resource, controller]
+        news.event.clear()
+        news.next_due = math.inf
+        now, found, next_due = await self._connections.run(
+            "take", resource, controller, limit, holder, _microseconds(hold)
+        )
+        holds = [Hold(_read(Place(resource, controller, uid), stored, now), int(token)) for uid, token, stored in found]
+        if next_due is None:
+            return Taken(holds)
+        news.next_due = int(next_due)
+        return Taken(holds, (int(next_due) - now) / 1e6)
+
+    def _hear(self, message: str | None) -> None:
+        """Wake those for whom there may be something new; all of them, if nobody knows."""
+        if message is None:
+            for news in self._news.values():
+                news.event.set()
+            return
+        due, _, queue = message.partition(" ")
+        resource, controller = json.loads(queue)
+        news = self._news[resource, controller]
+        if int(due) < news.next_due:
+            news.event.set()
+
+    async def wait(self, resource: str, controller: str, timeout: float) -> None:
+        await self._connections.hears()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                await self._news[resource, controller].event.wait()
+
+    async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
+        _, lost = await self._connections.run("extend", [_held(one) for one in holds], _microseconds(hold))
+        return [holds[number - 1] for number in lost]
+
+    async def reclaim(self, delay: Callable[[Entry], float]) -> Sequence[Entry]:
+        now, found = await self._connections.run("expired")
+        changes = []
+        for resource, uid, stored in found:
+            entry = _read_hold(resource, uid, stored, now).entry
+            changes.append(_Change(Hold(entry, int(stored.partition("\n")[0])), returned(entry, delay)))
+        # Another client may have been quicker.
+        lost = {id(change) for change in await self._change(changes)}
+        return [change.hold.entry for change in changes if change.hold is not None and id(change) not in lost]
+
+    async def cancel(self, places: Sequence[Place]) -> None:
+        await self._connections.run("cancel", places)
+
+    async def waiting(
+        self, resource: str | None = None, uid: str | None = None, limit: int = 1000
+    ) -> Sequence[Waiting]:
+        now, held, entries = await self._connections.run("waiting", resource, uid, limit)
+        found = [_read_hold(resource, uid, stored, now) for resource, uid, stored in held]
+        found += [Waiting(_read(Place(*place), stored, now)) for *place, stored in entries]
+        return found[:limit]
+
+    async def counts(self) -> Mapping[tuple[str, str], Counts]:
+        _, found = await self._connections.run("counts")
+        return {(resource, controller): Counts(*numbers) for resource, controller, *numbers in found if any(numbers)}

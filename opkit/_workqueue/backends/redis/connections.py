@@ -1,0 +1,272 @@
+"""
+Connections to Redis: requests, and one that hears of news.
+
+Takes an address; gives answers of the script in `redis_scripts`, and failures in the words of the protocol. The one
+module that knows the driver.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import logging
+import re
+import uuid
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any
+
+from redis.asyncio import Redis
+from redis.asyncio.client import PubSub
+from redis.asyncio.retry import Retry
+from redis.backoff import NoBackoff
+from redis.exceptions import (
+    AuthenticationError,
+    ClusterDownError,
+    NoPermissionError,
+    OutOfMemoryError,
+    ReadOnlyError,
+    RedisError,
+    ResponseError,
+    TryAgainError,
+)
+
+from opkit._workqueue.backends.redis import url as redis_url
+from opkit._workqueue.backends.redis.scripts import FORMAT, SCRIPT, UNKNOWN_FORMAT
+from opkit._workqueue.backlog import WritesRejectedError
+from opkit.errors import BacklogError, BacklogUnavailable
+
+logger = logging.getLogger("opkit.backlog")
+
+TIMEOUT = 10.0
+"""Seconds after which a silent server counts as away."""
+
+_PAUSE = 0.2
+"""Seconds between two tries to hear of news again."""
+
+# Older servers wrap the code of an error in a script in their own text.
+_NO_WRITES: dict[tuple[type[Exception] | tuple[()], str], str] = {
+    (ReadOnlyError, "-READONLY"): "connect to the primary",
+    (OutOfMemoryError, "-OOM"): "free memory, or raise maxmemory",
+    ((), "MISCONF"): "repair its persistence",
+    ((), "NOREPLICAS"): "restore its replicas, or lower min-replicas-to-write",
+}
+"""The classes and codes of errors that reject writes, with their fixes."""
+
+
+def _client(url: str) -> Redis:
+    # A repeated request could claim entries that no worker processes, so only the caller retries.
+    client: Redis = Redis.from_url(
+        url, protocol=2, retry=Retry(NoBackoff(), 0), socket_connect_timeout=TIMEOUT, socket_timeout=TIMEOUT
+    )
+    pool = client.connection_pool
+    pool.connection_class(**pool.connection_kwargs)  # rejects unknown options
+    return client
+
+
+def _text(error: Exception) -> str:
+    """Return the message of an error without the arguments that Redis echoes, which may include the password."""
+    return re.split(", with args beginning with| script: ", str(error))[0].rstrip(".")
+
+
+@contextlib.contextmanager
+def _cancellable() -> Iterator[None]:
+    """Let a cancellation through that the driver takes for a timeout of its own, and goes on."""
+    task = asyncio.current_task()
+    assert task is not None
+    before = task.cancelling()
+    try:
+        yield
+    finally:
+        if task.cancelling() > before:
+            raise asyncio.CancelledError
+
+
+class Connections:
+    """All that one client needs. `tell` gets the news, and `None` where some may have been missed."""
+
+    def __init__(self, url: str, name: str, tell: Callable[[str | None], None]) -> None:
+        self._name, self._tell = f"{{{name}}}", tell
+        try:
+            self._clients = [_client(reading) for reading in redis_url.readings(url)]
+        except (TypeError, ValueError):  # its text may have a part of the password
+            raise BacklogError(
+                "the queue's URL can't be read: it is redis://user:password@host:6379/0, with %40 for an @ in the "
+                "password, rediss:// for TLS, and only redis-py's options in the query"
+            ) from None
+        self._client = self._clients[0]
+        options = self._client.connection_pool.connection_kwargs
+        self._where = f"Redis at {options.get('path') or options.get('host', 'localhost')}"
+        if "path" not in options:
+            self._where += f":{options.get('port', 6379)}"
+        self._script = self._client.register_script(SCRIPT)
+        self._hears = asyncio.Event()
+        self._breaks = 0
+        self._listener: asyncio.Task[None] | None = None
+
+    async def open(self) -> None:
+        """Connect, and hear of news from now on."""
+        try:
+            async with self._told():
+                await self._authenticate()
+                await self._check_server()
+                await self.run("check")
+                channel = await self._subscribe()
+        except BaseException:
+            await self._client.aclose()
+            raise
+        self._hears.set()
+        self._listener = asyncio.create_task(self._listen(channel), name="opkit backlog news")
+
+    async def _authenticate(self) -> None:
+        """Choose the reading of the URL whose credentials the server accepts. The last one needs no test."""
+        for client in self._clients:
+            self._client, self._script = client, client.register_script(SCRIPT)
+            if client is self._clients[-1]:
+                return
+            try:
+                with contextlib.suppress(NoPermissionError):
+                    await client.ping()
+                return
+            except AuthenticationError:
+                await client.aclose()
+
+    async def close(self) -> None:
+        """Disconnect."""
+        if self._listener is not None:
+            while not self._listener.done():  # the driver may take a cancellation for a timeout of its own
+                self._listener.cancel()
+                await asyncio.wait([self._listener], timeout=0.1)
+            self._listener = None
+        await self._client.aclose()
+
+    async def run(self, command: str, *request: object) -> list[Any]:
+        """What the script answers to a command: its time in microseconds, and results."""
+        text = json.dumps(request, ensure_ascii=False, separators=(",", ":"))
+        async with self._told():
+            answer = await self._script(keys=[self._name], args=[command, text])
+        now, *results = json.loads(answer)
+        return [int(now), *results]
+
+    async def identity(self) -> str:
+        """A mark that is lost with the data, and what changes when the server starts."""
+        async with self._told():
+            pipeline = self._client.pipeline(transaction=False)
+            pipeline.set(f"{self._name}:identity", uuid.uuid4().hex, nx=True)
+            pipeline.get(f"{self._name}:identity")
+            pipeline.info("server")
+            made, mark, server = await pipeline.execute(raise_on_error=False)
+            for answer in (mark, made):
+                if isinstance(answer, Exception):
+                    raise answer
+        # Where nobody may ask for it, each break of a connection may have been a start.
+        started = server.get("run_id", self._breaks) if isinstance(server, dict) else self._breaks
+        return f"{mark.decode()}-{started}"
+
+    async def hears(self) -> None:
+        """Return at once if news are heard of, or as soon as they are again."""
+        async with self._told():
+            await self._hears.wait()
+
+    # What is heard.
+
+    async def _subscribe(self) -> PubSub:
+        channel = self._client.pubsub()
+        try:
+            await channel.subscribe(f"{self._name}:news")
+            if await channel.get_message(timeout=TIMEOUT) is None:
+                raise TimeoutError
+        except BaseException:
+            await channel.aclose()
+            raise
+        return channel
+
+    async def _listen(self, channel: PubSub) -> None:
+        while True:
+            try:
+                await self._hear(channel)
+            except Exception:  # whatever it is: nobody may wait for news that are not heard of
+                self._hears.clear()
+                self._breaks += 1
+                self._tell(None)  # whoever waits finds out by itself that the server is away
+            finally:
+                await channel.aclose()
+            channel = await self._subscribe_again()
+            self._hears.set()
+            self._tell(None)
+
+    async def _hear(self, channel: PubSub) -> None:
+        """Pass on the news until the connection breaks, or is silent though it was asked to say something."""
+        is_asked = False
+        while True:
+            message = await channel.get_message(timeout=TIMEOUT / 2)
+            if message is None:
+                if is_asked:
+                    raise TimeoutError
+                await channel.ping()
+            elif message["type"] == "message":
+                self._tell(message["data"].decode())
+            is_asked = message is None
+
+    async def _subscribe_again(self) -> PubSub:
+        while True:
+            await asyncio.sleep(_PAUSE)
+            with contextlib.suppress(Exception):
+                async with asyncio.timeout(TIMEOUT):
+                    return await self._subscribe()
+
+    # What can go wrong.
+
+    @contextlib.asynccontextmanager
+    async def _told(self) -> AsyncIterator[None]:
+        """Raise failures in the words of the protocol. Whoever is silent has failed, too."""
+        try:
+            async with asyncio.timeout(TIMEOUT):
+                with _cancellable():
+                    yield
+        except TimeoutError:
+            raise BacklogUnavailable(f"{self._where} does not answer for {TIMEOUT:g} s") from None
+        except (AuthenticationError, NoPermissionError) as error:
+            raise BacklogError(
+                f"{self._where} refuses the queue: {_text(error)}; give a user who may use it in the URL, as in "
+                "redis://user:password@host"
+            ) from error
+        except (RedisError, OSError) as error:
+            text = _text(error)
+            if text.startswith(UNKNOWN_FORMAT):
+                raise BacklogError(
+                    f"the queue {self._name[1:-1]!r} in {self._where} has format version {text.partition(' ')[2]}, "
+                    f"but this opkit supports only version {FORMAT}: upgrade to the newer opkit that wrote it, or use "
+                    "another queue name"
+                ) from None
+            fix = next((fix for (kind, code), fix in _NO_WRITES.items() if isinstance(error, kind) or code in text), "")
+            is_temporary = fix or isinstance(error, (ClusterDownError, TryAgainError)) or "BUSY" in text
+            if isinstance(error, ResponseError) and not is_temporary:
+                raise BacklogError(f"{self._where} refuses the queue: {text}") from None
+            # After a failover, the name may lead to another server. A full server would only briefly gain memory.
+            if "maxmemory" not in text:
+                await self._client.connection_pool.disconnect(inuse_connections=False)
+            if fix:
+                raise WritesRejectedError(f"{self._where} rejects writes: {text}; {fix}") from error
+            raise BacklogUnavailable(f"{self._where} can't be used now: {text}") from error
+
+    async def _check_server(self) -> None:
+        """Refuse a server that is too old, and warn of one that loses entries by its settings."""
+        try:
+            facts = await self._client.info()
+        except ResponseError:
+            return  # INFO is denied or renamed; any other problem also fails the next command
+        version = str(facts.get("redis_version", "6.2"))
+        if tuple(int(part) for part in version.split(".")[:2]) < (6, 2):
+            raise BacklogError(f"{self._where} is version {version}: the queue needs Redis 6.2 or newer, or Valkey")
+        policy = str(facts.get("maxmemory_policy", ""))
+        if facts.get("maxmemory") and policy.startswith("allkeys"):
+            logger.warning(
+                "%s drops entries of the queue when it is full: set maxmemory-policy to noeviction, not %s",
+                self._where,
+                policy,
+            )
+        if not facts.get("aof_enabled"):
+            with contextlib.suppress(ResponseError):
+                if not (await self._client.config_get("save")).get("save"):
+                    logger.warning("%s forgets the queue when it ends: set appendonly to yes", self._where)

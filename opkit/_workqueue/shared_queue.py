@@ -1,0 +1,197 @@
+"""
+The backed queue: a controller's queue, whose entries are in a backlog that other processes share.
+
+To the coordinator it is a queue like any other. What is added goes to the backlog; what is taken was fetched from there
+a little ahead, as much as the controller uses up in the time of a few answers: more would keep others from it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator, Sequence
+
+from opkit._core.api.body import metadata
+from opkit._core.timing.clock import Clock
+from opkit._workqueue.backlog import Entry, Hold, Place, moved
+from opkit._workqueue.queue import Added
+from opkit._workqueue.queue_client import Exchange
+from opkit._workqueue.requests import Request, merge
+
+# Entries that are fetched at once, at most.
+_MOST = 256
+
+# Seconds: a stock that is used up in less was too small, and one that lasts longer was too large.
+_QUICK, _SLOW = 0.05, 0.25
+
+# Seconds after which others get what has not begun here.
+_STALE = 0.5
+
+
+class BackedQueue:
+    """Implements `opkit.queue.Queue` on an exchange. It knows of the backlog what passes through this process."""
+
+    def __init__(self, exchange: Exchange, clock: Clock, resource: str, controller: str, *, takes: bool) -> None:
+        """`takes` tells whether this process runs what is in it, or only adds to it."""
+        self._exchange = exchange
+        self._clock = clock
+        self._resource = resource
+        self._controller = controller
+        self._stock: dict[str, tuple[Hold, Entry]] = {}
+        """Fetched and not begun, by UID. The times of the entry are those of the loop's clock."""
+        self._running: dict[str, Hold] = {}
+        self._again: dict[str, Request] = {}
+        """What waits for objects that run here: it goes back with the end of the run."""
+        self._held: set[str] = set()
+        self._wanted = asyncio.Event()
+        self._ahead = 1
+        self._filled = 0.0
+        self._is_closed = False
+        self._wake: Callable[[], None] = lambda: None
+        if takes:
+            exchange.serve(self._fill)
+
+    # What the coordinator asks for.
+
+    def add(self, request: Request) -> Added:
+        if request.key in self._running:
+            # It is safe with the hold itself: whoever gets the object after a crash here sees its newest state.
+            waiting = self._again.setdefault(request.key, request)
+            if waiting is request:
+                return Added.SCHEDULED
+            return Added.MERGED_EARLIER if merge(waiting, request) else Added.MERGED
+        if self._is_closed or request.body is None:
+            return Added.REFUSED
+        meta, request.body = metadata(request.body), None  # whoever runs it has a newer one
+        return self._exchange.outbox.put(self._entry(meta.get("namespace"), meta["name"], request))
+
+    def _entry(self, namespace: str | None, name: str, request: Request) -> Entry:
+        return Entry(self._resource, self._controller, namespace, name, request)
+
+    def take(self, now: float) -> Request | None:
+        uid = self._next_free()
+        if uid is None:
+            self._want(now)
+            return None
+        hold, entry = self._stock.pop(uid)
+        if self._ahead > 1 and len(self._stock) <= self._ahead // 2:
+            self._want(now)
+        self._running[uid] = hold
+        request = entry.request
+        request.body = {
+            "metadata": {
+                "name": entry.name,
+                "namespace": entry.namespace,
+                "uid": uid,
+                "generation": request.generation,
+            }
+        }
+        return request
+
+    def _next_free(self) -> str | None:
+        """The first that nothing holds back here. Those that were lost meanwhile are others' by now."""
+        while (uid := next((uid for uid in self._stock if uid not in self._held), None)) is not None:
+            if self._exchange.has(self._stock[uid][0]):
+                return uid
+            del self._stock[uid]
+        return None
+
+    def next_due(self) -> float | None:
+        return next((entry.request.due for uid, (_, entry) in self._stock.items() if uid not in self._held), None)
+
+    def hold(self, key: str) -> None:
+        self._held.add(key)
+
+    def release(self, key: str) -> None:
+        self._held.discard(key)
+        if (hold := self._running.pop(key, None)) is not None:
+            again, known = self._again.pop(key, None), hold.entry
+            self._exchange.end(hold, None if again is None else self._entry(known.namespace, known.name, again))
+
+    def get(self, key: str) -> Request | None:
+        if (again := self._again.get(key)) is not None:
+            return again
+        if key in self._stock:
+            return self._stock[key][1].request
+        unsent = self._exchange.outbox.get(self._place(key))
+        return unsent.request if unsent is not None else None
+
+    def cancel(self, key: str) -> Request | None:
+        again, stocked = self._again.pop(key, None), self._stock.pop(key, None)
+        # Who does not put it back when the object comes back must not take out what others have put.
+        unsent = self._exchange.outbox.cancel(self._place(key), everywhere=self._exchange.puts)
+        if stocked is not None:
+            self._exchange.end(stocked[0], None)
+            return stocked[1].request
+        return again or (unsent.request if unsent is not None else None)
+
+    def _place(self, key: str) -> Place:
+        return Place(self._resource, self._controller, key)
+
+    def waiting(self) -> Iterator[Request]:
+        """What waits here. `opkit backlog` and the backlog itself tell what waits in the engine."""
+        return iter([*self._again.values(), *(entry.request for _, entry in self._stock.values())])
+
+    def clear(self) -> None:
+        """Another process works from now on: everything goes back, what is being cancelled here too."""
+        self._give_back()
+        for key, hold in self._running.items():
+            request = moved(hold.entry, self._clock.now()).request
+            self._again.setdefault(key, request)
+
+    def close(self) -> None:
+        self._is_closed = True
+        self._exchange.leave()
+        self._wanted.set()  # who waits for that has to end
+        self._give_back()
+
+    def open(self) -> None:
+        self._is_closed = False
+
+    def bind(self, wake: Callable[[], None]) -> None:
+        self._wake = wake
+
+    def __len__(self) -> int:
+        return len(self._again) + len(self._stock)
+
+    # Fetching ahead.
+
+    def _want(self, now: float) -> None:
+        """Have more fetched: twice as much if the last was used up quickly, half as much if it lay here for long."""
+        if not self._wanted.is_set():
+            took = now - self._filled
+            if took < _QUICK:
+                self._ahead = min(2 * self._ahead, _MOST)
+            elif took > _SLOW:
+                self._ahead = max(1, self._ahead // 2)
+            self._wanted.set()
+
+    async def _fill(self) -> None:
+        await self._wanted.wait()
+        number = self._ahead
+        taken = await self._exchange.take(self._resource, self._controller, number)
+        if taken.holds:
+            self._put_down(taken.holds)
+        if len(taken.holds) < number:
+            await self._exchange.news(self._resource, self._controller, taken)
+
+    def _put_down(self, holds: Sequence[Hold]) -> None:
+        now = self._filled = self._clock.now()
+        self._wanted.clear()
+        for hold in holds:
+            self._stock[hold.entry.request.key] = (hold, moved(hold.entry, now))
+        if self._is_closed:
+            self._give_back()
+            return
+        self._clock.call_at(now + _STALE, self._give_back_since, now)
+        self._wake()
+
+    def _give_back_since(self, filled: float) -> None:
+        """What has not begun by now would keep others from it."""
+        if self._stock and self._filled == filled:
+            self._ahead = 1
+            self._give_back()
+
+    def _give_back(self) -> None:
+        for hold, entry in self._stock.values():
+            self._exchange.end(hold, entry)
+        self._stock.clear()

@@ -1,0 +1,201 @@
+"""
+What others do to the cluster of a test, and what stands in it.
+
+Takes the words of a test; writes to the store by a server's rules, and reads from it. Never touches the operator, which
+hears of it when time moves.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, get_args
+
+from opkit._apiserver.faults import Failure, FaultPlan
+from opkit._apiserver.storage.watchers import Selection
+from opkit._apiserver.store import Store
+from opkit._apiserver.writes import payloads
+from opkit._apiserver.writes.options import DeleteOptions, Options
+from opkit._core.api.body import Body, clone, metadata, serialize
+from opkit._core.api.protocol import Propagation
+from opkit._core.api.resource import Resource
+from opkit._core.crd.objects import as_json
+from opkit._registry.plan.plan import Plan
+from opkit.testing._convergence import remembered
+from opkit.testing._guesses import Guesses
+from opkit.testing._recorder import Recorder
+from opkit.testing._references import Handle, Names, Reference, ResourceName, Target, endpoint_of
+
+# Another field manager than the operator's, whose fields would otherwise be the operator's own to apply.
+_SOMEBODY = Options(manager="someone-else")
+
+
+class ClusterEdits:
+    """The cluster of a test, in the hands of somebody else."""
+
+    def __init__(self, store: Store, plan: Plan, recorder: Recorder) -> None:
+        self.store = store
+        self._faults = FaultPlan()
+        self._recorder = recorder
+        self._guesses = Guesses(store, plan)
+        self._names = Names(store, plan, self._guesses)
+
+    # Writes by somebody else.
+
+    @remembered
+    def add(
+        self,
+        resource: ResourceName,
+        name: str,
+        namespace: str = "default",
+        *,
+        labels: Mapping[str, str] | None = None,
+        annotations: Mapping[str, str] | None = None,
+        finalizers: Sequence[str] | None = None,
+        **body: Any,
+    ) -> Handle:
+        """
+        Somebody creates an object, by a server's rules; the namespace is made if it is missing.
+
+        `body` is what stands at the top of it: `spec`, `data`, `status`, ...
+        """
+        found = self._names.resource(resource)
+        place = namespace if found.namespaced else None
+        if place is not None:
+            self._ensure_namespace(place)
+        meta = {**(body.pop("metadata", None) or {}), "name": name}
+        given = {"labels": labels, "annotations": annotations, "finalizers": finalizers}
+        meta.update({key: value for key, value in given.items() if value is not None})
+        raw = as_received({"apiVersion": found.api_version, "kind": found.kind, "metadata": meta, **body})
+        endpoint = endpoint_of(self.store, found)
+        record = self.store.create(endpoint, raw, place, _SOMEBODY)
+        handle = Handle(found, name, place, record.uid)
+        self._recorder.note("added", handle)
+        # A server drops the status of a new object, so it takes a second write.
+        if body.get("status") and "status" in found.subresources:
+            self.modify_status(handle, body["status"])
+        return handle
+
+    @remembered
+    def apply(self, *paths: str | Path) -> None:
+        """Create all that stands in these YAML files: definitions first, then namespaces, then the rest."""
+        from opkit._apiserver.http.manifests import load
+
+        for raw in load(paths):
+            endpoint = self._names.endpoint_for(raw)
+            namespace = (metadata(raw).get("namespace") or "default") if endpoint.kind.namespaced else None
+            if namespace is not None:
+                self._ensure_namespace(namespace)
+            self.store.create(endpoint, raw, namespace, _SOMEBODY)
+            self._recorder.note("added", f"{raw.get('kind')} {metadata(raw).get('name')}")
+
+    def _ensure_namespace(self, name: str) -> None:
+        namespaces = self.store.endpoint("", "v1", "namespaces")
+        if self.store.find(namespaces, name) is None:
+            self.store.create(namespaces, {"metadata": {"name": name}}, None, _SOMEBODY)
+
+    @remembered
+    def modify(self, ref: Reference, merge_patch: Mapping[str, Any]) -> None:
+        """Somebody patches an object with a JSON merge patch."""
+        target = self._target(ref)
+        self._recorder.note("modified", f"{describe(target)} {dict(merge_patch)}")
+        patch = as_received(merge_patch, nulls=True)
+        self.store.patch(
+            endpoint_of(self.store, target.resource), target.name, target.namespace, patch, "merge", _SOMEBODY
+        )
+
+    @remembered
+    def modify_status(self, ref: Reference, patch: Mapping[str, Any]) -> None:
+        """Somebody patches an object's status: `patch` is what stands under `status`."""
+        target = self._target(ref)
+        patch = as_received(patch, nulls=True)
+        body = patch if "status" in patch and len(patch) == 1 else {"status": patch}
+        options = _SOMEBODY
+        if "status" in target.resource.subresources:
+            options = dataclasses.replace(_SOMEBODY, subresource="status")
+        self._recorder.note("status", f"{describe(target)} {body}")
+        self.store.patch(
+            endpoint_of(self.store, target.resource), target.name, target.namespace, clone(body), "merge", options
+        )
+
+    @remembered
+    def delete(self, ref: Reference, propagation: Propagation = "background") -> None:
+        """
+        Delete an object as `kubectl delete` does; with finalizers it is only marked.
+
+        Its children are deleted after it (`"background"`), before it (`"foreground"`), or kept (`"orphan"`).
+        """
+        if propagation not in get_args(Propagation):
+            raise ValueError(f"propagation must be one of {', '.join(get_args(Propagation))}, not {propagation!r}")
+        target = self._target(ref)
+        self._recorder.note("deleted", describe(target))
+        endpoint = endpoint_of(self.store, target.resource)
+        options = DeleteOptions(uid=target.uid, propagation=propagation.capitalize())
+        self.store.delete(endpoint, target.name, target.namespace, options)
+
+    # What goes wrong.
+
+    def fail(self, verb: str, resource: ResourceName = "*", subresource: str | None = None) -> Failure:
+        """Say which requests go wrong; the methods of what it gives say how: `.once(status=409)` and so on."""
+        plural = resource if resource == "*" else self._names.resource(resource).plural
+        self._recorder.note("fault", f"{verb} {plural}{f'/{subresource}' if subresource else ''}")
+        if verb == "patch_status":
+            subresource = subresource or "status"
+        return self._faults.fail(verb, str(plural), subresource)
+
+    # What the store holds.
+
+    def get(self, resource: ResourceName | Handle, name: str | None = None, namespace: str = "default") -> Body:
+        """An object as it is in the store. Raises `NotFound`."""
+        target = self._named(resource, name, namespace)
+        endpoint = endpoint_of(self.store, target.resource)
+        return Body.of(endpoint.decode(self.store.get(endpoint, target.name, target.namespace)))
+
+    def list(self, resource: ResourceName, namespace: str | None = None) -> Sequence[Body]:
+        """All objects of a resource, in one namespace or all."""
+        found = self._names.resource(resource)
+        endpoint = endpoint_of(self.store, found)
+        return [Body.of(endpoint.decode(one)) for one in self.store.list(endpoint, Selection(namespace)).records]
+
+    def exists(self, resource: ResourceName | Handle, name: str | None = None, namespace: str = "default") -> bool:
+        """Whether there is such an object; for a handle, that very one."""
+        target = self._named(resource, name, namespace)
+        endpoint = endpoint_of(self.store, target.resource)
+        record = self.store.find(endpoint, target.name, target.namespace)
+        return record is not None and target.uid in (None, record.uid)
+
+    def _named(self, resource: ResourceName | Handle, name: str | None, namespace: str) -> Target:
+        if isinstance(resource, Handle):
+            return self._names.target(resource)
+        if name is None:
+            assert not isinstance(resource, Resource)
+            return self._names.target(resource)
+        found = self._names.resource(resource)
+        return Target(found, name, namespace if found.namespaced else None)
+
+    def _target(self, ref: Reference) -> Target:
+        return self._names.target(ref)
+
+    def _uid(self, ref: Reference | None) -> str | None:
+        """The UID that is meant; for a name, that of the object that has it, or had it last."""
+        if ref is None:
+            return None
+        target = self._target(ref)
+        if target.uid is not None:
+            return target.uid
+        endpoint = endpoint_of(self.store, target.resource)
+        record = self.store.find(endpoint, target.name, target.namespace)
+        if record is not None:
+            return str(record.uid)
+        named = [c.uid for c in self._recorder.calls if (c.name, c.namespace) == (target.name, target.namespace)]
+        return named[-1] if named else ""
+
+
+def as_received(value: Any, *, nulls: bool = False) -> Any:
+    """Return a body as a server receives it from opkit's client. Raises `TypeError` or 400 if it is not JSON."""
+    return payloads.decode(serialize(as_json(value, nulls=nulls)))
+
+
+def describe(target: Target) -> str:
+    return f"{target.resource.plural} {f'{target.namespace}/' if target.namespace else ''}{target.name}"

@@ -1,0 +1,138 @@
+"""
+Let handlers create their Prometheus metrics again in each test, and after each restart.
+
+prometheus_client rejects a second metric of one name, but a test session is one process for many operator processes.
+While handlers run, a new metric therefore replaces that of an earlier simulated process. A duplicate within one
+process still fails, as it does in production.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import dataclasses
+import functools
+import sys
+import traceback
+import weakref
+from collections.abc import Iterator
+from typing import Any
+
+_process: contextvars.ContextVar[object | None] = contextvars.ContextVar("opkit_test_process", default=None)
+
+# The simulated process that created each collector after its modules were imported.
+_created_by: weakref.WeakKeyDictionary[Any, object] = weakref.WeakKeyDictionary()
+
+
+def process_context() -> contextvars.Context:
+    """Return the context for the tasks of a new simulated process."""
+    context = contextvars.copy_context()
+    context.run(_process.set, object())
+    return context
+
+
+@functools.cache
+def _registry_class() -> Any:
+    try:
+        from prometheus_client import CollectorRegistry
+    except ImportError:
+        return None
+    return CollectorRegistry
+
+
+@dataclasses.dataclass(frozen=True, slots=True, eq=False)
+class _Registration:
+    registry: Any
+    collector: Any
+    replaced: set[Any]
+    importer: dict[str, Any] | None
+    """The globals of the module whose import created the collector."""
+
+
+class Collectors:
+    """Track the collectors that the handlers of one test register."""
+
+    def __init__(self) -> None:
+        self._class = _registry_class()
+        self._log: list[_Registration] = []
+        self._imported: set[Any] = set()
+
+    def restart(self) -> None:
+        """Let the next import of the modules replace their collectors."""
+        self._imported.clear()
+
+    @contextlib.contextmanager
+    def tracking(self) -> Iterator[None]:
+        """Intercept registrations during a block."""
+        if self._class is None:
+            yield
+            return
+        before = self._class.register
+        original = getattr(before, "original", before)
+
+        def register(registry: Any, collector: Any) -> None:
+            self._register(original, registry, collector)
+
+        register.original = original  # type: ignore[attr-defined]
+        self._class.register = register
+        try:
+            yield
+        finally:
+            self._class.register = before
+
+    def _register(self, register: Any, registry: Any, collector: Any) -> None:
+        importer, replaced = _importer(), set()
+        try:
+            register(registry, collector)
+        except ValueError:
+            # There is no public way to find the collector of a name.
+            replaced = {registry._names_to_collectors.get(name) for name in registry._get_names(collector)} - {None}
+            if not replaced or not all(self._is_outdated(one, importer is not None) for one in replaced):
+                raise
+            for one in replaced:
+                registry.unregister(one)
+            register(registry, collector)
+        if importer is not None:
+            self._imported.add(collector)
+        else:
+            _created_by[collector] = _process.get()
+        self._log.append(_Registration(registry, collector, replaced, importer))
+
+    def _is_outdated(self, collector: Any, is_importing: bool) -> bool:
+        """Return whether a collector belongs to another simulated process."""
+        if is_importing:
+            return collector not in self._imported
+        return _created_by.get(collector, _process.get()) is not _process.get()
+
+    @contextlib.contextmanager
+    def temporary(self) -> Iterator[None]:
+        """Restore the collectors that a block replaces."""
+        start = len(self._log)
+        try:
+            yield
+        finally:
+            self.undo(start)
+
+    def undo(self, start: int = 0) -> None:
+        """Restore replaced collectors, and unregister those of modules that are unloaded. Libraries keep theirs."""
+        for entry in reversed(self._log[start:]):
+            if entry.replaced or _is_unloaded(entry.importer):
+                self._log.remove(entry)
+                with contextlib.suppress(KeyError, ValueError):  # the test has changed the registry since
+                    entry.registry.unregister(entry.collector)
+                    for one in entry.replaced:
+                        entry.registry.register(one)
+
+
+def _importer() -> dict[str, Any] | None:
+    """Return the globals of the module that is being imported by the caller, if any."""
+    for frame, _ in traceback.walk_stack(None):
+        if frame.f_code.co_name == "<module>":
+            return frame.f_globals
+        if frame.f_globals.get("__name__") == "opkit.testing._virtual_time":
+            break  # the rest of the stack is the test session
+    return None
+
+
+def _is_unloaded(scope: dict[str, Any] | None) -> bool:
+    return scope is not None and getattr(sys.modules.get(scope.get("__name__", "")), "__dict__", None) is not scope

@@ -1,0 +1,1 @@
+"""Provide the conformance suites for custom queues and shared queue backends."""

@@ -1,0 +1,93 @@
+"""
+An embedded API server for a test: in a thread of its own, so that a blocking client can talk to it.
+
+Takes nothing; gives a URL, a token and a kubeconfig for as long as the `with` block lasts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Callable, Coroutine, Sequence
+from pathlib import Path
+from types import TracebackType
+from typing import Any, TypeVar
+
+from opkit._apiserver.faults import FaultPlan
+from opkit._apiserver.http.embedded import Embedded, embedded_server
+from opkit._apiserver.http.manifests import apply, load
+from opkit._apiserver.store import Store
+
+T = TypeVar("T")
+
+
+class EmbeddedCluster:
+    """
+    A server on a free loopback port.
+
+    `store` and `faults` belong to the server's thread: use them by `call`, which runs a function there.
+    """
+
+    def __init__(self, manifests: Sequence[str | Path] = (), *, collect_garbage: bool = False) -> None:
+        self.faults = FaultPlan()
+        self._server = embedded_server(manifests, collect_garbage=collect_garbage, faults=self.faults)
+        self._stack = contextlib.AsyncExitStack()
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._loop.run_forever, name="embedded API server", daemon=True)
+        self._running: Embedded | None = None
+
+    @property
+    def store(self) -> Store:
+        return self._embedded.server.store
+
+    @property
+    def url(self) -> str:
+        return self._embedded.server.url
+
+    @property
+    def token(self) -> str:
+        return self._embedded.server.token
+
+    @property
+    def kubeconfig(self) -> Path:
+        return self._embedded.kubeconfig
+
+    @property
+    def _embedded(self) -> Embedded:
+        assert self._running is not None, "the server only runs inside the `with` block"
+        return self._running
+
+    def __enter__(self) -> EmbeddedCluster:
+        self._thread.start()
+        try:
+            self._running = self._wait(self._stack.enter_async_context(self._server))
+        except BaseException:
+            self.__exit__(None, None, None)
+            raise
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        self._wait(self._stack.aclose())
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join()
+        self._loop.close()
+
+    def call(self, function: Callable[[], T]) -> T:
+        """Run a function in the server's thread, where store and faults may be touched."""
+
+        async def run() -> T:
+            return function()
+
+        return self._wait(run())
+
+    def apply(self, *paths: str | Path) -> None:
+        """Apply the objects in these files and folders, definitions first."""
+        bodies = load(paths)
+        if bodies:
+            self._wait(apply(self.store, bodies))
+
+    def _wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()

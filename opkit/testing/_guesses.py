@@ -1,0 +1,92 @@
+"""
+Guess the CRDs of the resources that handlers name and no file or class defines.
+
+A plural such as `servicemonitors` does not give the spelling of the kind, and a decorator may omit the group and the
+version. A guess is therefore corrected when a handler or a test first uses more exact names.
+"""
+
+from __future__ import annotations
+
+from opkit._apiserver import topology
+from opkit._apiserver.http.manifests import ManifestError
+from opkit._apiserver.kinds.kind import Kind
+from opkit._apiserver.storage.storage import Key
+from opkit._apiserver.store import Store
+from opkit._core.api.resource import ResourceSelector
+from opkit._registry.plan.plan import Plan
+from opkit._registry.plan.resource_names import plural_of, singular_of, words_for
+from opkit.testing._crds import crds_of, permissive
+
+_GROUP = "example.com"
+
+
+class Guesses:
+    """Create and correct the guessed CRDs of one store."""
+
+    def __init__(self, store: Store, plan: Plan) -> None:
+        self._store = store
+        self._plan = plan
+        self._made: dict[Key, ResourceSelector] = {}
+        """The selector of the plan from which each CRD was guessed."""
+
+    def define_missing(self) -> None:
+        """Create a permissive CRD for each resource of the plan that is not served."""
+        for selector in self._plan.named_resources():
+            if not self._is_served(selector):
+                self._define(selector, selector.group or _GROUP, selector.version or "v1")
+
+    def learn(self, wanted: ResourceSelector) -> None:
+        """Correct a guess, if that makes the store serve `wanted`."""
+        if not self._made or self._is_served(wanted):
+            return
+        for key, selector in list(self._made.items()):
+            kind = self._store.kind_at(key)
+            if kind is not None and wanted.name.lower() in words_for(selector):
+                self._correct(kind, selector, wanted)
+                if self._is_served(wanted):
+                    return
+
+    def _correct(self, kind: Kind, selector: ResourceSelector, wanted: ResourceSelector) -> None:
+        # Owner references name the kind of a primary resource, so its objects keep their group and spelling.
+        served = [one for one in topology.resources(self._store) if one.kind_key == kind.key]
+        is_primary = any(one.resource.select(served) for one in self._plan.resources)
+        group, version = wanted.group or kind.group, wanted.version or kind.served_versions[0]
+        if wanted.group == "" or (group != kind.group and "." not in group):
+            return  # a built-in group
+        if group != kind.group:
+            if selector.group is not None or is_primary or self._store.records(kind.preferred):
+                return
+            del self._made[kind.key]
+            self._store.delete(crds_of(self._store), kind.qualified, None)
+        if group != kind.group or (selector.version is None and version not in kind.served_versions):
+            self._define(selector, group, version)
+        if wanted.name[0].isupper() and not selector.name[0].isupper():
+            self._store.respell((group, kind.plural), wanted.name, rename=not is_primary)
+
+    def _is_served(self, selector: ResourceSelector) -> bool:
+        return bool(selector.select(topology.resources(self._store)))
+
+    def _define(self, selector: ResourceSelector, group: str, version: str) -> None:
+        """Create a CRD, or add a version to one that was guessed."""
+        plural, kind = _names(selector.name)
+        body, crds = permissive(plural, kind, group, version), crds_of(self._store)
+        name = body["metadata"]["name"]
+        if group.endswith(("k8s.io", "kubernetes.io")):  # such as those of the Gateway API
+            body["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved, guessed for a test"}
+        record = self._store.find(crds, name)
+        if record is None:
+            self._store.create(crds, body)
+            self._made[group, plural] = selector
+        elif (group, plural) in self._made:
+            versions = [*record.body()["spec"]["versions"], {**body["spec"]["versions"][0], "storage": False}]
+            self._store.patch(crds, name, None, {"spec": {"versions": versions}})
+        else:
+            raise ManifestError(f"the definition {name} beside the handlers does not serve {selector}")
+
+
+def _names(name: str) -> tuple[str, str]:
+    """Return the plural and the kind, given either of them or the singular."""
+    if name[0].isupper():
+        return plural_of(name.lower()), name
+    singular = singular_of(name)
+    return plural_of(singular) if name == singular else name, singular[0].upper() + singular[1:]

@@ -1,0 +1,108 @@
+"""The recorder: sees what an operator under test does, and keeps it for the test's questions and the timeline."""
+
+from __future__ import annotations
+
+import dataclasses
+import reprlib
+from collections.abc import Callable, Iterator
+
+from opkit._core.reconcile.report import Call, Outcome
+from opkit._runtime.observers.observer import Observer, Refusal, Write
+from opkit.errors import ForgottenAwait
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Moment:
+    """Something that happened: when (virtual seconds), what kind of thing, the thing itself, and in which replica."""
+
+    at: float
+    kind: str
+    what: object
+    who: str = ""
+
+
+class Recorder(Observer):
+    """Keeps everything, in order."""
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        self.now = now
+        self.who = ""
+        """The replica that is at work, if there are several: set by whoever lets them run."""
+        self.moments: list[Moment] = []
+        self.calls: list[Call] = []
+        self.refusals: list[Refusal] = []
+        self.writes: list[Write] = []
+        self.skipped: list[Write] = []
+        self.bugs: list[BaseException] = []
+        self._open: list[Call] = []
+
+    def note(self, kind: str, what: object) -> None:
+        self.moments.append(Moment(self.now(), kind, what, self.who))
+
+    def on_call(self, call: Call) -> None:
+        self.calls.append(call)
+        self._open.append(call)
+        self.note("call", call)
+
+    def take_mistakes(self) -> list[BaseException]:
+        """What the author forgot in calls that have ended since this was asked last: a test must not pass with it."""
+        ended = [call for call in self._open if call.outcome is not None]
+        self._open = [call for call in self._open if call.outcome is None]
+        return [call.error for call in ended if isinstance(call.error, ForgottenAwait)]
+
+    def on_refusal(self, refusal: Refusal) -> None:
+        self.refusals.append(refusal)
+        self.note("refused", refusal)
+
+    def on_write(self, write: Write) -> None:
+        self.writes.append(write)
+        self.note("write", write)
+
+    def on_skipped_write(self, write: Write) -> None:
+        self.skipped.append(write)
+        self.note("skipped write", write)
+
+    def on_bug(self, error: BaseException) -> None:
+        self.bugs.append(error)
+        self.note("bug in opkit", error)
+
+    def timeline(self, last: int | None = None) -> str:
+        """What happened, readable, one line each; with `last` only the end of it."""
+        moments = self.moments if last is None else self.moments[-last:]
+        left_out = len(self.moments) - len(moments)
+        width = max((len(moment.who) + 2 for moment in moments if moment.who), default=0)
+        lines = [f"{moment.at:10.3f}  {moment.who:{width}}{line}" for moment in moments for line in _lines(moment)]
+        return "\n".join([f"({left_out} earlier entries are left out)", *lines] if left_out else lines)
+
+
+def _lines(moment: Moment) -> Iterator[str]:
+    what = moment.what
+    if isinstance(what, Call):
+        yield _call(what)
+    elif isinstance(what, Refusal):
+        meta = what.body.get("metadata") or {}
+        yield f"refused {what.type} of {meta.get('name')} for {what.controller} by {what.by}"
+    elif isinstance(what, Write):
+        where = f"{what.namespace}/{what.name}" if what.namespace else what.name
+        sub = f"/{what.subresource}" if what.subresource else ""
+        body = reprlib.repr(what.body) if what.body else ""
+        yield f"{moment.kind}: {what.verb} {what.resource.plural}{sub} {where} {body}".rstrip()
+    else:
+        yield f"{moment.kind}: {what}"
+
+
+def _call(call: Call) -> str:
+    where = f"{call.namespace}/{call.name}" if call.namespace else call.name
+    triggers = ", ".join(sorted(call.trigger))
+    line = f"call {call.handler} for {where} (attempt {call.attempt}; {triggers})"
+    if call.outcome is None:
+        return f"{line}: still running"
+    took = f" after {call.duration:g} s" if call.duration else ""
+    why = ""
+    if call.error is not None:
+        why = f": {type(call.error).__name__}: {call.error}"
+    elif call.result is not None and call.outcome is Outcome.FAILURE:
+        why = f": {call.result.message}"
+    elif call.result is not None and call.result.requeue_after is not None:
+        why = f", again in {call.result.requeue_after:g} s"
+    return f"{line}: {call.outcome}{took}{why}"

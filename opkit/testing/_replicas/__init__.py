@@ -1,0 +1,1 @@
+"""Simulate several replicas of an operator and their network, in virtual time."""

@@ -1,0 +1,170 @@
+"""How the page behaves: for everybody, on every screen, and whatever is in the names."""
+
+import json
+
+import pytest
+from playwright import sync_api
+
+from tests.e2e.dashboard import barriers
+from tests.e2e.dashboard.shop import REFUSED, SAMPLE, SILENT, address_of
+from tests.e2e.kube.conftest import process
+
+VIEWS = ["#/", "#/objects", f"#/object/webapps.example.com/{REFUSED}"]
+
+MARKUP = "<img src=x onerror=console.error(1)><b>bold</b>"
+
+
+@pytest.fixture
+def expect():
+    """Looks at the page again until it is as expected."""
+    return sync_api.expect
+
+
+@pytest.mark.parametrize("scheme", ["light", "dark"])
+@pytest.mark.parametrize("view", VIEWS)
+def test_nobody_is_kept_out(page, shop, expect, view, scheme):
+    """Contrast, labels and the order of headings are as WCAG AA asks."""
+    page.emulate_media(color_scheme=scheme)
+    page.goto(f"{shop.url}/{view}")
+    expect(page.locator("main")).to_contain_text("production/")
+    assert barriers(page) == {}
+
+
+@pytest.mark.parametrize("view", VIEWS)
+def test_a_small_screen_is_enough(page, shop, expect, view):
+    """Nothing stands beyond 360 pixels."""
+    page.set_viewport_size({"width": 360, "height": 640})
+    page.goto(f"{shop.url}/{view}")
+    expect(page.locator("main")).to_contain_text("production/")
+    assert page.evaluate("document.documentElement.scrollWidth") == 360
+
+
+def test_a_keyboard_is_enough(page, shop, expect):
+    """From the first key to an object, and back; what is live takes no focus away."""
+    page.goto(shop.url)
+    link = page.get_by_role("link", name=SILENT)
+    expect(link).to_be_visible()
+    for _ in range(50):
+        page.keyboard.press("Tab")
+        if link.evaluate("link => link === document.activeElement"):
+            break
+    # Each second it is drawn anew.
+    age = page.locator("tr").filter(has_text=SILENT).locator("time")
+    expect(age).not_to_have_text(age.inner_text())
+    expect(link).to_be_focused()
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("heading", name=SILENT)).to_be_visible()
+    page.keyboard.press("/")
+    expect(page.get_by_role("searchbox", name="Find an object")).to_be_focused()
+    page.keyboard.type("calendar")
+    page.keyboard.press("Enter")
+    expect(page.locator("tbody tr")).to_have_count(1)
+
+
+TEXTS = {"name", "namespace", "controller", "message", "because", "reason", "problem", "stream", "text", "version"}
+
+
+def spoilt(data):
+    """The same answer, with markup in all that comes from somebody else."""
+    if isinstance(data, dict):
+        return {key: MARKUP + value if key in TEXTS and value else spoilt(value) for key, value in data.items()}
+    return [spoilt(one) for one in data] if isinstance(data, list) else data
+
+
+def answer_otherwise(page, change):
+    """Let the page read what this makes of the operator's answers."""
+
+    def answer(route):
+        found = route.fetch()
+        route.fulfill(response=found, body=json.dumps(change(found.json())))
+
+    page.route("**/api/v1/stream**", lambda route: route.fulfill(content_type="text/event-stream", body=": quiet\n\n"))
+    page.route(lambda url: "/api/v1/" in url and "/stream" not in url, answer)
+
+
+@pytest.mark.parametrize("view", VIEWS)
+def test_markup_is_text(page, shop, expect, view):
+    """Nothing that the operator tells becomes an element, or runs."""
+    answer_otherwise(page, spoilt)
+    page.goto(f"{shop.url}/{view}")
+    expect(page.locator("main")).to_contain_text(MARKUP)
+    expect(page.locator("main img, main b:has-text('bold')")).to_have_count(0)
+
+
+def with_long_names(data):
+    """The same answer, with names as long as Kubernetes allows, and messages without a space."""
+    if isinstance(data, dict):
+        longer = {"name": "n" * 253, "message": "m" * 300} if "namespace" in data else {}
+        return {key: longer.get(key) or with_long_names(value) for key, value in data.items()}
+    return [with_long_names(one) for one in data] if isinstance(data, list) else data
+
+
+@pytest.mark.parametrize("view", VIEWS)
+def test_long_names_are_broken(page, shop, expect, view):
+    """Else all that stands beside them would be beyond the screen."""
+    answer_otherwise(page, with_long_names)
+    page.goto(f"{shop.url}/{view}")
+    expect(page.locator("main")).to_contain_text("n" * 253)
+    assert page.evaluate("document.documentElement.scrollWidth") == 1280
+
+
+def on_standby(data):
+    """The same answer, from a replica that does not lead."""
+    if "operator" in data:
+        data["operator"].update(phase="standby", reason="another replica leads", leads=False)
+    return {**data, "failures": []}
+
+
+def test_standby_does_not_say_that_all_is_well(page, shop, expect):
+    """It knows of no failure, since it works on nothing."""
+    answer_otherwise(page, on_standby)
+    page.goto(shop.url)
+    expect(page.get_by_role("region", name="Failing")).to_contain_text("is known where its objects are worked on")
+    expect(page.get_by_role("status")).to_contain_text("Another replica leads")
+
+
+def undivided(data):
+    """The same answer, from a replica that has got nothing to do yet."""
+    if "operator" in data:
+        data["operator"]["leadership"].update(mode="scoped", slots=0, divided=128)
+    return data
+
+
+def test_a_replica_without_objects_says_so(page, shop, expect):
+    """It is ready, though for some seconds after a start nobody works on anything."""
+    answer_otherwise(page, undivided)
+    page.goto(shop.url)
+    expect(page.get_by_role("status")).to_contain_text("No object is worked on here yet")
+
+
+def test_what_is_old_says_so(page, shop, complaints, expect):
+    """It stays on the screen, and is brought up to date as soon as the operator answers again."""
+    page.goto(shop.url)
+    expect(page.get_by_role("link", name=SILENT)).to_be_visible()
+    page.context.set_offline(True)
+    notice = page.get_by_role("status")
+    expect(notice).to_contain_text("Stale since", timeout=30_000)
+    expect(page.get_by_role("link", name=SILENT)).to_be_visible()
+    page.context.set_offline(False)
+    expect(notice).not_to_contain_text("Stale since", timeout=30_000)
+    assert {complaint.partition(" net::")[0] for complaint in complaints} == {"console: Failed to load resource:"}
+    complaints.clear()
+
+
+def test_a_token_is_typed_once(page, complaints, expect, tmp_path):
+    """A wrong one is told; with the right one it stays open, after a reload too."""
+    (tmp_path / "token").write_text("öffne dich, Сезам", encoding="utf-8")
+    options = ("--embedded", "--page", "127.0.0.1:0", "--page-token", str(tmp_path / "token"))
+    with process(SAMPLE.parent / "minimal/handlers.py", "", *options, log=tmp_path / "log") as operator:
+        page.goto(f"http://{address_of(operator, tmp_path / 'log')}")
+        for token in ("wrong", "öffne dich, Сезам"):
+            page.get_by_label("Token").fill(token)
+            page.get_by_role("button", name="Sign in").click()
+            expect(
+                page.get_by_text("The token is wrong") if token == "wrong" else page.get_by_text("Ready")
+            ).to_be_visible()
+        page.reload()
+        expect(page.get_by_role("heading", name="Controllers")).to_be_visible()
+        page.goto("about:blank")  # before the operator is gone, of which the browser would complain
+    assert all("401 (Unauthorized)" in complaint for complaint in complaints)
+    complaints.clear()

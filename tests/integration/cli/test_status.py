@@ -1,0 +1,305 @@
+"""`opkit status` and `opkit explain`: how they find an operator, and what they say of it."""
+
+import contextlib
+import http.server
+import json
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from opkit._cli.status import shown
+from opkit._endpoints.status.decisions import told
+from opkit._endpoints.status.formatting import duration, one_line
+
+OPERATOR = {
+    "name": "shop",
+    "version": "1",
+    "pid": 7,
+    "files": ["shop.py"],
+    "ready": True,
+    "phase": "ready",
+    "reason": "everything is listed",
+    "leads": True,
+    "time": "2026-01-01T00:01:00+00:00",
+    "uptime": 4000.0,
+    "lag": 0.0,
+}
+
+CONTROLLER = {
+    "controller": "webapps", "resource": "webapps.example.com", "served": True, "objects": 3, "running": 1, "limit": 4,
+    "due": 0, "scheduled": 2, "failing": 1, "runs_per_minute": 2.0, "failures_per_minute": 1.0, "p50": 0.02, "p99": 3.0,
+}  # fmt: skip
+
+ROW = {
+    "controller": "webapps",
+    "resource": "webapps.example.com",
+    "namespace": "default",
+    "name": "a",
+    "uid": "1",
+    "state": "scheduled",
+    "due_in": 90.0,
+    "attempt": 5,
+    "triggers": ["RETRY"],
+    "since": "2026-01-01T00:00:00+00:00",
+    "failing": True,
+    "message": "ValueError: no",
+    "terminating": False,
+}
+
+FOUND = {"operator": OPERATOR, "controllers": [CONTROLLER], "streams": [], "polls": {}, "running": [], "failing": [ROW]}
+
+
+@pytest.fixture(autouse=True)
+def nobody_here(tmp_path, monkeypatch):
+    """No operator of this machine is found."""
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    monkeypatch.delenv("OPKIT_URL", raising=False)
+
+
+@contextlib.contextmanager
+def answering(status, body):
+    """A server that gives this answer to every question; its URL, and the headers that it got."""
+    asked = []
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            asked.append((self.path, dict(self.headers)))
+            self.send_response(status)
+            self.end_headers()
+            self.wfile.write(json.dumps(body).encode())
+
+        def log_message(self, *args):
+            pass
+
+    server = http.server.HTTPServer(("127.0.0.1", 0), Handler)
+    thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
+    thread.start()
+    try:
+        yield f"http://127.0.0.1:{server.server_port}", asked
+    finally:
+        server.shutdown()
+        thread.join()
+        server.server_close()
+
+
+def test_what_fails_is_there_once():
+    """With its message, its attempts and the next one."""
+    text = "\n\n".join(shown(FOUND))
+    assert "shop (shop.py, process 7, opkit 1) is ready. Up 1 h 6 min." in text
+    assert [line.split() for line in text.splitlines() if "ValueError" in line] == [
+        ["webapps", "default/a", "4", "in", "1", "min", "ValueError:", "no"]
+    ]
+
+
+def test_what_runs_longest_comes_first():
+    """By the operator's own time: clocks differ."""
+    rows = [
+        {**ROW, "name": name, "state": "running", "since": f"2026-01-01T00:00:{at}+00:00"}
+        for name, at in (("b", 30), ("a", 10))
+    ]
+    text = "\n".join(shown({**FOUND, "running": rows}))
+    assert text.index("50 s  webapps     default/a") < text.index("30 s  webapps     default/b")
+
+
+def test_troubles_are_named():
+    """What is not ready, late, silent or not there never looks as if all were well."""
+    operator = {**OPERATOR, "ready": False, "phase": "listing", "reason": "not listed yet: pods.v1", "lag": 3.0}
+    streams = [
+        {"stream": "pods.v1", "listed": False, "silent_for": 1.0, "silent": False, "failures": 3, "problem": None},
+        {"stream": "webapps", "listed": True, "silent_for": 200.0, "silent": True, "failures": 0, "problem": None},
+        {"stream": "jobs.v1", "listed": True, "silent_for": 1.0, "silent": False, "failures": 1, "problem": "refused"},
+    ]
+    missing = {**CONTROLLER, "controller": "gone", "resource": "gone.example.com", "served": False}
+    found = {
+        **FOUND,
+        "operator": operator,
+        "streams": streams,
+        "controllers": [missing],
+        "polls": {"bills": "no money"},
+    }
+    text = "\n".join(shown(found))
+    for said in (
+        "is NOT READY, listing: not listed yet: pods.v1.",
+        "late by 3 s",
+        "pods.v1 has not been listed yet (3 failures in a row)",
+        "webapps has been silent for 3 min",
+        "jobs.v1 can't be watched: refused",
+        "gone.example.com is not watched",
+        "The poll bills fails: no money",
+    ):
+        assert said in text
+
+
+@pytest.mark.parametrize(("rate", "said"), [(0, "0"), (0.25, "0.25"), (12.3456, "12.3"), (42200.7, "42201")])
+def test_rates_are_numbers_that_people_read(rate, said):
+    """Few digits for few runs, and no powers of ten for many."""
+    text = "\n".join(shown({**FOUND, "controllers": [{**CONTROLLER, "runs_per_minute": rate}]}))
+    (line,) = (line for line in text.splitlines() if line.startswith("webapps ") and "default/" not in line)
+    assert said in line.split()
+
+
+def test_what_is_not_known_yet_is_not_missing():
+    """While an operator starts, it watches nothing, and nobody needs to look for definitions."""
+    operator = {**OPERATOR, "ready": False, "phase": "starting", "reason": "it is starting"}
+    found = {**FOUND, "operator": operator, "controllers": [{**CONTROLLER, "served": False}]}
+    assert "is not watched" not in "\n".join(shown(found))
+    assert "is not watched" in "\n".join(shown({**found, "operator": OPERATOR}))
+
+
+def decision(what, second, **details):
+    return {"what": what, "at": float(second), "at_wall": f"2026-01-01T00:00:{second:02}+00:00", **details}
+
+
+def run(second, outcome, message="", attempt=1):
+    return decision(
+        "run",
+        second,
+        controller="webapps",
+        handler="f",
+        attempt=attempt,
+        trigger=["RETRY"],
+        outcome=outcome,
+        duration=0.5,
+        message=message,
+    )
+
+
+def planned(second):
+    return decision("next", second, controller="webapps", due_in=5.0, trigger=["RETRY"], attempt=2)
+
+
+def test_a_failure_that_goes_on_is_told_once():
+    """Until its message is another one, or a run succeeds; and only the newest plan counts."""
+    failures = [one for n in range(1, 6) for one in (run(n, "failure", "no", n), planned(n))]
+    lines = list(told([*failures, run(7, "failure", "other", 6), run(8, "success"), run(9, "failure", "no", 1)]))
+    assert [(line.at[-8:-6], line.tone, line.text) for line in lines] == [
+        ("01", "failure", "The handler ran for 500 ms because the run before failed, and failed: no"),
+        ("05", "failure", "4 more attempts of the handler failed in the same way, the last one was attempt 5"),
+        ("07", "failure", "The handler ran for 500 ms (attempt 6) because the run before failed, and failed: other"),
+        ("08", "success", "The handler ran for 500 ms because the run before failed: success"),
+        ("09", "failure", "The handler ran for 500 ms because the run before failed, and failed: no"),
+    ]
+
+
+def test_a_plan_is_told_until_something_comes_of_it():
+    """With its moment, which is said in the time zone of whoever reads it."""
+    (plan,) = told([planned(1), planned(2)])
+    assert (plan.text, plan.until) == (
+        "The handler is to run next (attempt 2), because the run before failed, at",
+        "2026-01-01T00:00:07+00:00",
+    )
+    assert [line.tone for line in told([planned(1), run(6, "success")])] == ["success"]
+
+
+def test_what_somebody_does_begins_anew():
+    """What follows from it is told, though the same has happened before."""
+    changed = decision("event", 3, type="UPDATED", controller="webapps", accepted=True, by="every filter", changed=[])
+    lines = told([run(1, "success"), run(2, "success"), changed, run(4, "success")])
+    assert [line.text.partition(",")[0] for line in lines[1:3]] == [
+        "The handler ran once more because the run before failed: success",
+        "It changed: the handler is to run",
+    ]
+    assert lines[3].text.startswith("The handler ran for")
+
+
+def test_a_write_that_was_not_needed_is_told_once():
+    """A handler that applies the same again and again does nothing."""
+    apply = {"verb": "apply", "resource": "services", "subresource": None, "sent": False, "why": "changes nothing"}
+    lines = told([decision("write", second, **apply) for second in range(5)])
+    assert [line.text for line in lines] == ["Apply of services was not sent: it changes nothing"]
+
+
+@pytest.mark.parametrize(
+    ("event", "said"),
+    [
+        ({"accepted": True, "by": "every filter"}, "It changed: the handler is to run"),
+        ({"accepted": False, "by": "default"}, "nothing that the handler looks at: it does not run (default filters)"),
+        (
+            {"accepted": False, "by": "default", "changed": ["labels"]},
+            "Only its labels changed: the handler runs only for changes of the spec (default filters)",
+        ),
+        ({"accepted": False, "by": "write-echo"}, "It changed, as the handler has written it: that needs no run"),
+        (
+            {"accepted": False, "by": "paused"},
+            "It changed: the handler does not run, since the filter paused refused that",
+        ),
+    ],
+)
+def test_an_event_says_why_nothing_ran(event, said):
+    """With the filter that decided."""
+    (line,) = told([decision("event", 1, type="UPDATED", controller="webapps", **event)])
+    assert said in line.text
+
+
+def test_nobody_to_ask_is_one_line(opkit_command):
+    """Exit status 1, with what can be done."""
+    for command in (["status"], ["explain", "webapps", "a"], ["status", "--url", "http://127.0.0.1:1"]):
+        result = opkit_command(*command)
+        assert result.exit_code == 1 and len(result.stderr.splitlines()) == 1
+    assert "127.0.0.1:1 can't be reached: Connection refused" in result.stderr
+
+
+@pytest.mark.parametrize("url", ["http://[::1", "http://a b", f"http://{'a' * 70}", "http://:99999", "ftp://a"])
+def test_a_url_that_leads_nowhere_is_one_line(opkit_command, url):
+    """It is named, whatever is wrong with it."""
+    result = opkit_command("status", "--url", url)
+    assert result.exit_code in (1, 2) and url in result.stderr.splitlines()[-1]
+
+
+def test_an_unknown_object_has_a_status_of_its_own(opkit_command):
+    """3, with the operator's words."""
+    with answering(404, {"message": "a is not known here"}) as (url, asked):
+        result = opkit_command("explain", "web/apps", "a", "--url", url)
+    assert (result.exit_code, result.stderr) == (3, "Error: a is not known here\n")
+    assert asked[0][0] == "/api/v1/objects/web%2Fapps/-/a"
+
+
+def test_an_object_has_a_name(opkit_command):
+    """An empty variable in a script is a mistake in the command, and the operator is not asked."""
+    with answering(200, {}) as (url, asked):
+        results = [opkit_command("explain", *words, "--url", url) for words in (("webapps", ""), ("", "a"))]
+    assert [result.exit_code for result in results] == [2, 2] and not asked
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_token_comes_from_a_file(opkit_command, folder, encoding):
+    """And never from the command line, where others can read it."""
+    (folder / "token").write_text("secret\r\n", encoding)
+    with answering(200, {**FOUND, "objects": []}) as (url, asked):
+        result = opkit_command("status", "--url", url, "--token-file", "token", "-o", "json")
+    assert result.exit_code == 0 and json.loads(result.output)["operator"] == OPERATOR
+    assert asked[0][1]["Authorization"] == "Bearer secret"
+
+
+@pytest.mark.parametrize(("status", "said"), [(401, "a token; give it with --token-file"), (500, "a token")])
+def test_a_refusal_is_told(opkit_command, status, said):
+    """In the operator's words, with what helps."""
+    with answering(status, {"message": "a token"}) as (url, _):
+        result = opkit_command("status", "--url", url)
+    assert result.exit_code == 1 and result.stderr.strip().endswith(said)
+
+
+def test_both_commands_start_light():
+    """An answer is wanted now: no event loop and no client is loaded for it."""
+    script = (
+        "import sys, opkit._cli.status, opkit._cli.explain; print({'asyncio', 'aiohttp', 'kopf'} & set(sys.modules))"
+    )
+    result = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True)
+    assert result.stdout.strip() == "set()"
+
+
+def test_a_message_is_one_line():
+    """It comes from anybody, and must not change what the terminal shows beside it."""
+    assert one_line("no\n  such\x1b[2J thing\r") == "no such [2J thing"
+
+
+@pytest.mark.parametrize(
+    ("seconds", "said"),
+    [(0.0001, "0 ms"), (0.25, "250 ms"), (59, "59 s"), (60, "1 min"), (7500, "2 h 5 min"), (180_000, "2 d 2 h")],
+)
+def test_durations_are_short(seconds, said):
+    """As much as a person needs."""
+    assert duration(seconds) == said

@@ -1,0 +1,58 @@
+"""What is left of connections when their client has gone."""
+
+import asyncio
+import contextlib
+import gc
+import threading
+from asyncio.selector_events import _SelectorSocketTransport
+
+import kopf
+
+from opkit._core.api.protocol import WatchScope
+from opkit._core.api.resource import Resource
+from tests.integration.client.scripted import ScriptedServer, event, json_answer, pause, stream
+from tests.support.fault_proxy import Road
+
+PODS = Resource("", "v1", "pods", kind="Pod")
+
+
+def is_open(transport, port):
+    peer = transport.get_extra_info("peername")
+    return transport._sock is not None and peer is not None and peer[1] == port
+
+
+def test_what_goes_by_tls_ends_with_its_client_whatever_the_server_does(write_pair, tmp_path):
+    """Else it would outlive the loop: a server that is busy, or gone, does not say goodbye."""
+    write_pair(tmp_path)
+
+    has_begun = threading.Event()
+
+    async def begin(request, response):
+        has_begun.set()
+
+    async def main():
+        async with asyncio.timeout(20), ScriptedServer(tmp_path) as server:
+            server.on("GET", "/api/v1/pods?watch", stream(event("ADDED", "a", "2"), pause(10)))
+            server.on("GET", "/api/v1/namespaces/n/pods/a", json_answer({"metadata": {"name": "a"}}))
+            server.on("GET", "/api/v1/namespaces/n/pods/half", stream(b"{", begin, pause(10)))
+            with Road(server.port) as road:
+                url, ca = f"https://127.0.0.1:{road.port}", str(tmp_path / "tls.crt")
+                cluster = await server.cluster([lambda **_: kopf.ConnectionInfo(server=url, token="t", ca_path=ca)])
+                async with contextlib.aclosing(cluster.watch(WatchScope(PODS), since="1")) as watch:
+                    await anext(watch)
+                    await cluster.get(PODS, "a", "n")
+                    reading = asyncio.create_task(cluster.get(PODS, "half", "n"))
+                    await asyncio.to_thread(has_begun.wait, 5)
+                    road.cut()
+                asked = [asyncio.create_task(cluster.get(PODS, "a", "n")), reading]
+                await asyncio.to_thread(road.held.wait, 5)
+                for task in asked:
+                    task.cancel()
+                await asyncio.wait(asked)
+                await cluster.close()
+                found = [one for one in gc.get_objects() if type(one) is _SelectorSocketTransport]
+                left = [one for one in found if is_open(one, road.port)]
+                road.heal()
+                return left
+
+    assert asyncio.run(main()) == []

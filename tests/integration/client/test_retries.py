@@ -1,0 +1,55 @@
+"""Test that no write is sent twice if its first attempt may have been applied."""
+
+import asyncio
+import contextlib
+
+import aiohttp.web
+import pytest
+
+from opkit._core.api.resource import Resource
+from opkit.errors import ApiError
+from tests.integration.client.scripted import ScriptedServer, json_answer, status_answer
+
+NODES = Resource("", "v1", "nodes", kind="Node", namespaced=False)
+
+
+def json_patch(*tested):
+    operations = [*({"op": "test", "path": path, "value": "7"} for path in tested), {"op": "remove", "path": "/a/0"}]
+    return lambda cluster: cluster.patch(NODES, "a", None, operations, type="json")
+
+
+UNSAFE = {
+    "json patch": json_patch(),
+    "json patch with other tests": json_patch("/metadata/uid", "/a/0"),
+    "delete": lambda cluster: cluster.delete(NODES, "a"),
+}
+SAFE = {
+    "json patch with a version": json_patch("/metadata/resourceVersion"),
+    "delete with a UID": lambda cluster: cluster.delete(NODES, "a", uid="1"),
+    "merge patch": lambda cluster: cluster.patch(NODES, "a", None, {"a": 1}),
+    "apply": lambda cluster: cluster.apply(NODES, "a", None, {}, manager="m"),
+}
+
+
+async def disconnect(request):
+    request.transport.close()
+    return aiohttp.web.Response()
+
+
+@pytest.mark.parametrize("own_session", [False, True])
+@pytest.mark.parametrize("failure", ["disconnect", 504, 429])
+@pytest.mark.parametrize("write", UNSAFE | SAFE)
+def test_only_safe_writes_are_retried(write, failure, own_session):
+    is_retried = write in SAFE or failure == 429
+
+    async def main():
+        async with ScriptedServer() as server:
+            first = disconnect if failure == "disconnect" else status_answer(failure)
+            for method in ("PATCH", "DELETE"):
+                server.on(method, "/api/v1/nodes/a", first, json_answer({}))
+            cluster = await server.cluster([server.login_with_a_session] if own_session else None, retries=(0, 0))
+            with contextlib.nullcontext() if is_retried else pytest.raises(ApiError):
+                await (UNSAFE | SAFE)[write](cluster)
+            return len(server.asked)
+
+    assert asyncio.run(main()) == 1 + is_retried

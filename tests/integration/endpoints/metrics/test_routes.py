@@ -1,0 +1,223 @@
+"""The metrics as Prometheus gets them, and as `prometheus_client` does."""
+
+import asyncio
+import logging
+import threading
+import urllib.request
+
+import aiohttp
+import prometheus_client
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+import opkit
+import opkit.metrics
+from benchmarks.memory_cluster import MemoryCluster
+from opkit._endpoints.metrics import routes
+from opkit._endpoints.metrics.families import ALL
+from opkit._endpoints.server.address import Address
+from opkit._endpoints.server.listeners import arrange, opened
+from opkit._endpoints.server.routes import Door
+from opkit.observer import Observer
+
+
+class Done(Observer):
+    """Tells that a run is over."""
+
+    def __init__(self):
+        self.event = asyncio.Event()
+
+    def on_next(self, *_):
+        self.event.set()
+
+
+@pytest.fixture
+def done():
+    return Done()
+
+
+@pytest.fixture
+def operator(done):
+    """It has reconciled nothing yet."""
+    registry = opkit.Registry()
+
+    @opkit.reconcile("example.com", "v1", "widgets", registry=registry)
+    async def reconcile(): ...
+
+    return opkit.Operator(registry=registry, cluster=MemoryCluster("widgets"), observers=[done])
+
+
+@pytest.fixture
+def registered():
+    """What an author's code registers, taken away again."""
+    collectors = []
+
+    def register(collector):
+        prometheus_client.REGISTRY.register(collector)
+        collectors.append(collector)
+        return collector
+
+    yield register
+    for collector in collectors:
+        prometheus_client.REGISTRY.unregister(collector)
+
+
+def scrape(operator, times=1, accept="*/*", path="/metrics"):
+    """Ask for the metrics so many times at once; status, type and text of each answer."""
+
+    async def ask(session, address):
+        async with session.get(f"http://{address}{path}", headers={"Accept": accept}) as response:
+            return response.status, response.headers["Content-Type"], await response.text()
+
+    async def main():
+        door = Door("--metrics", Address("127.0.0.1", 0), routes.face(operator))
+        async with opened(arrange([door])) as [address], aiohttp.ClientSession() as session:
+            return await asyncio.gather(*(ask(session, address) for _ in range(times)))
+
+    return asyncio.run(main())
+
+
+def test_the_format_is_always_the_same_one(operator):
+    """OpenMetrics would give the buckets of histograms other names."""
+    [(status, kind, text)] = scrape(operator, accept="application/openmetrics-text; version=1.0.0")
+    assert (status, kind) == (200, "text/plain; version=0.0.4; charset=utf-8")
+    assert "# EOF" not in text and "opkit_runs_created" not in text
+
+
+def test_bounds_are_spelled_as_go_does(operator):
+    """Prometheus 2 takes 1 and 1.0 for two series."""
+    [(_, _, text)] = scrape(operator)
+    assert 'controller_runtime_reconcile_time_seconds_bucket{controller="widgets",le="1"} 0.0' in text
+    assert 'workqueue_queue_duration_seconds_bucket{controller="widgets",le="1e-08",name="widgets"} 0.0' in text
+
+
+def test_every_metric_is_what_it_is_said_to_be(operator):
+    """Types, and labels in their order."""
+    [(_, _, text)] = scrape(operator)
+    found = {family.name: family for family in text_string_to_metric_families(text)}
+    for family in ALL:
+        if (one := found.get(family.name.removesuffix("_total"))) is not None:
+            assert one.type == family.kind
+            assert all(set(sample.labels) - {"le"} == set(family.labels) for sample in one.samples)
+    assert len(found) > 25
+
+
+def test_nothing_else_is_served(operator):
+    """And only to those who read."""
+    assert scrape(operator, path="/")[0][0] == 404
+
+
+def test_metrics_of_the_author_are_served_too(operator, registered):
+    """Whatever is in the library's own registry."""
+    registered(prometheus_client.Counter("shops_opened", "Shops.", registry=None)).inc(3)
+    assert "shops_opened_total 3.0" in scrape(operator)[0][2]
+
+
+@pytest.mark.parametrize(
+    "kind, name, taken",
+    [
+        ("Gauge", "workqueue_depth", "workqueue_depth"),
+        ("Counter", "workqueue_adds", "workqueue_adds_total"),
+        ("Info", "opkit", "opkit_info"),
+    ],
+)
+def test_a_metric_of_ours_cannot_be_replaced(operator, registered, caplog, kind, name, taken):
+    """Whoever takes its name is told, once; also where the library makes it of another one."""
+    registered(getattr(prometheus_client, kind)(name, "Mine.", registry=None))
+    for _, _, text in scrape(operator, times=2):
+        assert "Mine." not in text and text.count(f"# TYPE {taken} ") == 1
+    assert [record.message for record in caplog.records if taken in record.message] == [
+        f"{taken} is registered with prometheus_client, but is a metric of opkit's, which is shown instead."
+    ]
+
+
+@pytest.mark.parametrize(
+    "error, kind, text",
+    [
+        (OSError("the database is gone"), "OSError", "the database is gone"),
+        (SystemExit(3), "RuntimeError", "it raised SystemExit"),
+        (KeyboardInterrupt(), "RuntimeError", "it raised KeyboardInterrupt"),
+    ],
+    ids=["error", "exit", "interrupt"],
+)
+def test_a_collector_that_fails_fails_the_scrape(operator, registered, caplog, error, kind, text):
+    """Half of the metrics would look like all of them. The next scrape tries again; the operator does not end."""
+
+    class Broken:
+        def describe(self):
+            return []
+
+        def collect(self):
+            raise error
+
+    registered(Broken())
+
+    async def main():
+        answers, door = [], Door("--metrics", Address("127.0.0.1", 0), routes.face(operator))
+        async with opened(arrange([door])) as [address], aiohttp.ClientSession() as session:
+            for _ in range(2):
+                async with session.get(f"http://{address}/metrics") as response:
+                    answers.append((response.status, await response.text()))
+        return answers
+
+    assert asyncio.run(main()) == [(500, f"a collector failed: {kind}\n")] * 2
+    told = [record.message for record in caplog.records if record.levelno == logging.ERROR]
+    assert told == [f"The metrics can't be shown, since a collector failed: {text}"]
+
+
+def test_who_asks_at_the_same_time_gets_the_same(operator, registered):
+    """It is written down once."""
+
+    class Counting:
+        asked = 0
+
+        def describe(self):
+            return []
+
+        def collect(self):
+            self.asked += 1
+            return []
+
+    counting = registered(Counting())
+    assert len({text for _, _, text in scrape(operator, times=5)}) == 1
+    assert counting.asked < 5
+
+
+def test_the_collector_works_in_a_program_of_its_own(operator, done):
+    """In any thread, before the operator runs, while it does, and after its end."""
+    registry = prometheus_client.CollectorRegistry()
+    registry.register(opkit.metrics.Collector(operator))
+
+    def successes():
+        return registry.get_sample_value(
+            "controller_runtime_reconcile_total", {"controller": "widgets", "result": "success"}
+        )
+
+    found = [successes()]
+
+    async def main():
+        running = asyncio.create_task(operator.run())
+        operator._connections._given.cluster.add("widgets", "a")
+        await done.event.wait()
+        found.append(await asyncio.to_thread(successes))
+        operator.stop()
+        await running
+
+    asyncio.run(main())
+    found.append(successes())
+    assert found == [0, 1, 1]
+
+
+def test_the_library_can_serve_the_collector_itself(operator):
+    """With its own server, in its own thread."""
+    registry = prometheus_client.CollectorRegistry()
+    registry.register(opkit.metrics.Collector(operator))
+    server, thread = prometheus_client.start_http_server(0, "127.0.0.1", registry)
+    try:
+        with urllib.request.urlopen(f"http://127.0.0.1:{server.server_port}/metrics") as response:
+            assert b'workqueue_adds_total{controller="widgets",name="widgets"} 0.0' in response.read()
+    finally:
+        server.shutdown()
+        server.server_close()
+        thread.join()
+    assert thread not in threading.enumerate()

@@ -1,0 +1,104 @@
+"""TLS from files that are renewed."""
+
+import asyncio
+import ssl
+
+import pytest
+
+from opkit._endpoints.server.certificates import Certificates, reads
+from opkit._endpoints.server.listeners import Unavailable, arrange, opened
+from opkit.testing._virtual_time import VirtualLoop
+
+
+def shown(address):
+    """The certificate that a client is shown that names no server, as Prometheus does for a pod's address."""
+    return ssl.get_server_certificate(address)
+
+
+def test_a_door_shows_the_certificate(make_door, write_pair, tmp_path):
+    """The one in its folder."""
+    written = write_pair(tmp_path)
+
+    async def main():
+        async with opened(arrange([make_door("/a", certificates=tmp_path)])) as (address,):
+            assert await asyncio.to_thread(shown, address) == written
+
+    asyncio.run(main())
+
+
+def test_a_renewed_pair_is_taken_and_a_broken_one_is_not(write_pair, tmp_path, caplog):
+    """The one before stays, is told of once, and each reading counts."""
+    first = write_pair(tmp_path)
+    certificates = Certificates(tmp_path)
+    total, errors = reads.total, reads.errors
+
+    async def main():
+        server = await asyncio.start_server(
+            lambda reader, writer: writer.close(), "127.0.0.1", ssl=certificates.context
+        )
+        async with server:
+            address = server.sockets[0].getsockname()
+            assert await asyncio.to_thread(shown, address) == first
+            second = write_pair(tmp_path)
+            certificates.look()
+            assert await asyncio.to_thread(shown, address) == second
+            (tmp_path / "tls.key").write_text("nothing")
+            certificates.look()
+            certificates.look()
+            assert await asyncio.to_thread(shown, address) == second
+
+    asyncio.run(main())
+    assert (reads.total - total, reads.errors - errors) == (3, 2)
+    assert caplog.text.count("can't be used, so the one before stays") == 1
+
+
+def test_files_are_looked_at_every_ten_seconds(write_pair, tmp_path):
+    """For as long as the door is open."""
+    write_pair(tmp_path)
+    loop, before = VirtualLoop(), reads.total
+    certificates = Certificates(tmp_path)
+
+    async def main():
+        async with certificates.renewing():
+            await asyncio.sleep(35)
+        await asyncio.sleep(100)
+
+    task = loop.create_task(main())
+    loop.run_until(200)
+    task.result()
+    loop.close()
+    assert reads.total - before == 1 + 3
+
+
+def test_old_tls_is_refused(write_pair, tmp_path):
+    """1.2 is the least."""
+    write_pair(tmp_path)
+    assert Certificates(tmp_path).context.minimum_version == ssl.TLSVersion.TLSv1_2
+
+
+@pytest.mark.parametrize("written, said", [(None, "No such file"), ("", ""), ("nothing", "")])
+def test_a_folder_without_a_pair_is_named(make_door, tmp_path, written, said):
+    """At the start there is no other certificate to go on with. A Secret may have been made with empty fields."""
+    if written is not None:
+        for name in ("tls.crt", "tls.key"):
+            (tmp_path / name).write_text(written)
+
+    async def main():
+        async with opened(arrange([make_door("/a", certificates=tmp_path)])):
+            pass
+
+    with pytest.raises(Unavailable, match=r"there is no usable tls\.crt and tls\.key in .*: " + said):
+        asyncio.run(main())
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_files_may_be_saved_on_windows(make_door, write_pair, tmp_path, encoding):
+    written = write_pair(tmp_path)
+    for path in (tmp_path / "tls.crt", tmp_path / "tls.key"):
+        path.write_text(path.read_text(), encoding, newline="\r\n")
+
+    async def main():
+        async with opened(arrange([make_door("/a", certificates=tmp_path)])) as (address,):
+            assert await asyncio.to_thread(shown, address) == written
+
+    asyncio.run(main())

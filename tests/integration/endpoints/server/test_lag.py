@@ -1,0 +1,32 @@
+"""By how much the loop is late."""
+
+import asyncio
+
+import pytest
+
+from opkit._endpoints.server.lag import LagMeter
+from opkit.testing._virtual_time import VirtualLoop
+
+
+def test_it_runs_while_anybody_asks_for_it():
+    """Also when the first of them has gone; and it shows the worst of late, which fades."""
+    loop, meter, lags = VirtualLoop(), LagMeter(), []
+
+    async def main():
+        async with meter.running():
+            async with meter.running():
+                pass
+            assert meter.running.is_running
+            await asyncio.sleep(0)
+            lags.append(meter.lag())
+            meter._worst = 2.0
+            lags.append(meter.lag())
+            await asyncio.sleep(10.5)
+            lags.append(meter.lag())
+        assert not meter.running.is_running
+
+    task = loop.create_task(main())
+    loop.run_until(20)
+    task.result()
+    loop.close()
+    assert lags == [0.0, 2.0, pytest.approx(2 * 0.9**10)]

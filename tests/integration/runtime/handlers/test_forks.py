@@ -1,0 +1,75 @@
+"""Forks: how a child ends that a function of the author has forked."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from opkit._runtime.handlers.forks import end_child_of
+
+PROGRAM = """
+import os, sys
+from opkit._runtime.handlers.forks import end_child_of
+
+process = os.getpid()
+print("half a line", end="")  # still in the buffer when the child begins
+sys.stdout.flush()
+if os.fork() == 0:
+    print(" of the child", end="")
+    try:
+        {ending}
+    finally:
+        end_child_of(process)
+    os._exit(99)
+status = os.waitstatus_to_exitcode(os.wait()[1])
+end_child_of(process)
+print()
+print("status", status)
+"""
+
+
+@pytest.mark.parametrize(
+    ("ending", "status", "told"),
+    [
+        ("pass", 0, ""),
+        ("sys.exit()", 0, ""),
+        ("sys.exit(0)", 0, ""),
+        ("sys.exit(3)", 3, ""),
+        ("sys.exit(300)", 300 & 0xFF, ""),
+        ("sys.exit('no such file')", 1, "no such file\n"),
+        ("raise OSError('down')", 1, "OSError: down"),
+        ("raise KeyboardInterrupt", 1, "KeyboardInterrupt"),
+    ],
+)
+def test_a_child_ends_as_a_program_does_that_ends_so(ending, status, told):
+    """With its exit status, what it has printed, and its last words; its parent goes on."""
+    done = subprocess.run([sys.executable, "-c", PROGRAM.format(ending=ending)], capture_output=True, text=True)
+    assert done.stdout == f"half a line of the child\nstatus {status}\n"
+    assert told in done.stderr and bool(done.stderr) == bool(told)
+
+
+def test_the_process_itself_goes_on():
+    """Nothing has been forked."""
+    end_child_of(os.getpid())
+
+
+def test_an_operator_that_a_test_carries_into_a_child_works_there(webapps):
+    """Only what a function of the author forks ends with it."""
+    seen = []
+
+    async def reconcile(spec):
+        seen.append(spec["n"])
+
+    op = webapps(reconcile)
+    web = op.add("webapps", "shop", spec={"n": 1})
+    op.settle()
+    if (child := os.fork()) == 0:
+        status = 1
+        try:
+            op.modify(web, {"spec": {"n": 2}})
+            op.settle()
+            status = 42 if seen == [1, 2] else 2
+        finally:
+            os._exit(status)
+    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 42

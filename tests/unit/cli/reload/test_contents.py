@@ -1,0 +1,45 @@
+"""What is in the embedded cluster because files say so."""
+
+import asyncio
+import datetime
+import random
+
+import pytest
+
+from opkit._apiserver.store import Store
+from opkit._cli.reload.contents import Contents
+from opkit.testing._crds import permissive
+
+
+@pytest.fixture
+def store():
+    return Store(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
+
+
+def data(store):
+    endpoint = store.endpoint("", "v1", "configmaps")
+    return endpoint.decode(store.get(endpoint, "one", "default"))["data"]
+
+
+def test_only_what_changes_in_files_is_applied(store, tmp_path):
+    """What somebody has changed in the cluster stays until the file says something else; also what it said before."""
+    file = tmp_path / "one.yaml"
+    contents = Contents(store, [tmp_path])
+    seen = []
+    for value in ("a", "a", "b", "a"):
+        file.write_text(f"{{apiVersion: v1, kind: ConfigMap, metadata: {{name: one}}, data: {{key: {value}}}}}")
+        asyncio.run(contents.renew([]))
+        seen.append(data(store)["key"])
+        store.patch(store.endpoint("", "v1", "configmaps"), "one", "default", {"data": {"key": "mine"}})
+    assert seen == ["a", "mine", "b", "a"]
+    assert list(contents.files()) == [file]
+
+
+def test_the_definition_of_a_class_counts_more_than_its_file(store, tmp_path):
+    """That was generated from an older class."""
+    (tmp_path / "old.json").write_text(
+        '{"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", '
+        '"metadata": {"name": "cakes.example.com"}, "spec": {}}'
+    )
+    asyncio.run(Contents(store, [tmp_path]).renew([permissive("cakes", "Cake", "example.com")]))
+    assert store.endpoint("example.com", "v1", "cakes")

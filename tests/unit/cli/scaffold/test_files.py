@@ -1,0 +1,27 @@
+"""The files of new projects."""
+
+import configparser
+from pathlib import Path
+
+import opkit._cli.scaffold
+from opkit._cli.scaffold.files import project_files
+from opkit._cli.scaffold.names import Names
+from tests.support import ROOT
+
+FOLDER = Path(opkit._cli.scaffold.__file__).parent
+
+
+def test_they_are_part_of_the_package():
+    """An installed opkit has all of them, too: only Python files of packages are there by themselves."""
+    config = configparser.ConfigParser()
+    config.read(ROOT / "setup.cfg")
+    patterns = config["options.package_data"]["opkit._cli.scaffold"].split(", ")
+    there = {path for pattern in patterns for path in FOLDER.glob(pattern) if path.is_file()}
+    wanted = {path for path in FOLDER.rglob("*") if path.is_file() and "__pycache__" not in path.parts}
+    assert wanted - there == set(FOLDER.glob("*.py"))
+
+
+def test_names_are_replaced_in_paths_too():
+    """A definition stands in the file of its name."""
+    files = project_files(Names.of("cake", "bakery.example.org"), typed=False)
+    assert "name: cakes.bakery.example.org" in files["config/crds/cakes.bakery.example.org.yaml"]

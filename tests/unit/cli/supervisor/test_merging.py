@@ -1,0 +1,133 @@
+"""Answers of several processes as one: what is wrong with one of them is never lost."""
+
+import pytest
+
+from opkit._cli.supervisor import merging
+
+
+def healthy(**more):
+    return {"ok": True, "checks": {"loop": {"ok": True, "detail": ""}}, "failing": 1, "polls": {}, "probes": {}, **more}
+
+
+def test_health_needs_all_to_be_well():
+    """It names the one that is not, and adds up what fails."""
+    found = {1: healthy(probes={"p": 1}), 2: healthy(checks={"loop": {"ok": False, "detail": "late"}}, probes={"p": 2})}
+    body = merging.health(found, {}, ill=[])
+    assert not body["ok"] and body["checks"]["process 2: loop"] == {"ok": False, "detail": "late"}
+    assert body["failing"] == 2 and body["probes"] == {"process 1: p": 1, "process 2: p": 2}
+
+
+@pytest.mark.parametrize(("ill", "ok"), [([], True), ([2], False)])
+def test_silence_is_an_illness_unless_it_is_a_start(ill, ok):
+    """A restart of all would not help one that is being started."""
+    body = merging.health({1: healthy()}, {2: "says nothing"}, ill)
+    assert body["ok"] is ok and body["checks"]["process 2"] == {"ok": ok, "detail": "says nothing"}
+
+
+def test_a_poll_fails_if_it_fails_anywhere():
+    """With the message."""
+    found = {1: healthy(polls={"a": "ok"}), 2: healthy(polls={"a": "no"}), 3: healthy(polls={"a": "ok"})}
+    assert merging.health(found, {}, [])["polls"] == {"a": "no"}
+
+
+READY = {"ready": True, "phase": "ready", "reason": "everything is listed"}
+STANDBY = {"ready": True, "phase": "standby", "reason": "others lead"}
+LISTING = {"ready": False, "phase": "listing", "reason": "no pods yet"}
+
+
+@pytest.mark.parametrize(
+    ("found", "silent", "expected"),
+    [
+        ({1: READY, 2: READY}, {}, READY),
+        ({1: READY, 2: STANDBY}, {}, {**STANDBY, "reason": "process 2: others lead"}),
+        ({1: READY, 2: LISTING, 3: STANDBY}, {}, {**LISTING, "reason": "process 2: no pods yet"}),
+        ({1: LISTING}, {2: "is gone"}, {"ready": False, "phase": "starting", "reason": "process 2: it is gone"}),
+    ],
+)
+def test_all_have_to_be_ready(found, silent, expected):
+    """The one that is furthest behind says why they are not."""
+    assert merging.readiness(found, silent) == expected
+
+
+def part(number, **more):
+    """The overview of one process."""
+    leadership = {"mode": "scoped", "identity": f"me-{number}", "term": 3, "slots": 64, "taking": None}
+    operator = {
+        **READY,
+        "name": "shop",
+        "pid": number,
+        "leads": True,
+        "leadership": leadership,
+        "time": f"2026-01-0{number}",
+        "uptime": 10.0 * number,
+        "lag": 0.1 * number,
+    }
+    controller = {
+        "controller": "a",
+        "served": True,
+        "objects": 9,
+        "running": number,
+        "limit": 4,
+        "due": 1,
+        "scheduled": 2,
+        "failing": 1,
+        "runs_per_minute": 2.0,
+        "failures_per_minute": 0.5,
+        "p50": None,
+        "p99": 0.1 * number,
+        "history": [5] * number,
+    }
+    stream = {
+        "stream": "s",
+        "listed": True,
+        "silent_for": float(number),
+        "silent": number == 2,
+        "failures": 0,
+        "problem": "refused" if number == 2 else None,
+    }
+    return {"operator": operator, "controllers": [controller], "streams": [stream], "polls": {}, **more}
+
+
+def test_an_overview_adds_up_what_is_shared():
+    """All know the same objects, and each works on some of them."""
+    found = merging.overview({1: part(1), 2: part(2)}, {3: "is to be started"}, pid=7)
+    operator, (controller,), (stream,) = found["operator"], found["controllers"], found["streams"]
+    assert (operator["pid"], operator["ready"], operator["uptime"], operator["lag"]) == (7, False, 20.0, 0.2)
+    assert (operator["leadership"]["slots"], operator["leadership"]["identity"]) == (128, None)
+    assert [one["silence"] for one in operator["processes"]] == [None, None, "is to be started"]
+    assert [one.get("pid") for one in operator["processes"]] == [1, 2, None]
+    assert controller == {
+        **part(1)["controllers"][0],
+        "running": 3,
+        "limit": 8,
+        "due": 2,
+        "scheduled": 4,
+        "failing": 2,
+        "runs_per_minute": 4.0,
+        "failures_per_minute": 1.0,
+        "p99": 0.2,
+        "history": [5, 10],
+    }
+    assert stream == {
+        "stream": "s",
+        "listed": True,
+        "silent_for": 2.0,
+        "silent": True,
+        "failures": 0,
+        "problem": "refused",
+    }
+
+
+def test_ways_of_failing_are_the_same_everywhere():
+    """Each once, with the objects of all processes."""
+    one, other = ({"controller": "a", "id": id, "message": "no", "count": 4, "objects": [1, 2, 3]} for id in "xy")
+    assert merging.failures([{"failures": [one]}, {"failures": [one, other]}]) == {
+        "failures": [{**one, "count": 8, "objects": [1, 2, 3, 1, 2]}, other]
+    }
+
+
+def test_an_object_is_explained_by_the_process_that_has_it():
+    """If none has it, all of them know who does."""
+    ours, other = {"elsewhere": None}, {"elsewhere": "pod"}
+    assert merging.explained([other, ours]) is ours
+    assert merging.explained([other, {"elsewhere": ""}]) is other

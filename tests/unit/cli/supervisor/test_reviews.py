@@ -1,0 +1,49 @@
+"""The parent has no connection to the API server, so it asks its processes whose a token is."""
+
+import asyncio
+import socket
+import types
+
+from opkit._cli.supervisor.child import Child
+from opkit._cli.supervisor.endpoints import Shown
+from opkit._cli.supervisor.link import called
+from opkit._cli.supervisor.worker import Member
+from opkit._endpoints.server.listeners import answering
+from opkit._endpoints.status.token_review import open_face
+
+
+class Server:
+    """Knows one token, whose owner may see everything."""
+
+    async def create(self, resource, body):
+        if resource.plural == "tokenreviews":
+            return {"status": {"authenticated": body["spec"]["token"] == "right", "user": {"username": "ann"}}}
+        return {"status": {"allowed": True}}
+
+
+def child(number):
+    return Child(Member(number, f"place/{number}", -1, -1), lambda progress: None)
+
+
+def test_the_first_process_that_answers_gives_the_verdict():
+    """One that is being started has none."""
+
+    async def main():
+        ours, theirs = socket.socketpair()
+        silent, working = child(1), child(2)
+        judge = Shown([silent, working]).reviews()
+        with ours, theirs:
+            assert (await judge("early", 0.0))[0] == 500
+            working._link = ours
+            async with answering([open_face(types.SimpleNamespace(cluster=Server()))]) as runner:
+
+                async def answer(token):
+                    asking = asyncio.create_task(judge(token, 0.0))
+                    connection = await asyncio.to_thread(called, theirs)
+                    await asyncio.get_running_loop().connect_accepted_socket(runner.server, connection)
+                    return await asking
+
+                assert await answer("right") is None
+                assert await answer("wrong") == (401, "the token is wrong")
+
+    asyncio.run(main())

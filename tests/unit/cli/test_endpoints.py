@@ -1,0 +1,61 @@
+"""The options of doors, as far as no operator is needed for them."""
+
+import asyncio
+
+import click
+import click.testing
+import pytest
+
+from opkit._cli.endpoints import door_options
+from opkit._endpoints.server.routes import Face
+
+
+class Shown:
+    """Keeps the guard of the state."""
+
+    def reviews(self):
+        async def judge(token, now):
+            return 403, f"the server says so of {token}"
+
+        return judge
+
+    def state(self, guard):
+        self.guard = guard
+        return Face("the state", ())
+
+
+def asked(*arguments):
+    """The listener for the page, and its guard."""
+    found = []
+    command = click.command()(door_options(lambda doors: found.append(doors)))
+    result = click.testing.CliRunner().invoke(command, ["--page", ":0", *map(str, arguments)], catch_exceptions=False)
+    assert result.exit_code == 0, result.output
+    shown = Shown()
+    (listener,) = found[0].listeners(shown)
+    return listener, shown.guard
+
+
+def refusal(guard, token):
+    headers = {"Host": "localhost", "Authorization": f"Bearer {token}"}
+    return asyncio.run(guard.refusal(headers, "", 0.0))
+
+
+@pytest.mark.parametrize(
+    ("file", "expected"), [("kubernetes", (403, "the server says so of t")), ("./kubernetes", None)]
+)
+def test_the_page_can_leave_tokens_to_the_api_server(tmp_path, monkeypatch, file, expected):
+    """By a word that is no file; one of that name is reached by its path."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "kubernetes").write_text("t\n")
+    assert refusal(asked("--page-token", file)[1], "t") == expected
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_the_page_can_have_tls(tmp_path, has_tls):
+    """Then browsers send its cookies in no other way."""
+    (tmp_path / "token").write_text("t")
+    options = ["--page-tls", tmp_path] if has_tls else []
+    listener, guard = asked("--page-token", tmp_path / "token", *options)
+    assert listener.certificates == (tmp_path if has_tls else None)
+    cookie = guard.cookie({"Host": "localhost", "Authorization": "Bearer t"}, 0.0)
+    assert cookie.endswith("; Secure") == has_tls

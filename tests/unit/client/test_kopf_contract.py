@@ -1,0 +1,130 @@
+"""
+Check the private parts of kopf that opkit uses.
+
+If one of these tests fails, update `kopf_adapter` before widening kopf's version range in setup.cfg.
+test_remote.py covers the behavior of lists and watches.
+"""
+
+import ast
+import dataclasses
+import importlib
+import inspect
+from pathlib import Path
+
+import kopf
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from opkit._client.auth.connection_info import ConnectionInfo
+from opkit._client.transport import kopf_adapter
+from opkit._core.api import namespace_patterns
+
+USED = {
+    "kopf._cogs.clients.api": ["request"],
+    "kopf._cogs.clients.auth": ["APIContext", "vault_var"],
+    "kopf._cogs.clients.watching": ["watch_objs"],
+    "kopf._cogs.structs.credentials": ["KubeContext", "Vault"],
+    "kopf._cogs.structs.references": ["NamespaceName"],
+    "kopf._cogs.structs.ephemera": ["AnyMemo", "Memo"],
+    "kopf._core.actions.lifecycles": ["all_at_once"],
+    "kopf._core.engines.activities": ["run_activity", "ActivityError"],
+    "kopf._core.engines.indexing": ["OperatorIndexers"],
+    "kopf._core.intents.causes": ["Activity"],
+    "kopf._core.intents.registries": ["SmartOperatorRegistry"],
+}
+
+
+def changed(what):
+    return f"kopf {kopf.__version__ if hasattr(kopf, '__version__') else ''} has changed: {what}"
+
+
+@pytest.mark.parametrize("module, name", [(module, name) for module, names in USED.items() for name in names])
+def test_kopf_has(module, name):
+    """The module is there, and the name in it."""
+    try:
+        found = importlib.import_module(module)
+    except ImportError:
+        pytest.fail(changed(f"there is no {module}"))
+    assert hasattr(found, name), changed(f"there is no {name} in {module}")
+
+
+def test_this_contract_names_all_that_is_imported():
+    """Each private name of kopf that is used stands in the table above."""
+    tree = ast.parse(Path(kopf_adapter.__file__).read_text())
+    aliases = {
+        alias.asname or alias.name: f"{node.module}.{alias.name}"
+        for node in ast.walk(tree)
+        if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("kopf.")
+        for alias in node.names
+    }
+    direct = {name for name, path in aliases.items() if path.rpartition(".")[2][0].isupper()}
+    used = {
+        (aliases[node.value.id], node.attr)
+        for node in ast.walk(tree)
+        if isinstance(node, ast.Attribute)
+        and isinstance(node.value, ast.Name)
+        and node.value.id in aliases
+        and node.value.id not in direct
+    }
+    used |= {tuple(aliases[name].rsplit(".", 1)) for name in direct}
+    named = {(module, name) for module, names in USED.items() for name in names}
+    assert used <= named, f"add to the contract: {sorted(used - named)}"
+
+
+@pytest.mark.parametrize(
+    "path, wanted",
+    [
+        ("kopf._cogs.clients.api.request", {"method", "url", "settings", "context", "logger"}),
+        (
+            "kopf._cogs.clients.watching.watch_objs",
+            {"settings", "resource", "namespace", "since", "operator_pause_waiter"},
+        ),
+        (
+            "kopf._core.engines.activities.run_activity",
+            {"lifecycle", "registry", "settings", "activity", "indices", "memo"},
+        ),
+    ],
+)
+def test_kopfs_function_takes(path, wanted):
+    """What opkit gives it by name."""
+    module, _, name = path.rpartition(".")
+    parameters = set(inspect.signature(getattr(importlib.import_module(module), name)).parameters)
+    assert wanted <= parameters, changed(f"{path} takes no {sorted(wanted - parameters)}")
+
+
+@pytest.mark.parametrize("name", ["server", "priority", "expiration"])
+def test_kopfs_credentials_have(name):
+    """What all of them have, whatever their kind."""
+    from kopf._cogs.structs.credentials import KubeContext
+
+    assert name in {field.name for field in dataclasses.fields(KubeContext)}, changed(f"credentials have no {name}")
+
+
+def test_our_credentials_are_as_kopfs():
+    """Either can stand for the other: the same fields, and the same methods that opkit calls."""
+    ours, theirs = ({field.name for field in dataclasses.fields(one)} for one in (ConnectionInfo, kopf.ConnectionInfo))
+    ours -= {"impersonation", "tls_server_name"}
+    assert ours == theirs, changed(f"the fields of ConnectionInfo: {sorted(ours ^ theirs)}")
+    for identity in ({"token": "t"}, {"username": "u", "password": "p"}, {"token": "t", "scheme": "Digest"}, {}):
+        own, other = (
+            one(server="https://a", **identity).as_http_headers() for one in (ConnectionInfo, kopf.ConnectionInfo)
+        )
+        assert own == other, changed("ConnectionInfo.as_http_headers")
+
+
+def test_kopfs_settings_have_what_is_read():
+    """Each field of `settings.networking` that opkit goes by."""
+    networking = kopf.OperatorSettings().networking
+    assert (networking.request_timeout, networking.connect_timeout, networking.trust_env) == (300, None, False), (
+        changed("settings.networking")
+    )
+
+
+@given(st.text("ab", max_size=4), st.lists(st.text("ab*?! ", max_size=4), max_size=4).map(",".join))
+def test_patterns_of_namespaces_mean_what_they_mean_in_kopf(name, pattern):
+    """Whatever is excluded, and included again."""
+    from kopf._cogs.structs import references
+
+    assert namespace_patterns.matches(name, pattern) == references.match_namespace(name, pattern)
+    assert namespace_patterns.exact([pattern]) == set(references.select_specific_namespaces([pattern]))

@@ -1,0 +1,310 @@
+"""From types to the schemas of definitions: each type's schema, what is left out of it, and what can't be in one."""
+
+import datetime
+import decimal
+import enum
+import ipaddress
+import uuid
+from collections.abc import Callable
+from typing import Annotated, Any, Literal
+
+import pydantic
+import pytest
+from pydantic import BaseModel, ConfigDict, Field
+from pydantic.alias_generators import to_camel
+
+from opkit import schema
+from opkit._core.crd.changes import changes
+from opkit._core.crd.json_schemas import json_schema
+from opkit._core.crd.structural import Structure, costly
+
+INTEGER = {"format": "int64", "type": "integer"}
+TEXT = {"type": "string"}
+ANYTHING = {"x-kubernetes-preserve-unknown-fields": True}
+
+
+class Tier(enum.Enum):
+    GOLD = "gold"
+    SILVER = "silver"
+
+
+class Port(BaseModel):
+    name: str
+    port: Annotated[int, Field(ge=1, le=65535)] = 80
+
+
+class Http(BaseModel):
+    kind: Literal["http"]
+    path: str = "/"
+    host: str
+
+
+class Tcp(BaseModel):
+    kind: Literal["tcp"] = "tcp"
+    port: int
+
+
+class Node(BaseModel):
+    children: "list[Node]" = []
+
+
+class Free(BaseModel):
+    model_config = ConfigDict(extra="allow")
+    known: int = 1
+
+
+class Ahead(BaseModel):
+    model_config = ConfigDict(regex_engine="python-re")
+    name: Annotated[str, Field(pattern="^(?!a)")]
+
+
+class Renamed(BaseModel):
+    out: int = Field(default=1, serialization_alias="outValue")
+
+
+class YamlNames(BaseModel):
+    n: int = 1
+
+
+class Strict(BaseModel):
+    model_config = ConfigDict(extra="forbid")
+    known: int = 1
+
+
+@schema.rule("self.port > 1", message="too small")
+class Ruled(BaseModel):
+    port: int
+
+
+PORT = {
+    "type": "object",
+    "properties": {"name": TEXT, "port": {**INTEGER, "default": 80, "maximum": 65535, "minimum": 1}},
+    "required": ["name"],
+}
+PROBE = {
+    "type": "object",
+    "properties": {"kind": {"enum": ["http", "tcp"], "type": "string"}, "path": TEXT, "host": TEXT, "port": INTEGER},
+    "required": ["kind"],
+    "oneOf": [
+        {"properties": {"kind": {"enum": ["http"]}}, "required": ["kind", "host"]},
+        {"properties": {"kind": {"enum": ["tcp"]}}, "required": ["kind", "port"]},
+    ],
+}
+
+
+def field(type_, default=...):
+    """The structure of a model with one field of this type."""
+    model = pydantic.create_model("Spec", f=(type_, default))
+    return Structure(json_schema(model), "Spec")
+
+
+@pytest.mark.parametrize(
+    ("type_", "expected"),
+    [
+        (str, TEXT),
+        (int, INTEGER),
+        (float, {"type": "number"}),
+        (bool, {"type": "boolean"}),
+        (Any, ANYTHING),
+        (dict, {"type": "object", **ANYTHING}),
+        (dict[str, Any], {"type": "object", **ANYTHING}),
+        (dict[str, int], {"type": "object", "additionalProperties": INTEGER}),
+        (list[str], {"type": "array", "items": TEXT}),
+        (list[Any], {"type": "array", "items": ANYTHING}),
+        (tuple[int, int], {"type": "array", "items": INTEGER, "minItems": 2, "maxItems": 2}),
+        (set[str], {"type": "array", "items": TEXT, "x-kubernetes-list-type": "set"}),
+        (frozenset[int], {"type": "array", "items": INTEGER, "x-kubernetes-list-type": "set"}),
+        (Tier, {"type": "string", "enum": ["gold", "silver"]}),
+        (Literal["a"], {"type": "string", "enum": ["a"]}),
+        (Literal[1, 2], {**INTEGER, "enum": [1, 2]}),
+        (Literal["a"] | Literal["b"], {"type": "string", "enum": ["a", "b"]}),
+        (int | str, {"anyOf": [{"type": "integer"}, TEXT], "x-kubernetes-int-or-string": True}),
+        (int | float, {"type": "number"}),
+        (ipaddress.IPv4Address | ipaddress.IPv6Address, TEXT),
+        (decimal.Decimal, TEXT),
+        (pydantic.Base64Bytes, {"type": "string", "format": "byte"}),
+        (datetime.date, {"type": "string", "format": "date"}),
+        (pydantic.AwareDatetime, {"type": "string", "format": "date-time"}),
+        (datetime.time, TEXT),
+        (uuid.UUID, {"type": "string", "format": "uuid"}),
+        (ipaddress.IPv4Address, {"type": "string", "format": "ipv4"}),
+        (ipaddress.IPv4Network, {"type": "string", "format": "cidr"}),
+        (pydantic.SecretStr, {"type": "string", "format": "password"}),
+        (
+            Annotated[int, Field(gt=0, lt=9)],
+            {**INTEGER, "minimum": 0, "exclusiveMinimum": True, "maximum": 9, "exclusiveMaximum": True},
+        ),
+        (Annotated[int, Field(gt=0, ge=1)], {**INTEGER, "minimum": 1}),
+        (Annotated[int, Field(multiple_of=5)], {**INTEGER, "multipleOf": 5}),
+        (
+            Annotated[str, Field(min_length=1, max_length=5, pattern="^a+$")],
+            {"type": "string", "minLength": 1, "maxLength": 5, "pattern": "^a+$"},
+        ),
+        (Annotated[str, Field(description="What it is.")], {"type": "string", "description": "What it is."}),
+        (Port, PORT),
+        (Annotated[Http | Tcp, Field(discriminator="kind")], PROBE),
+        (Free, {"type": "object", "properties": {"known": {**INTEGER, "default": 1}}, **ANYTHING}),
+        (
+            Ruled,
+            {
+                "type": "object",
+                "properties": {"port": INTEGER},
+                "required": ["port"],
+                "x-kubernetes-validations": [{"rule": "self.port > 1", "message": "too small"}],
+            },
+        ),
+        (schema.Duration, {"type": "string", "format": "duration"}),
+        (
+            Annotated[list[Port], schema.list_map("name")],
+            {"type": "array", "items": PORT, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]},
+        ),
+        (Annotated[list[str], schema.list_set()], {"type": "array", "items": TEXT, "x-kubernetes-list-type": "set"}),
+        (Annotated[list[Port], schema.atomic()], {"type": "array", "items": PORT, "x-kubernetes-list-type": "atomic"}),
+        (Annotated[Port, schema.atomic()], {**PORT, "x-kubernetes-map-type": "atomic"}),
+        (Annotated[list[Node], schema.anything()], ANYTHING),
+        (Annotated[dict, schema.embedded()], {"type": "object", "x-kubernetes-embedded-resource": True, **ANYTHING}),
+        (
+            Annotated[str, schema.int_or_string()],
+            {"anyOf": [{"type": "integer"}, TEXT], "x-kubernetes-int-or-string": True},
+        ),
+        (Annotated[str, schema.rule("self != ''")], {**TEXT, "x-kubernetes-validations": [{"rule": "self != ''"}]}),
+    ],
+)
+def test_types(type_, expected):
+    """Each type as the API server's dialect has it, without a word to the author."""
+    found = field(type_)
+    assert found.schema["properties"]["f"] == expected
+    assert (found.notes, found.problems) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("type_", "default", "expected"),
+    [
+        (str | None, None, TEXT),
+        (str | None, ..., {**TEXT, "nullable": True}),
+        (str | None, "x", {**TEXT, "nullable": True, "default": "x"}),
+        (Annotated[str | None, schema.nullable()], None, {**TEXT, "nullable": True}),
+        (Tier | None, None, {"type": "string", "enum": ["gold", "silver"]}),
+        (Literal["a", None], None, {"type": "string", "enum": ["a"]}),
+        (Port | None, None, PORT),
+        (decimal.Decimal | None, None, TEXT),
+        (int | str | None, None, {"anyOf": [{"type": "integer"}, TEXT], "x-kubernetes-int-or-string": True}),
+        (Annotated[Http | Tcp, Field(discriminator="kind")] | None, None, PROBE),
+        (Tier, Tier.GOLD, {"type": "string", "enum": ["gold", "silver"], "default": "gold"}),
+        (
+            set[str],
+            {"b", "a"},
+            {"type": "array", "items": TEXT, "x-kubernetes-list-type": "set", "default": ["a", "b"]},
+        ),
+        (Port, Port(name="web"), {**PORT, "default": {"name": "web", "port": 80}}),
+        (schema.Duration, datetime.timedelta(minutes=90), {"type": "string", "format": "duration", "default": "1h30m"}),
+        (Annotated[int, schema.no_default()], 5, INTEGER),
+    ],
+)
+def test_nulls_and_defaults(type_, default, expected):
+    """The server takes a null in an optional field for its absence, so none is to be allowed for it."""
+    found = field(type_, default)
+    assert found.schema["properties"]["f"] == expected
+    assert (found.notes, found.problems) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("type_", "problem"),
+    [
+        (Node, "Spec.f.children[]: Node holds itself, which no definition can say"),
+        (int | bool, "Spec.f: a union of such types can't be in a definition"),
+        (Http | Port, "Spec.f: a union of such types can't be in a definition"),
+        (Literal["a"] | int, "Spec.f: a union of fixed values and other types can't be in a definition"),
+        (Literal["a", 1], "Spec.f: fixed values of several types can't be in a definition"),
+        (Tier | None, "Spec.f: fixed values can't be null in a definition: give the field the default None"),
+        (tuple[int, str], "Spec.f: items of different types can't be in a definition"),
+        (set[tuple[int, int]], "Spec.f: a set must hold texts or numbers"),
+        (Callable[[], int], "Spec.f: its type is none of JSON's"),
+        (Ahead, "Spec.f.name: the API server refuses the pattern '^(?!a)'"),
+        (Annotated[list[Port], schema.list_map("port", "host")], "Spec.f: list_map needs 'host' to be"),
+        (Annotated[str, schema.atomic()], "Spec.f: atomic() is for lists and objects"),
+        (Renamed, "Spec.f.out: it is read as out and written as outValue: give it one alias"),
+    ],
+)
+def test_what_no_definition_can_say(type_, problem):
+    """One problem for each, which names the field and says what to do."""
+    (found,) = field(type_).problems
+    assert found.startswith(problem)
+
+
+@pytest.mark.parametrize(
+    ("type_", "note"),
+    [
+        (datetime.datetime, "Spec.f: times without a time zone are refused by the API server"),
+        (bytes, "Spec.f: the API server wants base64 here, and bytes would hold that very text"),
+        (Annotated[decimal.Decimal, Field(ge=1)], "Spec.f: the API server does not check its bounds"),
+        (datetime.timedelta, "Spec.f: people write 1h30m, which timedelta doesn't read"),
+        (Strict, "Spec.f: the API server drops unknown fields, and does not refuse them"),
+        (YamlNames, "Spec.f: YAML takes the name n for a value"),
+        (list[Port], "Spec.f: server-side apply replaces the whole list"),
+        (dict[Annotated[str, Field(pattern="^a")], int], "Spec.f: the API server does not check the keys"),
+    ],
+)
+def test_what_a_definition_says_otherwise(type_, note):
+    """It is made, and the author is told."""
+    found = field(type_)
+    assert [one for one in found.notes if one.startswith(note)]
+    assert found.problems == []
+
+
+def test_a_null_for_fixed_values_with_a_default():
+    """It can't be allowed, so it means the default: the author is told."""
+    found = field(Tier | None, Tier.GOLD)
+    assert found.schema["properties"]["f"] == {"type": "string", "enum": ["gold", "silver"], "default": "gold"}
+    assert found.notes == ["Spec.f: a null means the default, since fixed values can't be null in a definition"]
+
+
+def test_models_of_a_union_that_disagree():
+    """A field can have one schema only, whichever model it belongs to."""
+    other = pydantic.create_model("Other", kind=(Literal["other"], ...), port=(str, ...))
+    (problem,) = field(Annotated[Tcp | other, Field(discriminator="kind")]).problems
+    assert problem == "Spec.f: port is something else in another model of the union: rename one of them"
+
+
+def test_a_status_has_no_defaults():
+    """What the server filled in there would be nobody's word."""
+    found = Structure(json_schema(Port), "Status", has_defaults=False).schema["properties"]["port"]
+    assert "default" not in found
+
+
+def test_computed_fields():
+    """They are written like all others, under their aliases, so a definition has to have them."""
+
+    class Status(BaseModel):
+        model_config = ConfigDict(alias_generator=to_camel)
+        ready: int = 0
+
+        @pydantic.computed_field
+        @property
+        def is_ready(self) -> bool:
+            return self.ready > 0
+
+    assert field(Status).schema["properties"]["f"]["properties"]["isReady"] == {"type": "boolean"}
+    assert changes({}, Status(ready=1)) == {"ready": 1, "isReady": True}
+
+
+def test_names_in_manifests():
+    """A field has the name that its alias gives it."""
+    model = pydantic.create_model("Spec", ready_replicas=(int, Field(alias="readyReplicas")))
+    assert Structure(json_schema(model), "Spec").schema["required"] == ["readyReplicas"]
+
+
+@pytest.mark.parametrize(
+    ("type_", "rule", "is_told"),
+    [
+        (list[str], "self.all(x, x != '')", True),
+        (Annotated[list[Annotated[str, Field(max_length=9)]], Field(max_length=9)], "self.all(x, x != '')", False),
+        (list[str], "self != []", False),
+        (dict[str, int], "self.all(key, key != '')", True),
+        (int, "self in [1, 2]", False),
+    ],
+)
+def test_rules_whose_cost_nobody_can_tell(type_, rule, is_told):
+    """Servers estimate it from the longest that a value may be."""
+    found = field(Annotated[type_, schema.rule(rule)]).schema
+    assert list(costly(found, "Spec")) == (["Spec.f"] if is_told else [])

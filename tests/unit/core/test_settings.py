@@ -1,0 +1,155 @@
+"""Settings: words for enumerations, and values that no operator can work with."""
+
+import dataclasses
+import math
+import os
+import re
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+import opkit
+from opkit.settings import LeaderElectionSettings
+
+PACKAGE = Path(opkit.__file__).parent
+
+
+def test_a_word_stands_for_its_value():
+    """Enumerated settings may be given as text."""
+    settings = opkit.Settings()
+    settings.reconcile.strategy = "by-resource-version"
+    settings.finalizers.on_leave = "keep"
+    assert settings.reconcile.strategy is opkit.ReconcileStrategy.BY_RESOURCE_VERSION
+    assert settings.finalizers.on_leave == "keep"
+
+
+def test_an_unknown_word_is_told_with_those_that_there_are():
+    """The message names all words."""
+    with pytest.raises(ValueError, match="one of wait, discard, requeue-after-delay, not 'later'"):
+        opkit.Settings().parallel.conflict = "later"
+
+
+def test_an_unknown_setting_is_told_with_those_that_there_are():
+    """A misspelt setting is no new one."""
+    with pytest.raises(AttributeError, match="there is no setting 'limits' here; the settings are: conflict, limit"):
+        opkit.Settings().parallel.limits = 3
+
+
+@pytest.mark.parametrize(
+    ("group", "name", "value"),
+    [
+        ("parallel", "limit", 0),
+        ("parallel", "threads", 0),
+        ("parallel", "requeue_delay", -1),
+        ("reconcile", "resync", math.nan),
+        ("reconcile", "timeout", math.inf),
+        ("shutdown", "grace", -5),
+        ("leader_election", "mode", "single"),
+        ("leader_election", "lease_duration", float("inf")),
+    ],
+    ids=lambda value: str(value),
+)
+def test_what_cant_be_served_is_refused(event_injector, group, name, value):
+    """It ends the start in one line, rather than in an operator that does nothing."""
+    registry = opkit.Registry()
+    opkit.reconcile("example.com", "v1", "webs", registry=registry)(lambda web: None)
+    settings = opkit.Settings()
+    setattr(getattr(settings, group), name, value)
+    op = event_injector(registry, settings)
+    with pytest.raises(opkit.OpkitError, match="invalid settings: "):
+        op.drain()
+
+
+@pytest.mark.parametrize(("mode", "scope"), [("single", None), ("scoped", mock.Mock(spec=["run", "owns", "until"]))])
+def test_only_who_shares_by_shards_can_keep_less(mode, scope):
+    """A standby that knows nothing could not take over, and nobody can list what only an author's function tells."""
+    settings = opkit.Settings(name="shop")
+    election = settings.leader_election
+    election.mode, election.scope = mode, scope
+    settings.check()
+    election.warm = False
+    with pytest.raises(ValueError, match="warm can be false only in the mode scoped"):
+        settings.check()
+
+
+@pytest.mark.parametrize(
+    ("group", "name", "value", "said"),
+    [
+        ("parallel", "limit", "4", "the setting 'limit' must be an integer, not '4'"),
+        ("parallel", "limit", True, "the setting 'limit' must be an integer, not True"),
+        ("parallel", "threads", 1.5, "the setting 'threads' must be an integer or None, not 1.5"),
+        ("shutdown", "grace", None, "the setting 'grace' must be a number, not None"),
+        ("finalizers", "auto_attach", "no", "the setting 'auto_attach' must be true or false, not 'no'"),
+        (None, "retry", 5, "the setting 'retry' must be a Retry, not 5"),
+        (None, "name", 5, "the setting 'name' must be a string, not 5"),
+    ],
+)
+def test_a_value_of_another_type_is_refused_where_it_is_set(group, name, value, said):
+    """As those from the environment are, which are all texts."""
+    settings = opkit.Settings()
+    with pytest.raises(TypeError) as raised:
+        setattr(settings if group is None else getattr(settings, group), name, value)
+    assert str(raised.value) == said
+
+
+def test_a_whole_number_is_a_number():
+    """Nobody writes 5.0 for seconds."""
+    settings = opkit.Settings()
+    settings.shutdown.grace = 5
+    settings.reconcile.resync = None
+    assert (settings.shutdown.grace, settings.reconcile.resync) == (5, None)
+
+
+def test_settings_of_an_authors_own_may_be_of_any_type():
+    """Only plain types can be told by a look at the value."""
+
+    @dataclasses.dataclass
+    class Own(opkit.Settings):
+        tags: list[str] = dataclasses.field(default_factory=list)
+        limits: dict[str, int] | None = None
+
+    settings = Own(tags=["a"])
+    settings.limits = {"a": 1}
+    assert (settings.tags, settings.limits) == (["a"], {"a": 1})
+
+
+def test_frozen_settings_say_where_to_change_them():
+    """After the start nothing changes any more."""
+    settings = opkit.Settings()
+    settings.freeze()
+    with pytest.raises(AttributeError, match="set 'limit' in a startup handler"):
+        settings.parallel.limit = 3
+
+
+def test_defaults():
+    """What holds for an operator that sets nothing."""
+    settings = opkit.Settings()
+    assert settings.reconcile.strategy == opkit.ReconcileStrategy.BY_GENERATION
+    assert settings.watch.strategy == opkit.WatchStrategy.PER_CONTROLLER
+    assert settings.parallel.conflict == opkit.ConflictStrategy.WAIT
+    assert settings.parallel.limit == (os.cpu_count() or 1) * 2
+    assert settings.parallel.requeue_delay == 5
+    assert settings.finalizers.auto_attach and settings.finalizers.auto_detach
+    assert settings.retry == opkit.Retry(initial=1, factor=2, maximum=300, jitter=0.1, attempts=None)
+
+
+def groups(settings):
+    return [getattr(settings, field.name) for field in dataclasses.fields(settings)]
+
+
+@pytest.mark.parametrize(
+    "name",
+    sorted(
+        field.name
+        for group in groups(opkit.Settings())
+        if dataclasses.is_dataclass(group) and not isinstance(group, LeaderElectionSettings)
+        for field in dataclasses.fields(group)
+    ),
+)
+def test_each_setting_is_read_somewhere(name):
+    """A setting that nobody reads would be a promise that is not kept."""
+    sources = [path.read_text() for path in PACKAGE.rglob("*.py") if path.name not in ("settings.py", "retry.py")]
+    if name in {field.name for field in dataclasses.fields(opkit.Retry)}:
+        sources.append((PACKAGE / "_core/reconcile/retry.py").read_text())
+    assert any(re.search(rf"\.{name}\b", source) for source in sources)

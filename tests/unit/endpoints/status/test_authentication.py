@@ -1,0 +1,181 @@
+"""Who may ask for the state."""
+
+import asyncio
+
+import pytest
+
+from opkit._endpoints.status.authentication import Guard
+
+
+def headers_of(host="localhost:8080", token=None, cookie=None):
+    given = {"Host": host, "Authorization": f"Bearer {token}" if token else None, "Cookie": cookie}
+    return {name: value for name, value in given.items() if value is not None}
+
+
+def refusal(guard, caller="10.0.0.1", now=0.0, **given):
+    found = asyncio.run(guard.refusal(headers_of(**given), caller, now))
+    return found and found[0]
+
+
+def signed_in(guard, now=0.0, token="secret", host="localhost:8080"):
+    """The cookie of a browser that has signed in, as it sends it."""
+    return guard.cookie(headers_of(host, token), now).partition(";")[0]
+
+
+HOSTS = [
+    ("localhost", None),
+    ("127.0.0.1:8080", None),
+    ("127.9.9.9", None),
+    ("[::1]:8080", None),
+    ("Shop.example", None),
+    ("evil.example:8080", 421),
+    ("10.0.0.7", 421),
+    ("localhost.evil.example", 421),
+    ("", 421),
+    ("[::1", None),
+]
+
+
+@pytest.mark.parametrize(("host", "status"), HOSTS)
+def test_a_request_has_to_be_meant_for_this_host(host, status):
+    """Else a web page of anybody could have its visitor's browser ask."""
+    assert refusal(Guard(["shop.example"]), host=host) == status
+
+
+def test_what_holds_no_state_needs_only_the_right_host():
+    """A browser has to get the page before anybody can type a token."""
+    guard = Guard(token="secret")
+    assert guard.misdirection(headers_of()) is None
+    assert guard.misdirection(headers_of("evil.example"))[0] == 421
+
+
+def test_the_token_is_needed_where_there_is_one():
+    """The right one, as a bearer token."""
+    guard = Guard(token="secret")
+    assert [refusal(guard, token=one) for one in (None, "wrong", "secret ", "sécret")] == [401, 401, None, 401]
+
+
+def test_ten_wrong_tokens_a_minute_are_enough():
+    """From then on that caller has to wait, with the right one too; others don't."""
+    guard = Guard(token="secret")
+    assert [refusal(guard, token="wrong", now=float(now)) for now in range(11)] == [401] * 10 + [429]
+    assert refusal(guard, token="secret", now=30.0) == 429
+    assert refusal(guard, token="secret", now=30.0, caller="10.0.0.2") is None
+    assert refusal(guard, token="secret", now=61.0) is None
+
+
+def test_wrong_tokens_at_the_same_time_are_counted_too():
+    """The API server takes its time to judge, and is asked no more often for that."""
+    asked = []
+
+    async def judge(token, now):
+        asked.append(token)
+        await asyncio.sleep(0)
+        return 401, "wrong"
+
+    async def main():
+        guard = Guard(judge=judge)
+        guesses = (guard.refusal(headers_of(token=str(number)), "10.0.0.1", 0.0) for number in range(50))
+        return [status for status, _ in await asyncio.gather(*guesses)]
+
+    assert asyncio.run(main()) == [401] * 10 + [429] * 40
+    assert len(asked) == 10
+
+
+@pytest.mark.parametrize(
+    ("caller", "status"),
+    [("2001:db8::2", 429), ("2001:db8::ffff:0:1%eth0", 429), ("2001:db8:0:1::1", None), ("::ffff:10.0.0.2", None)],
+)
+def test_a_network_of_ipv6_is_one_caller(caller, status):
+    """Each machine there has more addresses than it could ever use."""
+    guard = Guard(token="secret")
+    for number in range(5):
+        refusal(guard, token="wrong", caller=f"2001:db8::{number}")
+        refusal(guard, token="wrong", caller=f"2001:db8::{number}:1")
+        refusal(guard, token="wrong", caller="::ffff:10.0.0.1")
+        refusal(guard, token="wrong", caller="::ffff:10.0.0.1")
+    assert refusal(guard, token="secret", caller=caller) == status
+
+
+def test_callers_are_not_remembered_for_ever():
+    """Or they would fill the memory."""
+    guard = Guard(token="secret")
+
+    async def main():
+        for number in range(3000):
+            await guard.refusal(headers_of(token="wrong"), str(number), 0.0)
+
+    asyncio.run(main())
+    assert len(guard._wrong) == 1000
+
+
+def test_a_browser_that_has_signed_in_is_let_in():
+    """By a cookie that only it sends, which tells nobody the token. It ends after twelve hours."""
+    guard = Guard(token="secret")
+    cookie, *attributes = guard.cookie(headers_of(token="secret"), 0.0).split("; ")
+    assert set(attributes) == {"Max-Age=43200", "Path=/", "HttpOnly", "SameSite=Strict"}
+    assert "secret" not in cookie and len(cookie.partition("=")[2]) >= 32
+    assert refusal(guard, cookie=f'theme="a b"; {cookie}; other=1', now=43199.0) is None
+    assert refusal(guard, cookie=cookie, now=43200.0) == 401
+
+
+def test_a_cookie_goes_only_by_tls_where_there_is_tls():
+    """Else a browser would show it to whoever listens in."""
+    assert "; Secure" in Guard(token="secret", has_tls=True).cookie(headers_of(token="secret"), 0.0)
+
+
+def test_operators_on_one_host_have_cookies_of_their_own():
+    """A browser sends those of a host to all of its ports."""
+    guard = Guard(["shop.example"], "secret")
+    names = [
+        signed_in(guard, host=host).partition("=")[0]
+        for host in ("localhost:1", "localhost:2", "[::1]:3", "shop.example")
+    ]
+    assert len(set(names)) == 4
+    cookie = signed_in(guard, host="localhost:1")
+    assert refusal(guard, host="localhost:1", cookie=cookie) is None
+    assert refusal(guard, host="localhost:2", cookie=cookie) == 401
+
+
+@pytest.mark.parametrize("host", ["localhost:8;x", "localhost:8=9", "localhost:8\u0661"])
+def test_nothing_strange_gets_into_the_name_of_a_cookie(host):
+    """The host's name is checked, its port is anything."""
+    assert signed_in(Guard(token="secret"), host=host).startswith("opkit-session=")
+
+
+def test_wrong_and_old_cookies_are_no_wrong_tokens():
+    """A page that was left open asks again and again. Who has signed in is not kept out by others' guesses."""
+    guard = Guard(token="secret")
+    cookie = signed_in(guard)
+    assert {refusal(guard, cookie="opkit-session-8080=old") for _ in range(20)} == {401}
+    assert refusal(guard, token="secret") is None
+    assert {refusal(guard, token="wrong") for _ in range(11)} == {401, 429}
+    assert refusal(guard, cookie=cookie) is None
+
+
+def test_sessions_are_not_remembered_for_ever():
+    """The oldest go first."""
+    guard = Guard(token="secret")
+    cookies = [signed_in(guard) for _ in range(1001)]
+    assert [refusal(guard, cookie=cookies[number]) for number in (0, 1, 1000)] == [401, None, None]
+
+
+def test_a_session_ends_with_its_token():
+    """Each request is judged as if the token had come with it."""
+    refused = []
+
+    async def judge(token, now):
+        return (401, f"{token} is over") if refused else None
+
+    guard = Guard(judge=judge)
+    cookie = signed_in(guard)
+    assert refusal(guard, cookie=cookie) is None
+    refused.append(True)
+    assert refusal(guard, cookie=cookie) == 401
+
+
+def test_without_a_token_there_is_nothing_to_sign_in_with():
+    """Where everybody may ask, and for a browser that has a session."""
+    assert Guard().cookie(headers_of(), 0.0) is None
+    guard = Guard(token="secret")
+    assert guard.cookie(headers_of(cookie=signed_in(guard)), 0.0) is None

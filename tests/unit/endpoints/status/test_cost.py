@@ -1,0 +1,52 @@
+"""What it costs to look: no answer holds the loop for long, however many objects there are."""
+
+import types
+
+import pytest
+
+from opkit._endpoints.status import objects
+from opkit._endpoints.status.controllers import AtWork
+from opkit._endpoints.status.objects import Query
+
+MANY = 1100
+
+
+@pytest.fixture
+def turns(monkeypatch):
+    """What is done in each turn of the loop: how many objects are looked at, and how many rows made."""
+    found = [{"bodies": 0, "rows": 0}]
+
+    def counted(what, function):
+        def call(*args):
+            found[-1][what] += 1
+            return function(*args)
+
+        return call
+
+    async def sleep(seconds):
+        assert seconds == 0
+        found.append({"bodies": 0, "rows": 0})
+
+    monkeypatch.setattr(AtWork, "body", counted("bodies", AtWork.body))
+    monkeypatch.setattr(objects, "row", counted("rows", objects.row))
+    monkeypatch.setattr(objects, "asyncio", types.SimpleNamespace(sleep=sleep))
+    return found
+
+
+def test_a_page_is_made_in_slices(seen, turns):
+    """Whether few objects match, or all of them."""
+    look = seen()
+    for number in range(MANY):
+        look.op.add("widgets", f"w{number}")
+    look.op.drain()
+    for query, rows in (
+        ({"limit": "1000"}, 1000),
+        ({"q": "w10"}, 111),
+        ({"q": "no", "state": "scheduled"}, 0),
+        ({"state": "terminating"}, 0),
+    ):
+        turns[:] = [{"bodies": 0, "rows": 0}]
+        assert len(look.ask("objects", Query.parse(query))["objects"]) == rows
+        assert sum(turn["bodies"] for turn in turns) >= 1000
+        assert max(turn["bodies"] for turn in turns) <= 500
+        assert max(turn["rows"] for turn in turns) <= 50

@@ -1,0 +1,94 @@
+"""One object, and why it runs or does not."""
+
+import pytest
+
+import opkit
+from opkit._endpoints.status.explain import Unknown
+
+
+def test_decisions_have_times_of_day(seen):
+    """Beside those of the clock; and controllers are called as in the overview."""
+    look = seen()
+    look.op.add("widgets", "a")
+    look.op.drain()
+    found = look.ask("explain", "widgets", "default", "a")
+    assert [one["what"] for one in found["decisions"]] == ["event", "request", "run", "next"]
+    assert all(one["at_wall"].startswith("2030-01-01T00:00:0") for one in found["decisions"])
+    assert {one["controller"] for one in found["decisions"]} == {"widgets"}
+    assert found["controllers"][0]["state"] == "scheduled"
+
+
+def test_nothing_of_the_body_is_shown(seen):
+    """Neither what its author has written, nor labels and annotations."""
+    look = seen()
+    look.op.add("widgets", "a", spec={"k": "s3cret"}, labels={"l": "s3cret"}, annotations={"a": "s3cret"})
+    look.op.drain()
+    assert "s3cret" not in str(look.ask("explain", "widgets", "default", "a"))
+
+
+@pytest.mark.parametrize("name", ["widgets", "widget", "Widget", "widgets.example.com", "widgets.v1.example.com"])
+def test_a_resource_is_named_as_everywhere(seen, name):
+    """Plural, singular or kind, with its group or without."""
+    look = seen()
+    look.op.add("widgets", "a")
+    look.op.drain()
+    assert look.ask("explain", name, None, "a")["namespace"] == "default"
+
+
+def test_what_is_gone_can_be_explained(seen):
+    """By its name, and without its namespace too."""
+    look = seen()
+    look.op.add("widgets", "a", namespace="shop")
+    look.op.drain()
+    look.op.delete(("widgets", "a", "shop"))
+    look.op.drain()
+    found = look.ask("explain", "widgets", None, "a")
+    assert (found["gone"], found["namespace"], found["controllers"]) == (True, "shop", [])
+    assert found["decisions"][-1]["type"] == "DELETED"
+
+
+def test_where_there_is_nothing_it_says_why_that_can_be(seen, registry):
+    """Not served, not for handlers, in another namespace, not selected, or not there."""
+
+    @opkit.reconcile("v1", "configmaps", label_selector="a=b", owns=[("v1", "secrets")], registry=registry)
+    async def configured():
+        pass
+
+    look = seen(namespaces=["shop", "default"])
+    look.op.add("widgets", "a", namespace="shop")
+    look.op.add("widgets", "a", namespace="default")
+    look.op.drain()
+
+    def why(*place):
+        with pytest.raises(Unknown) as raised:
+            look.ask("explain", *place)
+        return str(raised.value)
+
+    assert why("pods", None, "x") == "no handler here is for pods; there are some for configmaps, widgets.example.com"
+    assert "has no controller here" in why("secrets", "default", "x")
+    assert "the operator serves only default, shop" in why("widgets", "other", "a")
+    assert "there is one in default, shop" in why("widgets", "other", "a")
+    assert "in several namespaces: choose one of default, shop" in why("widgets", None, "a")
+    assert "it does not match a=b" in why("configmaps", "default", "x")
+    assert "it does not exist" in why("widgets", "default", "x")
+    assert "can't be" in why("*", "default", "x") or "names no resource" in why("*", "default", "x")
+    look.op.delete(("customresourcedefinitions", "widgets.example.com"))
+    look.op.advance(60)
+    assert "its CustomResourceDefinition or its namespace is missing" in why("widgets", "default", "x")
+
+
+def test_messages_are_cut_and_can_be_hidden(seen):
+    """They may hold what a handler has read."""
+    look = seen()
+    look.op.add("widgets", "a", spec={"fail": "x" * 1000})
+    look.op.drain()
+    message = look.ask("explain", "widgets", "default", "a")["controllers"][0]["message"]
+    assert len(message) == 300 and message.startswith("ValueError: xxx")
+
+    settings = opkit.Settings()
+    settings.page.messages = False
+    look = seen(settings=settings)
+    look.op.add("widgets", "a", spec={"fail": "s3cret"})
+    look.op.drain()
+    found = look.ask("explain", "widgets", "default", "a")
+    assert found["controllers"][0]["message"] == "(hidden)" and "s3cret" not in str(found)

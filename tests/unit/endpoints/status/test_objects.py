@@ -1,0 +1,114 @@
+"""Pages of objects."""
+
+import pytest
+
+import opkit
+from opkit._endpoints.status.objects import Query
+from tests.unit.endpoints.status.conftest import WIDGETS
+
+
+def names(look, **query):
+    return [one["name"] for one in look.ask("objects", Query.parse(query))["objects"]]
+
+
+def test_objects_are_found_by_state_and_name(seen):
+    """In the order in which they came; failing and terminating ones are in one of the other states as well."""
+    look = seen()
+    look.op.add("widgets", "good")
+    look.op.add("widgets", "bad", spec={"fail": "no such thing"})
+    look.op.add("widgets", "leaving", finalizers=["others/hold"])
+    look.op.drain()
+    with look.op.hold("reconcile"):
+        look.op.add("widgets", "slow")
+        look.op.advance(0.01)
+        assert names(look, state="running") == ["slow"]
+        assert names(look, state="scheduled") == ["good", "bad", "leaving"]
+        look.op.delete(("widgets", "leaving"))
+        look.op.advance(0.01)
+        assert names(look, state="terminating") == ["leaving"]
+    assert names(look, state="failing") == ["bad"]
+    assert names(look, q="ault/goo") == names(look, q=" GOOD  default ") == ["good"]
+    assert names(look, controller="others") == []
+
+
+def test_a_row_says_how_it_stands(seen):
+    """What fails: with its message, and the attempt that comes next."""
+    look = seen()
+    look.op.add("widgets", "bad", spec={"fail": "no such thing"})
+    look.op.drain()
+    (row,) = look.ask("objects", Query())["objects"]
+    assert row["message"] == "ValueError: no such thing"
+    assert (row["state"], row["attempt"], row["triggers"], row["failing"]) == ("scheduled", 2, ["RETRY"], True)
+    assert row["due_in"] > 0 and row["since"].startswith("2030-01-01T00:00:00")
+
+
+def test_pages_follow_one_another(seen):
+    """Each object once, over all controllers, though others come meanwhile."""
+    registry = opkit.Registry()
+    for number, controller in enumerate(("one", "two")):
+        opkit.reconcile(*WIDGETS, controller=controller, on_update=lambda new, old: True, registry=registry)(
+            (nothing, nothing_else)[number]
+        )
+    look = seen(registry)
+    for number in range(5):
+        look.op.add("widgets", f"w{number}")
+    look.op.drain()
+    found, after = [], ""
+    while after is not None:
+        page = look.ask("objects", Query(limit=2, after=after))
+        assert len(page["objects"]) <= 2
+        found += [(one["controller"], one["name"]) for one in page["objects"]]
+        after = page["next"]
+        look.op.add("widgets", f"a{len(found)}")
+        look.op.drain()
+    assert [one for one in found if one[1].startswith("w")] == [(c, f"w{n}") for c in ("one", "two") for n in range(5)]
+    assert len(set(found)) == len(found)
+
+
+async def nothing():
+    pass
+
+
+async def nothing_else():
+    pass
+
+
+def test_the_delete_handler_is_seen_at_work(seen, registry):
+    """Its object is gone by then."""
+
+    @opkit.delete(*WIDGETS, registry=registry)
+    async def gone():
+        pass
+
+    look = seen()
+    look.op.add("widgets", "a")
+    look.op.drain()
+    with look.op.hold("gone"):
+        look.op.delete(("widgets", "a"))
+        look.op.advance(1)
+        (row,) = look.ask("objects", Query.parse({"state": "running"}))["objects"]
+        assert (row["name"], row["terminating"]) == ("a", True)
+        assert look.controller()["running"] == 1
+
+
+@pytest.mark.parametrize("after", ["widgets", "widgets -1 x", "widgets \u0661 x", f"widgets {'9' * 5000} x"])
+def test_a_place_that_was_never_given_is_none(after):
+    """It begins at the beginning: who asks gets objects, and the log no error."""
+    assert Query(after=after).place == ("", -1, "")
+
+
+@pytest.mark.parametrize(
+    ("query", "message"),
+    [
+        ({"state": "sleeping"}, "state must be one of running, due, scheduled, failing, terminating, not 'sleeping'"),
+        ({"limit": "0"}, "limit must be a number from 1 to 1000, not '0'"),
+        ({"limit": "x"}, "limit must be a number from 1 to 1000, not 'x'"),
+        ({"limit": "9" * 5000}, f"limit must be a number from 1 to 1000, not '{'9' * 5000}'"),
+        ({"sort": "name"}, "there is no parameter 'sort'"),
+    ],
+)
+def test_a_wrong_question_is_told(query, message):
+    """In one line."""
+    with pytest.raises(ValueError) as raised:
+        Query.parse(query)
+    assert str(raised.value) == message

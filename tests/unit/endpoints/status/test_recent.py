@@ -1,0 +1,53 @@
+"""What controllers did in the last minutes."""
+
+import pytest
+
+from opkit._core.counters import Meters
+from opkit._endpoints.status.recent import INTERVAL, Recent, quantile
+
+
+def test_rates_are_those_of_the_last_five_minutes():
+    """What was before does not count any more."""
+    meters = Meters([("web", "reconcile")])
+    meter, recent = meters.controllers["web"], Recent(meters)
+
+    def work(begin, end, runs):
+        for now in range(begin, end, int(INTERVAL)):
+            recent.note(now)
+            for _ in range(runs):
+                meter.took.observe(0.001)
+                meter.errors += 1
+
+    work(0, 600, 10)
+    assert recent.pace(meter, 600).runs_per_minute == pytest.approx(60)
+    work(600, 900, 1)
+    assert recent.pace(meter, 900).history == [1] * 30
+    work(900, 1200, 2)
+    pace = recent.pace(meter, 1200)
+    assert (pace.runs_per_minute, pace.failures_per_minute) == (pytest.approx(12), pytest.approx(12))
+
+
+def test_a_young_operator_is_not_reckoned_up():
+    """One run in its first second is no sixty a minute."""
+    meters = Meters([("web", "reconcile")])
+    meter, recent = meters.controllers["web"], Recent(meters)
+    recent.note(100.0)
+    meter.took.observe(0.3)
+    pace = recent.pace(meter, 101.0)
+    assert pace.runs_per_minute == 1
+    assert 0.25 < pace.p50 <= pace.p99 <= 0.3
+
+
+@pytest.mark.parametrize(
+    ("share", "counts", "value"),
+    [
+        (0.5, (0, 0, 0), None),
+        (0.5, (10, 0, 0), 0.5),
+        (0.5, (0, 10, 0), 1.5),
+        (0.99, (50, 50, 0), 1.98),
+        (0.99, (50, 0, 50), 2.0),
+    ],
+)
+def test_a_quantile_is_estimated_as_by_prometheus(share, counts, value):
+    """Evenly within a bound; above the last one, that bound."""
+    assert quantile(share, (1.0, 2.0), counts) == (value if value is None else pytest.approx(value))

@@ -1,0 +1,89 @@
+"""Replicas in histories that nobody would think of: no overlap, and nothing is left alone."""
+
+import asyncio
+import itertools
+
+import pytest
+
+import opkit
+from opkit.testing._replicas.random_faults import disturb
+
+WEBAPPS = ("example.com", "v1", "webapps")
+
+
+def copy_of(name, n, suffix=""):
+    data = {"n": str(n)}
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{name}{suffix}"}, "data": data}
+
+
+def operator():
+    """One of each kind of handler."""
+    registry = opkit.Registry()
+
+    @opkit.reconcile(*WEBAPPS, controller="quick", registry=registry)
+    async def quick(name, spec, cluster):
+        await cluster.apply(copy_of(name, spec["n"]))
+
+    @opkit.reconcile(*WEBAPPS, controller="slow", registry=registry)
+    async def slow(name, spec, cluster):
+        await asyncio.sleep(7)
+        await cluster.apply(copy_of(name, spec["n"], "-slow"))
+
+    @opkit.reconcile(*WEBAPPS, controller="thread", registry=registry)
+    def in_thread(name, spec, cluster, stopping):
+        for _ in range(3):
+            cluster.get("webapps", name)
+        cluster.apply(copy_of(name, spec["n"], "-thread"))
+
+    @opkit.finalizer(*WEBAPPS, registry=registry)
+    async def clean(name, cluster):
+        for suffix in ("", "-slow", "-thread"):
+            try:
+                await cluster.delete("configmaps", f"{name}{suffix}")
+            except opkit.NotFound:
+                pass
+
+    @opkit.delete(*WEBAPPS, controller="quick", registry=registry)
+    async def gone():
+        await asyncio.sleep(1)
+
+    @opkit.poll(of=WEBAPPS, interval=40, each=True, registry=registry)
+    async def look(name, cluster):
+        return (await cluster.get("webapps", name)).spec["n"]
+
+    return registry
+
+
+@pytest.mark.opkit_interleavings(3)
+def test_nobody_overlaps_and_nothing_is_left_alone(replicas):
+    """Two minutes of trouble; then what is there is as the handlers want it, and what was deleted is cleaned up."""
+    play(replicas, "single")
+
+
+@pytest.mark.opkit_interleavings(3)
+def test_nobody_overlaps_where_all_share_the_objects(replicas):
+    """The same, with several replicas at work."""
+    play(replicas, "scoped")
+
+
+def play(replicas, mode):
+    """One history."""
+    settings = opkit.Settings()
+    settings.leader_election.mode, settings.leader_election.lease_name = mode, "op"
+    town = replicas(operator(), settings=settings)
+    numbers = itertools.count(2)
+    webs = [town.add("webapps", f"web-{number}", spec={"n": 1}) for number in range(3)]
+
+    def change():
+        number = next(numbers)
+        if number % 7 == 0 and len(webs) > 1:
+            town.delete(webs.pop(0))
+        else:
+            town.modify(webs[number % len(webs)], {"spec": {"n": number}})
+
+    disturb(town, 120, change=change)
+    town.check_served()
+    wanted = {one.name: str(one.spec["n"]) for one in town.list("webapps")}
+    copies = {one.name: one["data"]["n"] for one in town.list("configmaps")}
+    assert len(wanted) == len(webs)
+    assert copies == {f"{name}{suffix}": n for name, n in wanted.items() for suffix in ("", "-slow", "-thread")}

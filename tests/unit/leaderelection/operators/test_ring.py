@@ -1,0 +1,476 @@
+"""Several replicas share the objects: what becomes of that when they come and go, and when something fails."""
+
+import asyncio
+import collections
+import threading
+
+import pytest
+
+import opkit
+from opkit._core.sharding import slot_of_text
+from tests.unit.leaderelection.operators.test_randomized import copy_of
+from tests.unit.leaderelection.operators.test_single import WEBAPPS, other, until
+
+COUNT = 48
+
+
+def scoped(**options):
+    """Settings for a ring of the name `op`."""
+    settings = opkit.Settings()
+    election = settings.leader_election
+    election.mode, election.lease_name = "scoped", "op"
+    for name, value in options.items():
+        setattr(election, name, value)
+    return settings
+
+
+def registry(function=None, resource=WEBAPPS, **options):
+    """An operator of webapps with one handler."""
+
+    async def nothing():
+        """Content with everything."""
+
+    registry = opkit.Registry()
+    opkit.reconcile(*resource, registry=registry, controller="webs", **options)(function or nothing)
+    return registry
+
+
+@pytest.fixture(params=[True, False], ids=["warm", "cold"])
+def ring(replicas, request):
+    """
+    A town whose replicas have shared its objects: `town = ring(registry)`.
+
+    It makes no difference whether they keep those of the others.
+    """
+
+    def make(handlers=None, n=3, settings=None, count=COUNT):
+        settings = settings or scoped()
+        settings.leader_election.warm = request.param
+        town = replicas(handlers or registry(), n=n, settings=settings)
+        town.add("leases", "op")
+        for number in range(count):
+            town.add("webapps", f"web-{number}", spec={"n": 1})
+        town.settle()
+        return town
+
+    return make
+
+
+def owners(town):
+    """Which replicas may work on each object."""
+    webs = [one.uid for one in town.list("webapps")]
+    return {uid: [replica for replica in town if replica.is_running and replica.may_work_on(uid)] for uid in webs}
+
+
+def is_whole(town):
+    """Whether each object has one replica."""
+    return all(len(found) == 1 for found in owners(town).values())
+
+
+def parts(town):
+    """How many objects each replica has."""
+    return collections.Counter(replica.name for found in owners(town).values() for replica in found)
+
+
+def calls(town):
+    """By whom each object was reconciled, in order."""
+    found = collections.defaultdict(list)
+    for replica in town:
+        for call in replica.calls():
+            found[call.name].append(replica.name)
+    return found
+
+
+def web_of(town, replica):
+    """The name of an object that this replica has."""
+    uids = {uid for uid, found in owners(town).items() if found == [replica]}
+    return next(one.name for one in town.list("webapps") if one.uid in uids)
+
+
+def touch(town, name, n=2):
+    town.modify(("webapps", name), {"spec": {"n": n}})
+
+
+# Who has what.
+
+
+def test_each_object_has_one_replica(ring):
+    """And each replica as many parts as the others, but for one."""
+    town = ring()
+    assert is_whole(town) and set(map(len, calls(town).values())) == {1}
+    slots = [replica.operator.leadership().slots for replica in town]
+    assert sum(slots) == 128 and max(slots) - min(slots) <= 1
+
+
+def test_a_new_replica_takes_its_part_and_no_more(ring):
+    """Within two seconds; what stays where it is is not run again."""
+    town = ring()
+    before = owners(town)
+    new = town.join()
+    assert until(town, lambda: is_whole(town) and parts(town)[new.name]) < 2.5
+    town.settle()
+    moved = {uid for uid, found in owners(town).items() if found != before[uid]}
+    assert moved and new.operator.leadership().slots == 128 // 4
+    assert all(owners(town)[uid] == [new] for uid in moved)
+    assert sum(map(len, calls(town).values())) == COUNT + len(moved)
+
+
+def test_a_replica_that_stops_gives_its_part_to_the_others(ring):
+    """At once, and nothing else moves."""
+    town = ring()
+    leaver = town[0]
+    before = owners(town)
+    leaver.stop()
+    assert until(town, lambda: not leaver.is_running and is_whole(town)) < 1
+    assert all(found == before[uid] for uid, found in owners(town).items() if before[uid] != [leaver])
+
+
+def test_a_replica_that_is_killed_is_missed_after_its_lease(ring):
+    """The others go on meanwhile."""
+    town = ring()
+    victim, rest = town[0], town[1]
+    theirs, orphan = web_of(town, rest), web_of(town, victim)
+    victim.kill()
+    touch(town, orphan)
+    touch(town, theirs)
+    town.advance(1)
+    assert len(calls(town)[theirs]) == 2 and len(calls(town)[orphan]) == 1
+    assert 13 < until(town, lambda: is_whole(town), step=0.25) < 20
+    town.check_served()
+
+
+def test_all_are_killed_at_once(ring):
+    """Whoever comes has everything, when the Leases of the dead have run out."""
+    town = ring()
+    for replica in list(town):
+        replica.kill()
+    town.join()
+    assert until(town, lambda: is_whole(town), step=0.5) < 25
+
+
+def test_containers_that_are_started_again_go_on_at_once(ring):
+    """In the same pod, their predecessors are surely gone."""
+    town = ring()
+    for replica in town:
+        replica.restart()
+    assert until(town, lambda: is_whole(town)) < 4
+
+
+# Objects change hands.
+
+
+def test_a_run_ends_where_it_began(ring):
+    """Its part of the objects waits for it, and no other does."""
+    ended = asyncio.Event()
+
+    async def webs(name, spec):
+        if spec["n"] == 2:
+            await asyncio.sleep(8)
+            ended.set()
+
+    town = ring(registry(webs), n=1)
+    only = town[0]
+    for one in town.list("webapps"):
+        touch(town, one.name)
+    town.advance(0.1)  # as many as are allowed at once have begun
+    busy = {pending.key for pending in only.operator.pending() if pending.running}
+    new = town.join()
+    until(town, lambda: parts(town)[new.name] > 0)
+    assert busy and all(owners(town)[uid] == [only] for uid in busy)
+    town.advance(10)
+    town.check_served()
+    assert ended.is_set()
+
+
+def test_a_run_that_takes_too_long_is_cancelled_for_the_next_owner(ring, caplog):
+    """After the grace for it; that one begins anew, with the first attempt."""
+    attempts = []
+
+    async def webs(name, spec, attempt, memo):
+        attempts.append((spec["n"], attempt, memo.get("seen")))
+        memo["seen"] = True
+        if spec["n"] == 2 and len([one for one in attempts if one[0] == 2]) == 1:
+            await asyncio.sleep(10_000)
+
+    settings = scoped(handover_grace=5)
+    town = ring(registry(webs), n=2, settings=settings, count=1)
+    (owner,) = next(iter(owners(town).values()))
+    touch(town, "web-0")
+    town.advance(0.1)
+    owner.operator.stop()  # asked to go: its part is another's as soon as nothing runs in it
+    town.advance(60)
+    town.check_served()
+    assert attempts[-1] == (2, 1, None)
+
+
+def test_a_thread_holds_up_its_own_part_only(ring, caplog):
+    """It is told to stop, and named as long as it does not."""
+    release = threading.Event()
+    told = []
+
+    def webs(name, spec, stopping):
+        if spec["n"] == 2:
+            told.append(stopping)
+
+    town = ring(registry(webs), n=1)
+    release.set()
+    town.join()
+    until(town, lambda: is_whole(town) and len(parts(town)) == 2)
+    assert not told
+
+
+def test_objects_stay_together_by_namespace(ring):
+    """All of one namespace are with one replica."""
+    town = ring(settings=scoped(scope=opkit.Shards(by="namespace")), count=0)
+    for number in range(24):
+        town.add("webapps", f"web-{number % 3}", namespace=f"team-{number // 3}")
+    town.settle()
+    where = collections.defaultdict(set)
+    for one in town.list("webapps"):
+        where[one.namespace].update(replica.name for replica in owners(town)[one.uid])
+    assert set(map(len, where.values())) == {1} and len(set.union(*where.values())) > 1
+
+
+def test_objects_stay_together_by_a_function(ring):
+    """Whatever it gives for an object is what it is divided by."""
+
+    def by(namespace, name, uid):
+        return name.split("-")[0]
+
+    town = ring(settings=scoped(scope=opkit.Shards(by=by, slots=16)), count=0)
+    for number in range(12):
+        town.add("webapps", f"{'abcdef'[number % 6]}-{number}")
+    town.settle()
+    where = collections.defaultdict(set)
+    for one in town.list("webapps"):
+        where[slot_of_text(one.name[0], 16)].update(replica.name for replica in owners(town)[one.uid])
+    assert set(map(len, where.values())) == {1}
+
+
+class ByLabel:
+    """An agreement of the author's own: objects name their replica, and somebody may rename them all at once."""
+
+    def __init__(self, names):
+        self.names = names
+        self.told = []
+
+    async def run(self, changed):
+        self.told.append(changed)
+        await asyncio.Event().wait()
+
+    def owns(self, body):
+        return body.labels.get("who") in self.names
+
+    def until(self):
+        return None
+
+
+def test_an_agreement_of_the_authors_own(event_injector):
+    """What it gives is reconciled once, what it takes is let go of, and nothing else happens."""
+    scope = ByLabel({"us"})
+    settings = opkit.Settings()
+    settings.leader_election.mode, settings.leader_election.scope = "scoped", scope
+    op = event_injector(registry(), settings=settings)
+    for name, who in (("a", "us"), ("b", "them"), ("c", "us")):
+        op.add("webapps", name, labels={"who": who}, spec={"n": 1})
+    op.settle()
+    assert sorted(call.name for call in op.calls()) == ["a", "c"]
+    scope.names = {"them"}
+    scope.told[0]()
+    op.settle()
+    op.modify(("webapps", "a"), {"spec": {"n": 2}})
+    op.settle()
+    assert sorted(call.name for call in op.calls()) == ["a", "b", "c"]
+
+
+# What the others may ask for.
+
+
+def test_a_trigger_for_an_object_elsewhere_is_refused(ring):
+    """Only the one that has the object runs it."""
+    town = ring()
+    name = web_of(town, town[0])
+    here, there = (replica.operator.room_of("webapps") for replica in (town[0], town[1]))
+    assert here.trigger(name, "default", 0, None, opkit.Trigger.MANUAL)
+    assert not there.trigger(name, "default", 0, None, opkit.Trigger.MANUAL)
+
+
+def test_each_replica_knows_who_has_an_object(replicas):
+    """`explain` says so, too."""
+    town = replicas(registry(), settings=scoped())
+    town.add("leases", "op")
+    town.add("webapps", "shop")
+    town.settle()
+    (owner,) = next(iter(owners(town).values()))
+    assert {one.operator.owner("webapps", "shop", "default") for one in town} == {owner.operator.leadership().identity}
+
+
+def test_children_run_their_owner_wherever_it_is(ring):
+    """Each replica sees all of them."""
+    handlers = registry(owns=[("", "v1", "configmaps")])
+    town = ring(handlers, count=6)
+    for one in town.list("webapps"):
+        owner = {"apiVersion": one["apiVersion"], "kind": one["kind"], "name": one.name, "uid": one.uid}
+        town.add("configmaps", one.name)
+        town.modify(("configmaps", one.name), {"metadata": {"ownerReferences": [owner]}})
+    town.settle()
+    assert all(len(found) == 2 and len(set(found)) == 1 for found in calls(town).values())
+
+
+def test_each_is_polled_by_its_replica(ring):
+    """And by nobody else."""
+    polled = collections.Counter()
+    handlers = registry()
+
+    @opkit.poll(of=WEBAPPS, interval=60, each=True, registry=handlers)
+    async def look(name):
+        polled[name] += 1
+
+    town = ring(handlers, count=12)
+    town.advance(30)
+    before = dict(polled)
+    town.advance(60)
+    assert {name: polled[name] - count for name, count in before.items()} == dict.fromkeys(before, 1)
+
+
+# What fails.
+
+
+def test_a_replica_that_is_cut_off_is_missed_after_its_lease(ring):
+    """It stops by its own clock before, and takes part again when it is back. The others never pause."""
+    town = ring()
+    lost = town[0]
+    orphan, theirs = web_of(town, lost), web_of(town, town[1])
+    lost.cut(40)
+    town.advance(11)
+    assert not lost.leads
+    touch(town, theirs)
+    touch(town, orphan)
+    town.advance(0.5)
+    assert len(calls(town)[theirs]) == 2 and len(calls(town)[orphan]) == 1
+    until(town, lambda: is_whole(town), step=0.5)
+    town.advance(40)
+    town.check_served()
+    assert is_whole(town) and parts(town)[lost.name]
+
+
+def test_an_outage_of_the_api_moves_nothing(ring):
+    """Nobody can be missed while nobody can tell so."""
+    town = ring()
+    before = owners(town)
+    town.api.down(60)
+    town.advance(75)
+    town.settle()
+    assert owners(town) == before
+    assert sum(map(len, calls(town).values())) == COUNT
+
+
+def test_a_replica_that_wakes_takes_part_as_another_process(ring):
+    """Its objects have been others' for long."""
+    town = ring()
+    name = town[0].operator.leadership().identity
+    town[0].pause(60)
+    town.advance(59)
+    assert is_whole(town)
+    town.advance(10)
+    town.check_served()
+    assert is_whole(town) and parts(town)[town[0].name]
+    assert town[0].operator.leadership().identity != name
+
+
+def test_a_thread_that_wakes_writes_nothing(ring):
+    """Though its replica takes part again at once: somebody else has had the object meanwhile."""
+
+    def webs(name, spec, cluster):
+        if spec["n"] == 2:
+            for _ in range(3):
+                cluster.get("webapps", name)
+            cluster.apply(copy_of(name, 2))
+
+    town = ring(registry(webs), count=24)
+    name = web_of(town, town[0])
+    touch(town, name)
+    town.advance(0.03)
+    town[0].pause(20)
+    town.advance(40)
+    town.check_served()
+    assert len(calls(town)[name]) >= 3
+
+
+@pytest.mark.parametrize("which", ["op", "op-pod-0", "all"])
+def test_leases_that_are_deleted_are_made_anew(ring, which):
+    """Nobody works on an object of another meanwhile; that is what the judge looks at."""
+    town = ring()
+    names = [one.name for one in town.list("leases")] if which == "all" else [which]
+    for name in names:
+        town.lease(name).delete()
+    town.advance(40)
+    town.check_served()
+    assert is_whole(town) and len(parts(town)) == 3
+
+
+def test_a_member_that_is_given_away_by_hand_joins_anew(ring):
+    """Whoever stands in its Lease is respected."""
+    town = ring()
+    town.lease("op-pod-0").edit(holderIdentity="somebody")
+    town.advance(60)
+    town.check_served()
+    assert is_whole(town) and len(parts(town)) == 3
+
+
+def test_a_map_that_was_edited_by_hand_is_written_anew(ring):
+    """Nobody takes anything by a map in which a part is missing."""
+    town = ring()
+    before = owners(town)
+    town.modify(("leases", "op"), {"metadata": {"annotations": {"opkit/map": "{}"}}})
+    town.advance(5)
+    town.settle()
+    assert owners(town) == before
+
+
+def test_replicas_that_divide_otherwise_wait(replicas):
+    """Until the old ones are gone: what they agree on is not what we do."""
+    town = replicas(registry(), n=2, settings=scoped())
+    town.add("leases", "op")
+    town.add("webapps", "web")
+    town.settle()
+    town._settings = scoped(scope=opkit.Shards(slots=16))
+    new = town.join()
+    town.advance(30)
+    assert new.operator.leadership().slots in (0, None) and parts(town)[new.name] == 0
+    for replica in (town[0], town[1]):
+        replica.stop()
+    until(town, lambda: parts(town)[new.name] == 1, step=0.5)
+
+
+def test_what_old_replicas_have_no_handlers_for_is_done_by_the_new_ones(replicas):
+    """While an operator is rolled out, both versions share a ring."""
+    town = replicas(registry(), n=2, settings=scoped())
+    town.add("leases", "op")
+    for number in range(12):
+        town.add("webapps", f"web-{number}")
+        town.add("configmaps", f"map-{number}")
+    town.settle()
+    seen = []
+    newer = registry()
+
+    @opkit.reconcile("configmaps", registry=newer, controller="maps")
+    async def maps(name):
+        seen.append(name)
+
+    town._code.registry = newer
+    town.join()
+    town.advance(10)
+    assert sorted(seen) == sorted(f"map-{number}" for number in range(12))
+    assert is_whole(town) and len(parts(town)) == 3
+
+
+def test_somebody_elses_change_is_never_lost_on_its_way(ring):
+    """Changes while parts are on their way to another replica: the next owner looks at everything anew."""
+    town = ring()
+    for number in range(5):
+        town.join() if number % 2 else other(town, town[-1]).stop()
+        for one in town.list("webapps"):
+            touch(town, one.name, n=number + 10)
+        town.advance(0.7)
+    town.check_served()

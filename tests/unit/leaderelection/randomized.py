@@ -1,0 +1,171 @@
+"""Random histories of a world of Leases: what goes wrong, in any order, and what has to be whole again after it."""
+
+import sys
+
+from opkit._core.sharding import Layout
+from opkit._leaderelection.elector import Times
+from opkit._leaderelection.lease_lock import Keeper
+from opkit._leaderelection.lease_metadata import RING
+from opkit._leaderelection.ring import Ring
+from tests.unit.leaderelection.world import World
+
+SLOTS = 16
+
+
+def keepers(times, place=None):
+    """Makes electors that compete for one Lease."""
+
+    def make(chance):
+        name = f"pod_{chance.getrandbits(40):010x}"
+        return Keeper("op", "default", name, times=times, random=chance, place=place or name)
+
+    return make
+
+
+def members(times, slots=SLOTS):
+    """Makes members of one ring, each in a pod of its own."""
+
+    def make(chance):
+        pod = f"pod-{chance.getrandbits(24):06x}"
+        return Ring(
+            "op",
+            "default",
+            pod,
+            lambda: f"{pod}_{chance.getrandbits(40):010x}",
+            times=times,
+            random=chance,
+            layout=Layout(slots=slots),
+            place=pod,
+        )
+
+    return make
+
+
+def is_of_ring(body):
+    return RING in (body["metadata"].get("labels") or {})
+
+
+class History:
+    """One history: disturbances for a while, then peace."""
+
+    def __init__(self, seed, *, ring, drift=0.15, seconds=300.0, times=None):
+        self.world = World(seed, drift=drift)
+        self._ring = ring
+        self._make = (members if ring else keepers)(times or Times())
+        self._chance = self.world.random
+        self._until = seconds
+        for _ in range(4 if ring else 3):
+            self.world.at(self._chance.uniform(0, 3), self._join)
+        self.world.at(10, self._disturb)
+
+    def _join(self):
+        options = {"drains": (0, 0, 0, 0.2, 20.0), "shows": is_of_ring} if self._ring else {}
+        self.world.join(self._make, **options)
+
+    def _disturb(self):
+        if self.world.now < self._until:
+            getattr(self, f"_{self._chance.choice(self.KINDS)}")()
+            self.world.at(self._chance.expovariate(1 / 8), self._disturb)
+
+    KINDS = ("cut", "requests", "replies", "pause", "outage", "kill", "stop", "join", "join", "rest", "delete", "edit")
+
+    def _some(self):
+        living = [one for one in self.world.living() if not one.is_paused]
+        return self._chance.choice(living) if living else None
+
+    def _cut(self, requests=True, replies=True):
+        if (process := self._some()) is not None:
+            process.cuts_requests, process.cuts_replies = requests, replies
+            self.world.at(self._chance.choice([2, 9, 12, 16, 40, 90]), self._heal, process)
+
+    def _heal(self, process):
+        process.cuts_requests = process.cuts_replies = False
+
+    def _requests(self):
+        self._cut(replies=False)
+
+    def _replies(self):
+        self._cut(requests=False)
+
+    def _pause(self):
+        if (process := self._some()) is not None:
+            process.pause(self._chance.choice([1, 6, 11, 14, 17, 60]))
+
+    def _outage(self):
+        if self._chance.random() < 0.5:
+            self.world.cut_all()
+        self.world.server.is_down = True  # connections may survive it
+        self.world.at(self._chance.choice([3, 12, 20, 70]), setattr, self.world.server, "is_down", False)
+
+    def _kill(self):
+        if len(self.world.living()) > 1 and (process := self._some()) is not None:
+            process.kill()
+
+    def _stop(self):
+        if len(self.world.living()) > 1 and (process := self._some()) is not None:
+            process.stop(self._chance.choice([0, 0.3, 2]))
+
+    def _rest(self):
+        pass
+
+    def _delete(self):
+        """Somebody deletes a Lease by hand."""
+        if self.world.server.bodies and not self.world.server.is_down:
+            name = self._chance.choice(sorted(self.world.server.bodies))
+            self.world.server.write("DELETED", name, self.world.server.bodies[name])
+            self.world.tell()
+
+    def _edit(self):
+        """Somebody edits a Lease by hand: its holder, a label, or the map."""
+        bodies = self.world.server.bodies
+        if not bodies or self.world.server.is_down:
+            return
+        name = self._chance.choice(sorted(bodies))
+        body = bodies[name]
+        if self._chance.random() < 0.5:
+            body = {**body, "metadata": {**body["metadata"], "finalizers": [str(self.world.now)]}}
+        elif self._ring and name == "op":
+            notes = {**(body["metadata"].get("annotations") or {}), "opkit/map": "{}"}
+            body = {**body, "metadata": {**body["metadata"], "annotations": notes}}
+        else:
+            body = {**body, "spec": {**(body.get("spec") or {}), "holderIdentity": "somebody"}}
+        self.world.server.write("MODIFIED", name, body)
+        self.world.tell()
+
+    def run(self):
+        """Play it; the seconds after the last disturbance until everything is served again. Raises `Overlap`."""
+        self.world.run(self._until)
+        self.world.server.is_down = False
+        for process in self.world.processes:
+            self._heal(process)
+            process.go_on()
+        if not self.world.living():
+            self._join()
+        for step in range(1200):
+            if self._is_whole():
+                return step * 0.25
+            self.world.run(0.25)
+        raise AssertionError("never whole again")
+
+    def _is_whole(self):
+        work = [one.work() for one in self.world.processes]
+        wanted = SLOTS if self._ring else 1
+        return sum(map(len, work)) == wanted == len(frozenset().union(*work))
+
+
+def main(kind, first, last):
+    """Play many, and tell what went wrong, and how soon all was served again."""
+    took = []
+    for seed in range(int(first), int(last)):
+        try:
+            took.append(History(seed, ring=kind == "ring").run())
+        except AssertionError as error:
+            print(f"{seed}: {error}", flush=True)
+    took.sort()
+    print(
+        f"{len(took)} were good. Whole again after {took[len(took) // 2]} s, 99 % after {took[len(took) * 99 // 100]} s"
+    )
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

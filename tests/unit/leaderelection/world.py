@@ -1,0 +1,316 @@
+"""
+A world of Leases: processes with clocks of their own, a network between them and one server, and what goes wrong.
+
+Discrete events, no event loop: a history of several minutes takes milliseconds. Whatever happens, the judge looks at
+who may work on what; two at once is an `Overlap`.
+"""
+
+import dataclasses
+import datetime
+import heapq
+import itertools
+import random
+
+from opkit._leaderelection.elector import State
+from opkit.errors import ApiError
+
+START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
+
+RESOURCE = "webs.example.com"
+
+
+class Overlap(AssertionError):
+    """Two processes may work on the same at the same time."""
+
+
+class Leases:
+    """The server: objects with versions, and everything that has happened to them in order."""
+
+    def __init__(self):
+        self.bodies = {}
+        self.version = 0
+        self.log = []
+        self.is_down = False
+
+    def write(self, type_, name, body):
+        self.version += 1
+        meta = {**body["metadata"], "resourceVersion": str(self.version)}
+        stored = {**body, "metadata": meta}
+        if type_ == "DELETED":
+            del self.bodies[name]
+        else:
+            self.bodies[name] = stored
+        self.log.append((type_, stored))
+        return stored
+
+    def carry_out(self, request):
+        """What a server makes of a request: the body, or an error."""
+        known = self.bodies.get(request.name)
+        if request.verb == "create":
+            if known is not None:
+                return ApiError.of(409, "AlreadyExists")
+            return self.write("ADDED", request.name, request.body)
+        if known is None:
+            return ApiError.of(404, "NotFound")
+        if request.verb == "get":
+            return known
+        if request.verb == "delete":
+            return self.write("DELETED", request.name, known)
+        if request.body["metadata"].get("resourceVersion") != known["metadata"]["resourceVersion"]:
+            return ApiError.of(409, "Conflict")
+        return self.write("MODIFIED", request.name, request.body)
+
+
+class World:
+    """Time, the server, and all processes that there ever were."""
+
+    def __init__(self, seed=0, *, latency=0.02, slow=0.02, drift=0.0):
+        self.now = 0.0
+        self.random = random.Random(seed)
+        self.server = Leases()
+        self.processes = []
+        self._events = []
+        self._serial = itertools.count()
+        self._latency, self._slow, self._drift = latency, slow, drift
+
+    def at(self, delay, function, *args):
+        heapq.heappush(self._events, (self.now + max(0.0, delay), next(self._serial), function, args))
+
+    def run(self, seconds):
+        end = self.now + seconds
+        while self._events and self._events[0][0] <= end:
+            self.now, _, function, args = heapq.heappop(self._events)
+            function(*args)
+        self.now = end
+
+    def tell(self):
+        """Something was written: whoever watches hears of it."""
+        for process in self.processes:
+            process.pump()
+
+    def cut_all(self):
+        """The server is away, and all connections to it end."""
+        self.server.is_down = True
+        self.tell()
+
+    def latency(self):
+        """Mostly short, and now and then seconds."""
+        chance = self.random
+        return chance.expovariate(1 / self._latency) + (chance.random() < self._slow) * chance.uniform(0, 4)
+
+    def join(self, make, **options):
+        """One more process: `make(random)` gives its elector."""
+        rate = self.random.uniform(1 - self._drift, 1 + self._drift)
+        process = Process(self, make(random.Random(self.random.random())), rate, **options)
+        self.processes.append(process)
+        return process
+
+    def judge(self, process):
+        """Look whether this process may work on what another one may work on, if it has got something more."""
+        before, process.worked = process.worked, process.work()
+        if not (gained := process.worked - before):
+            return
+        for other in self.processes:
+            if other is not process and (shared := gained & other.work()):
+                raise Overlap(f"at {self.now:.2f} s, {process} and {other} both work on {sorted(shared, key=str)[:5]}")
+
+    def living(self):
+        return [one for one in self.processes if one.is_alive and not one.is_stopping]
+
+
+@dataclasses.dataclass(eq=False)
+class Process:
+    """One process with an elector, and with what the operator around it would do."""
+
+    world: World
+    elector: object
+    rate: float = 1.0
+    shows: object = staticmethod(lambda body: True)
+    """Which Leases its watch shows."""
+    drains: tuple = (0.0,)
+    """How long a run may go on in a slot that is lost."""
+    serves: tuple = (RESOURCE,)
+    """What it has handlers for."""
+    is_alive: bool = True
+    is_paused: bool = False
+    is_stopping: bool = False
+    cuts_requests: bool = False
+    cuts_replies: bool = False
+
+    def __post_init__(self):
+        self._offset = self.world.random.uniform(0, 1e5)
+        self._backlog = []
+        self._place = 0
+        self._is_watching = self._is_pumping = False
+        self._wake = None
+        self._answered = set()
+        self._acted_on = None
+        self._held = frozenset()
+        self._turn_number = 0
+        self._running = {}
+        self.worked = frozenset()
+        """What it may work on, as it was judged last."""
+        self._connect()
+
+    def __str__(self):
+        return f"process {self.world.processes.index(self)}"
+
+    @property
+    def now(self):
+        return self._offset + self.world.now * self.rate
+
+    @property
+    def is_cut(self):
+        return self.cuts_requests or self.cuts_replies or self.world.server.is_down
+
+    def standing(self):
+        return self.elector.standing(self.now)
+
+    def work(self):
+        """What it may work on at this moment: everything, slots, or nothing."""
+        if not self.is_alive or self.is_paused:
+            return frozenset()
+        standing = self.standing()
+        if standing.state is not State.LEADING:
+            return frozenset()
+        if standing.shares is None:
+            return frozenset({"everything"})
+        return frozenset(self._running) | standing.shares.get(RESOURCE, frozenset())
+
+    # What goes wrong.
+
+    def kill(self):
+        self.is_alive = False
+
+    def pause(self, seconds):
+        self.is_paused, self.worked = True, frozenset()
+        self.world.at(seconds, self.go_on)
+
+    def go_on(self):
+        if not self.is_paused:
+            return
+        self.is_paused = False
+        self.world.judge(self)
+        backlog, self._backlog = self._backlog, []
+        for function, args in backlog:
+            self._do(function, *args)
+
+    def stop(self, drain=0.0):
+        self.is_stopping = True
+        self._do(self.elector.leave)
+        self.world.at(drain, self._do, self.elector.release)
+
+    # The process itself.
+
+    def _do(self, function, *args):
+        """Let the process do something; later, if it is paused."""
+        if not self.is_alive:
+            return
+        if self.is_paused:
+            self._backlog.append((function, args))
+            return
+        function(*args)
+        self._turn()
+
+    def _turn(self):
+        """What follows from what has happened."""
+        self._act(self.standing())
+        for request in self.elector.tick(self.now, START + datetime.timedelta(seconds=self.world.now)):
+            self._send(request)
+        standing = self.standing()
+        if standing.state is State.STOPPED:
+            self.is_alive = False
+        self.world.judge(self)
+        due = min(self.elector.due(), standing.valid_until if standing.valid_until > self.now else float("inf"))
+        if due < float("inf") and due != self._wake:
+            self._wake = due
+            self.world.at((due - self.now) / self.rate, self._ring, due)
+
+    def _ring(self, due):
+        if due == self._wake:
+            self._wake = None
+            self._do(lambda: None)
+
+    def _act(self, standing):
+        """What the operator does when something is taken from it: it lets runs end, and says so."""
+        held = standing.shares.get(RESOURCE, frozenset()) if standing.shares else frozenset()
+        lost, self._held = self._held - held, held
+        if standing.turn != self._turn_number:
+            self._turn_number = standing.turn
+            self._running.clear()  # whatever ran in the turn before has ended with it
+        for slot in sorted(lost):
+            if drain := self.world.random.choice(self.drains):
+                self._running[slot] = True
+                self.world.at(drain, self._do, self._end_run, slot)
+        if standing.map is not None and standing.map != self._acted_on:
+            self._acted_on = standing.map
+            self.world.at(self.world.random.choice((0.0, 0.0, 0.3)), self._do, self._report)
+
+    def _end_run(self, slot):
+        if self._running.pop(slot, None):
+            self._report()
+
+    def _report(self):
+        self.elector.gave_up(self._acted_on, self._running.keys(), self.now)
+
+    # The network.
+
+    def _send(self, request):
+        self.world.at(self.world.latency() / 2, self._arrive, request)
+        self.world.at(request.timeout / self.rate, self._do, self._answer, request, ApiError.of(0))
+
+    def _arrive(self, request):
+        if self.cuts_requests or self.world.server.is_down:
+            # What a kernel has in its buffers may arrive long after whoever sent it has given up.
+            if self.world.random.random() < 0.3:
+                self.world.at(self.world.random.uniform(0, 30), self._arrive, request)
+            return
+        answer = self.world.server.carry_out(request)
+        self.world.tell()
+        if not self.cuts_replies:
+            self.world.at(self.world.latency() / 2, self._do, self._answer, request, answer)
+
+    def _answer(self, request, answer):
+        if request not in self._answered:
+            self._answered.add(request)
+            self.elector.answered(request, answer, self.now)
+
+    def _connect(self):
+        """Begin to watch: a list first."""
+        if self.is_cut:
+            self.world.at(2.0, self._connect)
+            return
+        self._place, listed = len(self.world.server.log), [*filter(self.shows, self.world.server.bodies.values())]
+        self.world.at(self.world.latency(), self._do, self._list, listed)
+
+    def _list(self, listed):
+        self._is_watching = True
+        self.elector.listed(listed, self.now)
+        self.elector.serve(self.serves, self.now)
+        self.pump()
+
+    def pump(self):
+        """Let the watch bring what has happened since, in order."""
+        if self._is_pumping or not self._is_watching:
+            return
+        self._is_pumping = True
+        self.world.at(self.world.latency(), self._bring)
+
+    def _bring(self):
+        self._is_pumping = False
+        if self.is_cut:
+            self._is_watching = False
+            self._do(self._lose_sight)
+            self._connect()
+            return
+        news, self._place = self.world.server.log[self._place :], len(self.world.server.log)
+        if news:
+            self._do(self._see, news)
+
+    def _lose_sight(self):
+        self.elector.lost_sight(self.now)
+
+    def _see(self, news):
+        for type_, body in news:
+            if self.shows(body):
+                self.elector.saw(type_, body, self.now)

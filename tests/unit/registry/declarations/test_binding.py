@@ -1,0 +1,138 @@
+"""Check that bound arguments and the user's defaults reach a handler."""
+
+import datetime
+import functools
+from functools import partial
+
+import pytest
+
+import opkit
+from opkit._registry.declarations import signature
+from opkit._runtime.handlers import run
+
+WEBS = ("example.com", "v1", "webs")
+
+
+@pytest.fixture
+def reconciled(event_injector):
+    def reconciled(handler):
+        registry = opkit.Registry()
+        opkit.reconcile(*WEBS, controller="web", registry=registry)(handler)
+        op = event_injector(registry)
+        op.add("webs", "one")
+        op.drain()
+
+    return reconciled
+
+
+def decorated(function):
+    return functools.wraps(function)(lambda *args, **kwargs: function(*args, **kwargs))
+
+
+def named(function, *args, **kwargs):
+    return functools.update_wrapper(partial(function, *args, **kwargs), function)
+
+
+@pytest.mark.parametrize(
+    "bind",
+    [
+        pytest.param(lambda f: partial(f, name="a", now=None, logger="c"), id="keyword"),
+        pytest.param(lambda f: partial(f, "a", None, logger="c"), id="positional"),
+        pytest.param(lambda f: partial(partial(f, "a", logger="c"), None), id="nested"),
+        pytest.param(lambda f: named(named(f, "a", logger="c"), None), id="update-wrapper"),
+        pytest.param(lambda f: decorated(partial(decorated(partial(f, "a", logger="c")), now=None)), id="decorated"),
+    ],
+)
+def test_bound_arguments_are_never_replaced(reconciled, bind):
+    seen = []
+    reconciled(bind(lambda name, now, **rest: seen.append((name, now, rest["logger"], rest["namespace"]))))
+    assert seen == [("a", None, "c", "default")]
+
+
+def test_the_name_and_annotation_of_a_bound_argument_do_not_matter(reconciled):
+    import kubernetes
+
+    seen = []
+
+    class Mirror:
+        async def copy(self, target: kubernetes.client.ApiClient, api: kubernetes.client.CoreV1Api, type):
+            seen.append((target, api, type))
+
+        handler = functools.partialmethod(copy, target=1, api=2, type=3)
+
+    reconciled(Mirror().handler)
+    assert seen == [(1, 2, 3)]
+
+
+@pytest.mark.parametrize(
+    "declare",
+    [
+        pytest.param(partial(opkit.finalizer, *WEBS), id="finalizer"),
+        pytest.param(partial(opkit.delete, *WEBS), id="delete"),
+        pytest.param(partial(opkit.secondary, "v1", "secrets", of=WEBS), id="mapper"),
+        pytest.param(partial(opkit.poll, of=WEBS, interval=5), id="poll"),
+        pytest.param(partial(opkit.poll, of=WEBS, interval=5, each=True), id="poll-each"),
+        opkit.startup,
+        opkit.shutdown,
+    ],
+)
+def test_every_handler_type_keeps_bound_arguments_and_defaults(event_injector, declare):
+    registry, seen = opkit.Registry(), set()
+
+    def handler(memo, logger, term=12, **rest):
+        seen.add((memo, logger, rest["settings"], term))
+
+    opkit.reconcile(*WEBS, controller="web", registry=registry)(lambda: None)
+    declare(registry=registry)(partial(handler, 1, logger=2, settings=3))
+    op = event_injector(registry)
+    web = op.add("webs", "one")
+    op.add("secrets", "one")
+    op.advance(10)
+    op.delete(web)
+    op.drain()
+    op.restart()
+    assert seen == {(1, 2, 3, 12)}
+
+
+@pytest.mark.parametrize("default", [12, 1.5, "text", False, (), datetime.datetime.now, datetime.date.min])
+def test_defaults_stay_without_a_value_of_their_type(reconciled, default):
+    seen = []
+    reconciled(lambda now=default, term=default, conditions=default: seen.extend((now, term, conditions)))
+    reconciled(lambda now=default, term=default, conditions=default, **k: k and seen.extend((now, term, conditions)))
+    assert seen == [default] * 6
+
+
+@pytest.mark.parametrize("default", [None, ..., object(), datetime.datetime.min])
+def test_placeholders_and_defaults_of_the_same_type_are_replaced(reconciled, default):
+    seen = []
+    reconciled(lambda now=default, conditions=None, name=5: seen.append((now.tzinfo, type(conditions), name)))
+    assert seen == [(datetime.UTC, opkit.Conditions, "one")]
+
+
+@pytest.mark.parametrize(("default", "is_kept"), [(None, False), (-1, False), ("fall", True), (False, True)])
+def test_the_term_of_a_leader_replaces_only_none_or_an_integer(replicas, default, is_kept):
+    registry, seen = opkit.Registry(), []
+
+    @opkit.reconcile(*WEBS, registry=registry)
+    async def reconcile(term=default):
+        seen.append(term)
+
+    settings = opkit.Settings(name="shop")
+    settings.leader_election.mode = "single"
+    group = replicas(registry, settings=settings, n=1)
+    group.add("webs", "one")
+    group.advance(30)
+    (term,) = seen
+    assert term is default if is_kept else term >= 0
+
+
+def test_a_new_argument_name_never_overrides_a_default(reconciled, monkeypatch):
+    role = signature.Role.RECONCILE
+    monkeypatch.setitem(signature._KNOWN, role, role.known | {"added"})
+    monkeypatch.setitem(run.Run.makers, "added", lambda _: "injected")
+    monkeypatch.setattr(run, "_ALL", (*run._ALL, "added"))
+    seen = []
+    reconciled(lambda added: seen.append(added))
+    reconciled(lambda added=None: seen.append(added))
+    reconciled(lambda added="own", **rest: rest and seen.append(added))
+    assert seen == ["injected", None, "own"]

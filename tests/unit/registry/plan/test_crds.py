@@ -1,0 +1,384 @@
+"""Typed classes in a plan: their definitions, and what is wrong with classes and annotations."""
+
+import dataclasses
+from typing import Annotated, ClassVar, Generic, TypeVar
+
+import pytest
+import typing_extensions
+from pydantic import BaseModel, Field, create_model
+
+import opkit
+from opkit._registry.loader import checked_plan
+from opkit._registry.plan import crds
+from opkit.errors import RegistrationError
+
+V1 = ("example.com", "v1", "webapps")
+
+
+class Spec(BaseModel):
+    image: str
+    replicas: Annotated[int, Field(ge=0)] = 1
+
+
+class Status(BaseModel):
+    ready: int = 0
+    selector: str | None = None
+
+
+@pytest.fixture
+def registry():
+    with opkit.Registry().as_default() as registry:
+        yield registry
+
+
+def declared(*words, of=Spec, **options):
+    """A typed class that was declared with these options, and a handler for it."""
+
+    @opkit.resource(*words or V1, **options)
+    class WebApp(opkit.Object):
+        """A web application.
+
+        With more to say of it.
+        """
+
+        spec: of
+        status: Status | None = None
+
+    opkit.reconcile(WebApp, controller="web")(lambda: None)
+    return WebApp
+
+
+def problems(registry):
+    with pytest.raises(RegistrationError) as caught:
+        registry.compile()
+    return [problem.message for problem in caught.value.problems]
+
+
+def version_of(registry):
+    (body,) = registry.compile().definitions
+    (version,) = body["spec"]["versions"]
+    return version
+
+
+def test_a_definition(registry):
+    """All that a server wants, and the schema of the class."""
+    declared()
+    (body,) = registry.compile().definitions
+    schema = body["spec"]["versions"][0].pop("schema")["openAPIV3Schema"]
+    assert body == {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "webapps.example.com"},
+        "spec": {
+            "group": "example.com",
+            "names": {"kind": "WebApp", "listKind": "WebAppList", "plural": "webapps", "singular": "webapp"},
+            "scope": "Namespaced",
+            "versions": [{"name": "v1", "served": True, "storage": True, "subresources": {"status": {}}}],
+        },
+    }
+    assert list(schema["properties"]) == ["apiVersion", "kind", "metadata", "spec", "status"]
+    assert (schema["description"], schema["required"]) == ("A web application.", ["spec"])
+
+
+def test_what_the_decorator_adds(registry):
+    """Names, columns with the age at their end, scaling, selectable fields, and what kubectl warns of."""
+    declared(
+        "example.com/v1",
+        "webapps",
+        kind="App",
+        short_names=["wa"],
+        categories=["all"],
+        namespaced=False,
+        columns=[opkit.column("Image", ".spec.image", description="What runs.", priority=1)],
+        scale=opkit.scale(".spec.replicas", ".status.ready", ".status.selector"),
+        deprecated="use v2",
+        selectable=[".spec.image"],
+    )
+    (body,) = registry.compile().definitions
+    assert body["spec"]["names"] == {
+        "kind": "App",
+        "listKind": "AppList",
+        "plural": "webapps",
+        "singular": "app",
+        "shortNames": ["wa"],
+        "categories": ["all"],
+    }
+    assert body["spec"]["scope"] == "Cluster"
+    (version,) = body["spec"]["versions"]
+    assert version["additionalPrinterColumns"] == [
+        {"description": "What runs.", "jsonPath": ".spec.image", "name": "Image", "priority": 1, "type": "string"},
+        {"jsonPath": ".metadata.creationTimestamp", "name": "Age", "type": "date"},
+    ]
+    assert version["subresources"]["scale"] == {
+        "labelSelectorPath": ".status.selector",
+        "specReplicasPath": ".spec.replicas",
+        "statusReplicasPath": ".status.ready",
+    }
+    assert (version["deprecated"], version["deprecationWarning"]) == (True, "use v2")
+    assert version["selectableFields"] == [{"jsonPath": ".spec.image"}]
+
+
+def test_paths_into_lists_and_free_fields(registry):
+    """What a path picks there nobody can tell before."""
+    paths = ['.status.conditions[?(@.type=="Ready")].status', ".metadata.labels.app", ".spec.free.any.thing"]
+
+    class Free(BaseModel):
+        free: dict = {}
+
+    class Conditions(BaseModel):
+        conditions: Annotated[list[opkit.Condition], opkit.schema.conditions()] = []
+
+    @opkit.resource(*V1, columns=[opkit.column("X", path) for path in paths])
+    class WebApp(opkit.Object):
+        spec: Free
+        status: Conditions | None = None
+
+    opkit.reconcile(WebApp)(lambda: None)
+    assert registry.compile().notes == ()
+
+
+def test_paths_that_lead_nowhere(registry):
+    """The API server takes them, and shows nothing."""
+    declared(columns=[opkit.column("X", ".spec.nothing")], scale=opkit.scale(".spec.size", ".status.ready"))
+    assert registry.compile().notes == tuple(
+        f"WebApp: {path} shows nothing, since there is no such field" for path in (".spec.nothing", ".spec.size")
+    )
+
+
+class Named(opkit.Object):
+    """A class that others inherit from, and that is no resource itself."""
+
+    kinds: ClassVar[list[str]] = []
+    status: Status | None = None
+
+
+S = TypeVar("S")
+
+
+class Generic_(Named, Generic[S]):
+    spec: S
+
+
+def test_what_a_class_inherits(registry):
+    """Fields of the classes above it are its own, with the types that it gives to generic ones."""
+
+    @opkit.resource(*V1)
+    class WebApp(Generic_[Spec]): ...
+
+    opkit.reconcile(WebApp)(lambda: None)
+    properties = version_of(registry)["schema"]["openAPIV3Schema"]["properties"]
+    assert list(properties) == ["apiVersion", "kind", "metadata", "status", "spec"]
+    assert list(properties["spec"]["properties"]) == ["image", "replicas"]
+
+
+def test_a_status_that_has_required_fields(registry):
+    """No object has one when it is made, so none is asked for it."""
+
+    class Phase(BaseModel):
+        phase: str
+
+    @opkit.resource(*V1)
+    class WebApp(opkit.Object):
+        status: Phase
+
+    opkit.reconcile(WebApp)(lambda: None)
+    assert "required" not in version_of(registry)["schema"]["openAPIV3Schema"]
+
+
+def test_an_age_of_the_authors_own(registry):
+    declared(columns=[opkit.column("Born", ".metadata.creationTimestamp", type="date")])
+    assert [column["name"] for column in version_of(registry)["additionalPrinterColumns"]] == ["Born"]
+
+
+def test_a_spec_without_required_fields(registry):
+    """It may be left out."""
+    declared(of=Status)
+    assert "required" not in version_of(registry)["schema"]["openAPIV3Schema"]
+
+
+@dataclasses.dataclass
+class PlainSpec:
+    image: str
+
+
+class WordsSpec(typing_extensions.TypedDict):
+    image: str
+
+
+@pytest.mark.parametrize("spec", [PlainSpec, WordsSpec])
+def test_other_ways_to_say_fields(registry, spec):
+    """A dataclass and a TypedDict do as well as a model."""
+    declared(of=spec)
+    schema = version_of(registry)["schema"]["openAPIV3Schema"]["properties"]["spec"]
+    assert schema["properties"] == {"image": {"type": "string"}} and schema["required"] == ["image"]
+
+
+def test_versions_are_one_definition(registry):
+    """With a class for each; a class may build upon the one of another version."""
+    old = declared("example.com", "v1alpha1", "webapps", storage=False)
+
+    @opkit.resource("example.com", "v1", "webapps", kind="WebApp")
+    class Newer(old):
+        spec: Status
+
+    (body,) = registry.compile().definitions
+    assert [(one["name"], one["storage"]) for one in body["spec"]["versions"]] == [("v1alpha1", False), ("v1", True)]
+    first, second = (one["schema"]["openAPIV3Schema"]["properties"]["spec"] for one in body["spec"]["versions"])
+    assert (list(first["properties"]), list(second["properties"])) == (["image", "replicas"], ["ready", "selector"])
+
+
+def test_a_class_counts_where_it_is_named(registry):
+    """Also in another registry than that of the handlers."""
+    cls = declared(registry=opkit.Registry())
+    opkit.reconcile("pods", owns=[cls])(lambda: None)
+    assert [body["metadata"]["name"] for body in registry.compile().definitions] == ["webapps.example.com"]
+
+
+def test_notes_for_the_author(registry):
+    """What the definition says otherwise than the class is in the plan, for people and for programs."""
+
+    class Port(BaseModel):
+        name: str
+
+    class Ports(BaseModel):
+        ports: list[Port]
+
+    declared(of=Ports)
+    plan = registry.compile()
+    note = 'Ports.ports: server-side apply replaces the whole list; with opkit.schema.list_map("name") it merges'
+    assert plan.notes == (note,) == tuple(plan.as_dict()["notes"])
+    assert f"definition webapps.example.com: v1\nnote: {note}\n" in str(plan)
+
+
+@pytest.mark.parametrize(
+    ("declare", "problem"),
+    [
+        (lambda: declared("webapps"), "WebApp needs the group, the version and the plural of its resource, as in"),
+        (lambda: declared(columns="Ready"), "columns must be a list of opkit.column(...), not 'Ready'"),
+        (lambda: declared(short_names="wa"), "short_names must be a list of texts, not 'wa'"),
+        (lambda: declared(scale=".spec"), "scale must be an opkit.scale(...), not '.spec'"),
+        (
+            lambda: [declared(), declared("example.com", "v1", "apps", kind="WebApp")],
+            "webapps of example.com are of the kind WebApp already: give another one by kind=",
+        ),
+        (lambda: declared(served="yes"), "served must be True or False, not 'yes'"),
+        (lambda: declared(of=int | bool), "WebApp.spec: a union of such types can't be in a definition"),
+        (lambda: declared(of="Nowhere"), "WebApp.spec: spec is annotated with Nowhere, which is not defined"),
+        (lambda: declared(shortnames=["wa"]), "@opkit.resource has no option 'shortnames'; did you mean"),
+        (lambda: [declared(), declared()], "webapps v1 is WebApp already"),
+        (lambda: [declared(), declared("example.com", "v2", "webapps")], "exactly one version of webapps"),
+        (
+            lambda: [declared(), declared("example.com", "v2", "webapps", storage=False, kind="App")],
+            "versions of webapps differ in kind: give kind= as at",
+        ),
+        (lambda: opkit.resource(*V1)(Spec), "@opkit.resource stands above classes of opkit.Object"),
+        (lambda: opkit.reconcile(opkit.Object)(lambda: None), "Object names no resource: put @opkit.resource"),
+        (lambda: opkit.resource(type("WebApp", (opkit.Object,), {})), "@opkit.resource needs parentheses"),
+    ],
+)
+def test_what_is_wrong_with_a_class(registry, declare, problem):
+    """All of it is told where the class stands, without a cluster."""
+    declare()
+    assert [text for text in problems(registry) if text.startswith(problem)]
+
+
+def test_a_field_that_every_object_has(registry):
+    @opkit.resource(*V1)
+    class WebApp(opkit.Object):
+        metadata: dict
+        labels: dict
+
+    opkit.reconcile(WebApp)(lambda: None)
+    assert problems(registry) == [
+        "WebApp.labels: every object has that; name the field otherwise",
+        "WebApp.metadata: every object has that; name the field otherwise",
+    ]
+
+
+def test_what_the_server_would_refuse(registry):
+    """The rest is found by the rules of the simulated server."""
+    declared(columns=[opkit.column("Image", "spec.image")])
+    with pytest.raises(RegistrationError) as caught:
+        checked_plan(registry)
+    (problem,) = caught.value.problems
+    assert problem.file == __file__
+    assert problem.message.startswith("the API server refuses the definition of webapps.example.com: spec.")
+    assert "additionalPrinterColumns[0].JSONPath: Invalid value" in problem.message
+
+
+def test_without_pydantic(registry, monkeypatch):
+    """One line says what to install."""
+    declared()
+    monkeypatch.setattr(crds, "has_models", lambda: False)
+    assert problems(registry) == [
+        "typed resources need pydantic: run `pip install pydantic`, or install opkit with the extra `models`"
+    ]
+
+
+def handler(annotation, name="spec", **others):
+    """A function with one annotated parameter."""
+
+    async def reconcile(**_): ...
+
+    import inspect
+
+    parameters = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, annotation=annotation)]
+    reconcile.__signature__ = inspect.Signature(parameters)
+    return reconcile
+
+
+@pytest.mark.parametrize(
+    ("name", "annotation", "problem"),
+    [
+        ("spec", Status, "'spec' annotated with Status, but spec is Spec in WebApp"),
+        (
+            "meta",
+            Spec,
+            "'meta' annotated with Spec; models are for 'spec' and 'status', an opkit.Object for the whole",
+        ),
+        ("webapp", Spec, "'webapp' annotated with Spec; models are for"),
+        ("spec", "Nowhere", "'spec' annotated with Nowhere, which is not defined when the handlers run"),
+    ],
+)
+def test_annotations_that_fit_nothing(registry, name, annotation, problem):
+    opkit.reconcile(declared(), controller="other")(handler(annotation, name))
+    assert [text for text in problems(registry) if f"reconcile() has the parameter {problem}" in text]
+
+
+def test_a_model_with_a_name_that_is_nowhere(registry):
+    """As of a type that is only imported for type checkers: told for a class, and for a handler without one."""
+
+    Lacking = create_model("Lacking", a=("Nowhere | None", None))
+    opkit.reconcile(declared(of=Lacking), controller="other")(handler(Lacking))
+    opkit.reconcile("pods")(handler(Lacking))
+    found = problems(registry)
+    told = "an annotation in it names something that is not defined when the handlers run"
+    assert found == [f"WebApp.spec: {told}", *[f"reconcile() is annotated with Lacking: {told}"] * 2]
+
+
+@pytest.mark.parametrize("decorate", [opkit.finalizer, opkit.delete])
+def test_cleanups_need_no_types_to_run(registry, decorate):
+    """Such a function is also called for objects that do not fit, and has to say that it knows."""
+    options = {"controller": "web"} if decorate is opkit.delete else {}
+    decorate(declared(), **options)(handler(Spec))
+    (problem,) = problems(registry)
+    assert "annotated with Spec: make it `Spec | None`, since it is also called for objects that don't fit" in problem
+
+
+def test_a_class_for_other_objects(registry):
+    opkit.reconcile("pods")(handler(declared(), "pod"))
+    assert "reconcile() is annotated with WebApp, which is a class for other objects" in problems(registry)
+
+
+def test_a_handler_for_what_can_not_misfit(registry):
+    opkit.reconcile(*V1, on_invalid=lambda errors: None)(handler(dict))
+    assert problems(registry) == [
+        "on_invalid is for objects that don't fit the types of reconcile(), which asks for none"
+    ]
+
+
+def test_plain_dicts_stay(registry):
+    """An annotation that says no more than a dict asks for one."""
+    for number, annotation in enumerate((dict, dict[str, int], "dict[str, Any]", "Mapping")):
+        opkit.reconcile(*V1, controller=f"c{number}")(handler(annotation))
+    assert all(one.reconcile.typed == () for one in registry.compile().resources[0].controllers)

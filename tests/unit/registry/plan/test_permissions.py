@@ -1,0 +1,65 @@
+"""What `@opkit.rbac` declares, and what it refuses: at its own line, with all other problems."""
+
+import inspect
+
+import pytest
+
+import opkit
+from opkit._registry.plan.parts import Permission
+
+
+def handler(webapp): ...
+
+
+@pytest.fixture
+def registry():
+    registry = opkit.Registry()
+    opkit.reconcile("example.com", "v1", "webapps", registry=registry)(handler)
+    return registry
+
+
+def test_a_permission_is_part_of_the_plan(registry):
+    """Called, or above a handler, which stays as it is; said twice, it is there once."""
+    opkit.rbac("secrets", verbs=["list", "get"], names=["b", "a"], namespace="vault", registry=registry)
+    assert opkit.rbac("pods/eviction", verbs=("create",), registry=registry)(handler) is handler
+    opkit.rbac("pods/eviction", verbs={"create"}, registry=registry)
+    plan = registry.compile()
+    assert plan.permissions == (
+        Permission("secrets", ("get", "list"), names=("a", "b"), namespace="vault"),
+        Permission("pods/eviction", ("create",)),
+    )
+    assert "rbac: get, list secrets a, b in vault\nrbac: create pods/eviction\n" in str(plan)
+    assert plan.as_dict()["permissions"][1]["resource"] == "pods/eviction"
+
+
+@pytest.mark.parametrize(
+    ("words", "options", "message"),
+    [
+        ((), {"verbs": ["get"]}, "rbac needs the plural of a resource"),
+        (("apps", "deployments"), {"verbs": ["get"]}, 'as in opkit.rbac("deployments", group="apps", verbs=["get"])'),
+        (("Secret",), {"verbs": ["get"]}, "not 'Secret'"),
+        (("deployments",), {"verbs": ["get"]}, 'deployments are not in the core group: add group="apps"'),
+        (("secrets",), {"verbs": ["get"], "group": "v1/x"}, 'group must be an API group, as in "apps"'),
+        (("secrets",), {}, "verbs must be a list of texts, not ()"),
+        (("secrets",), {"verbs": "get"}, "verbs must be a list of texts, not 'get'"),
+        (("secrets",), {"verbs": ["read"]}, "'read' is no verb of Kubernetes: use get, list or watch"),
+        (("secrets",), {"verbs": ["*"]}, "'*' is no verb: name each one"),
+        (("secrets",), {"verbs": ["create"], "names": ["a"]}, "create can't be limited to names"),
+        (("secrets",), {"verbs": ["get"], "namespace": "team-*"}, "namespace must be the name of one, not 'team-*'"),
+        (("secrets",), {"verbs": ["get"], "name": "a"}, "@opkit.rbac has no option 'name'; did you mean 'names'?"),
+    ],
+)
+def test_a_mistake_is_a_problem_at_its_line(registry, words, options, message):
+    line = inspect.currentframe().f_lineno + 1
+    opkit.rbac(*words, **options, registry=registry)
+    with pytest.raises(opkit.RegistrationError) as caught:
+        registry.compile()
+    (problem,) = [one for one in caught.value.problems if message in one.message]
+    assert (problem.file, problem.line) == (__file__, line)
+
+
+def test_parentheses_are_needed(registry):
+    with registry.as_default():
+        opkit.rbac(handler)
+    with pytest.raises(opkit.RegistrationError, match=r"needs parentheses: @opkit.rbac\('secrets', verbs=\['get'\]\)"):
+        registry.compile()

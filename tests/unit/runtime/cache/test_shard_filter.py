@@ -1,0 +1,93 @@
+"""Portions: what is kept, and what a server is asked for."""
+
+import random
+import uuid
+
+import pytest
+
+from opkit._apiserver.storage.records import Record
+from opkit._apiserver.storage.shards import Shards
+from opkit._core.sharding import slot_of
+from opkit._runtime.cache.shard_filter import Portion, shard_selector
+
+CHANCE = random.Random(7)
+UIDS = [str(uuid.UUID(int=CHANCE.getrandbits(128))) for _ in range(500)]
+
+# FNV-1a with 64 bits, as published with the algorithm.
+PUBLISHED = {"": 0xCBF29CE484222325, "a": 0xAF63DC4C8601EC8C, "foobar": 0x85944171F73967E8}
+
+
+def record(uid):
+    return Record("", "x", uid, 1, None, b"")
+
+
+def test_ranges_are_of_the_published_hash():
+    """Servers divide by it."""
+    assert {text: slot_of(text, 1 << 64) for text in PUBLISHED} == PUBLISHED
+
+
+@pytest.mark.parametrize(
+    ("slots", "count", "ranges"),
+    [
+        ([0], 16, [("0x0000000000000000", "0x1000000000000000")]),
+        ([15], 16, [("0xf000000000000000", "0x10000000000000000")]),
+        ([4, 2, 3], 16, [("0x2000000000000000", "0x5000000000000000")]),
+        (
+            [0, 2, 127],
+            128,
+            [
+                ("0x0000000000000000", "0x0200000000000000"),
+                ("0x0400000000000000", "0x0600000000000000"),
+                ("0xfe00000000000000", "0x10000000000000000"),
+            ],
+        ),
+    ],
+)
+def test_neighbours_are_one_range(slots, count, ranges):
+    """The first value is in it, the last one is not."""
+    wanted = " || ".join(f"shardRange(object.metadata.uid, '{start}', '{end}')" for start, end in ranges)
+    assert shard_selector(slots, count) == wanted
+
+
+@pytest.mark.parametrize("count", [16, 128, 1024])
+def test_a_server_selects_what_is_kept(count):
+    """No object more, and none less."""
+    slots = set(CHANCE.sample(range(count), 10))
+    shards = Shards.parse(shard_selector(slots, count))
+    assert [uid for uid in UIDS if shards.selects(record(uid))] == [uid for uid in UIDS if slot_of(uid, count) in slots]
+
+
+def test_what_proxies_would_refuse_is_not_asked():
+    """Then everything comes, and is looked through here. Nor is there a selector for nothing."""
+    assert shard_selector(range(0, 1024, 4), 1024) is None
+    assert len(shard_selector(range(0, 60, 2), 128)) < 4096
+    assert shard_selector([], 128) is None
+
+
+def portion(**options):
+    found = Portion(16, lambda raw: 3 if raw["metadata"]["name"] == "three" else 4, by_uid=options.pop("by_uid", True))
+    for name, value in options.items():
+        setattr(found, name, value)
+    return found
+
+
+def test_only_a_part_of_primary_objects_can_be_asked_for():
+    """Servers don't look at owners, and know no other key than the UID."""
+    wanted = frozenset({3})
+    assert portion(wanted=wanted, has_primaries=True).selector is not None
+    assert portion(wanted=wanted, has_primaries=True, has_owners=True).selector is None
+    assert portion(wanted=wanted, has_primaries=True, by_uid=False).selector is None
+    assert portion(wanted=wanted, is_whole=True).selector is None
+    assert portion(wanted=frozenset(range(16)), has_primaries=True).selector is None
+
+
+def test_other_keys_than_uids():
+    """What the author's function says of an object."""
+    found = portion(wanted=frozenset({3}), has_primaries=True, by_uid=False)
+    assert found.keeps({"metadata": {"name": "three"}}) and not found.keeps({"metadata": {"name": "four"}})
+
+
+@pytest.mark.parametrize("raw", [None, "text", {"metadata": 7}, {"metadata": {"ownerReferences": [7]}}], ids=repr)
+def test_what_is_no_object_is_left_to_the_store(raw):
+    """It says what is wrong."""
+    assert portion(has_primaries=True, has_owners=True).keeps(raw)

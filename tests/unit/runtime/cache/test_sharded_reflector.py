@@ -1,0 +1,117 @@
+"""The partial stream: listed anew when there is more to keep, on a cluster that follows a script."""
+
+import random
+
+import pytest
+
+from opkit._core.api.protocol import Mark
+from opkit._core.timing.clock import LoopClock
+from opkit._runtime.cache.shard_filter import Portion
+from opkit._runtime.cache.sharded_reflector import PartialStream
+from opkit._runtime.cache.store import Store
+from opkit.errors import ApiError
+from opkit.settings import WatchSettings
+from tests.unit.runtime.cache.test_reflector import FOR_EVER, SCOPE, Lasts, ScriptedCluster, listing
+
+
+class Cluster(ScriptedCluster):
+    """It remembers what was asked for."""
+
+    def watch(self, scope, **options):
+        self.scopes = [*getattr(self, "scopes", ()), scope]
+        return super().watch(scope, **options)
+
+
+@pytest.fixture
+def start(loop):
+    """Start a stream of slots that are named by their objects: `web-3` is in slot 3."""
+
+    def run(*parts, wanted=()):
+        cluster, store = Cluster(loop, *parts), Store()
+        portion = Portion(16, lambda raw: int(raw["metadata"]["name"].partition("-")[2]), by_uid=False)
+        portion.has_primaries, portion.wanted = True, frozenset(wanted)
+        stream = PartialStream(
+            SCOPE,
+            portion=portion,
+            store=store,
+            let_go=store.let_go,
+            cluster=cluster,
+            clock=LoopClock(loop),
+            random=random.Random(1),
+            settings=WatchSettings(),
+            sink=lambda batch: store.apply(None, batch),
+        )
+        cluster.task = loop.create_task(stream.run())
+        loop.run_until(1)
+        return cluster, stream, store
+
+    return run
+
+
+def want(loop, stream, *slots):
+    def adjust():
+        stream.portion.wanted = frozenset(slots)
+        stream.adjust()
+
+    loop.call_soon(adjust)
+
+
+ALL = listing("9", "web-1", "web-2", "web-3")
+
+
+def test_who_wants_nothing_asks_for_one_object_at_most(start):
+    """By that it is known whether the others could be listed."""
+    cluster, stream, store = start([*listing("9"), FOR_EVER])
+    assert [scope.field_selector for scope in cluster.scopes] == ["metadata.name=nobody"]
+    assert stream.statistics().listed and not stream.known and not len(store)
+
+
+def test_more_is_listed_at_once_and_less_is_not(start, loop):
+    """The first time from the server's cache: then there is nothing yet that an older list could take back."""
+    cluster, stream, store = start([*listing("9"), FOR_EVER], [*ALL, FOR_EVER])
+    want(loop, stream, 1, 2)
+    loop.run_until(2)
+    assert set(store) == {"web-1", "web-2"} and stream.known == {1, 2}
+    want(loop, stream, 1)
+    loop.run_until(3)
+    assert len(cluster.connections) == 2 and stream.known == {1}
+    want(loop, stream, 1, 2)
+    loop.run_until(4)
+    assert cluster.connections == [(0, None), (1, None), (3, None)] and stream.known == {1, 2}
+    assert cluster.cached == [True, True, False]
+
+
+def test_a_list_under_way_is_not_cut_off(start, loop):
+    """Another one follows it: so each comes to its end, however often the portion changes."""
+    cluster, stream, store = start([Mark.BEGIN_LIST, Lasts(10), *ALL[1:], FOR_EVER], [*ALL, FOR_EVER], wanted=[1])
+    for slot in (2, 3):
+        want(loop, stream, 1, slot)
+        loop.run_until(slot)
+    assert not stream.known
+    loop.run_until(11)
+    assert cluster.connections == [(0, None), (10, None)]
+    assert stream.known == {1, 3} and {"web-1", "web-3"} <= set(store)
+
+
+def test_what_comes_back_during_a_list_is_listed_again(start, loop):
+    """It may have been refused in the meantime."""
+    cluster, stream, _ = start([Mark.BEGIN_LIST, Lasts(10), *ALL[1:], FOR_EVER], [*ALL, FOR_EVER], wanted=[1, 2])
+    want(loop, stream, 1)
+    want(loop, stream, 1, 2)
+    loop.run_until(11)
+    assert cluster.connections == [(0, None), (10, None)] and stream.known == {1, 2}
+
+
+def test_what_cant_be_listed_holds_nobody_up(start, loop):
+    """But one failure may be chance."""
+    cluster, stream, _ = start([ApiError.of(403)], [Lasts(10), ApiError.of(403)], wanted=[1])
+    assert len(cluster.connections) == 2 and not stream.known
+    loop.run_until(20)
+    assert stream.known == {1}
+
+
+def test_a_connection_that_breaks_goes_on_from_its_version(start, loop):
+    """As always: nothing has to be listed for that."""
+    cluster, _, _ = start([*ALL, Lasts(60)], [FOR_EVER], wanted=[1])
+    loop.run_until(100)
+    assert cluster.connections == [(0, None), (60, "9")]

@@ -1,0 +1,184 @@
+"""Finalizers: what is sent for them, and what becomes of it."""
+
+import asyncio
+
+import pytest
+
+from opkit._core.api.resource import Resource, ServedAs
+from opkit._registry.plan.parts import Finalizer
+from opkit._runtime.controller import finalizers as room
+from opkit._runtime.controller.finalizers import Cleanups, Finalizers
+from opkit._runtime.writer.writer import Gone
+from opkit.errors import ApiError, NotFound
+
+WEBAPPS = Resource("example.com", "v1", "webapps")
+GONE = NotFound('webapps "shop" not found', details={"name": "shop"})
+NO_PATH = NotFound("404 page not found")
+FIRST, SECOND = "example.com/first", "example.com/second"
+
+
+def webapp(*finalizers, version="1", deleting=False, uid="u1"):
+    meta = {"name": "shop", "namespace": "ns", "resourceVersion": version, "finalizers": list(finalizers)}
+    if uid:
+        meta["uid"] = uid
+    if deleting:
+        meta["deletionTimestamp"] = "2030-01-01T00:00:00Z"
+    return {"metadata": meta}
+
+
+class Writer:
+    """A server that answers in turn, to patches and to looks at the object."""
+
+    def __init__(self, *answers, fresh=()):
+        self.answers, self.looks = list(answers), list(fresh)
+        self.sent, self.asked, self.now = [], [], WEBAPPS
+
+    async def patch(self, resource, name, namespace, patch, *, type, manager):
+        assert (name, namespace, type, manager) == ("shop", "ns", "json", "me")
+        self.asked.append(resource)
+        self.sent.append(patch)
+        return self._give(self.answers)
+
+    async def served_now(self, resource):
+        return self.now
+
+    async def fresh(self, resource, raw):
+        return self._give(self.looks)
+
+    def _give(self, answers):
+        answer = answers.pop(0)
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
+
+
+def ours(writes, cleanups=None):
+    declared = [Finalizer(name, None, None) for name in (FIRST, SECOND)]
+    return Finalizers(ServedAs(WEBAPPS), declared, writes, cleanups)
+
+
+def test_what_stands_there_already_is_not_missing():
+    """Nor is what the author's condition does not want there."""
+    finalizers = ours(Writer())
+    assert finalizers.missing(webapp(FIRST), lambda finalizer, raw: True) == [SECOND]
+    assert finalizers.missing(webapp(), lambda finalizer, raw: finalizer.name == FIRST) == [FIRST]
+
+
+@pytest.mark.parametrize("fresh", [webapp("other.io/a", version="2"), webapp(version="2", deleting=True)])
+def test_nothing_is_sent_where_a_newer_version_needs_nothing(fresh):
+    """Somebody else's write has settled the matter: that body is the one to go on with."""
+    writes = Writer(ApiError(status=409), fresh=[fresh])
+    names_for = {"1": [FIRST], "2": [FIRST] if "deletionTimestamp" in fresh["metadata"] else []}
+    attaching = ours(writes).attach(webapp(), lambda raw: names_for[raw["metadata"]["resourceVersion"]], "me")
+    assert asyncio.run(attaching) is fresh
+    assert len(writes.sent) == 1
+
+
+@pytest.mark.parametrize("uid", ["u1", None])
+def test_a_removal_holds_for_the_very_object_as_far_as_the_server_tells_them_apart(uid):
+    """Some kinds have no UIDs."""
+    writes = Writer(webapp("other.io/a", uid=uid))
+    asyncio.run(ours(writes).detach(webapp("other.io/a", FIRST, uid=uid), FIRST, "me"))
+    place = "/metadata/finalizers/1"
+    removal = [{"op": "test", "path": place, "value": FIRST}, {"op": "remove", "path": place}]
+    assert writes.sent == [[{"op": "test", "path": "/metadata/uid", "value": uid}] * bool(uid) + removal]
+
+
+@pytest.mark.parametrize(
+    ("answer", "is_left"),
+    [
+        (webapp("other.io/a", deleting=True), True),
+        (webapp(deleting=True), False),
+        (webapp(), True),
+        (GONE, False),
+    ],
+)
+def test_an_object_whose_last_finalizer_is_off_is_gone_if_it_was_marked(answer, is_left):
+    """A living one stays, with none."""
+    left = asyncio.run(ours(Writer(answer)).detach(webapp(FIRST, deleting=True), FIRST, "me"))
+    assert left == (answer if is_left else None)
+
+
+def test_all_of_ours_are_stripped_one_after_the_other():
+    """Each from what the one before has left; foreign ones stay."""
+    writes = Writer(webapp(SECOND, "other.io/a"), webapp("other.io/a"))
+    asyncio.run(ours(writes).strip(webapp(FIRST, SECOND, "other.io/a"), "me"))
+    assert [patch[-1] for patch in writes.sent] == [{"op": "remove", "path": "/metadata/finalizers/0"}] * 2
+
+
+def test_stripping_ends_with_the_object():
+    """What is gone has no finalizers."""
+    writes = Writer(GONE)
+    asyncio.run(ours(writes).strip(webapp(FIRST, SECOND), "me"))
+    assert len(writes.sent) == 1
+
+
+def test_an_object_that_is_gone_is_told_as_such_when_one_is_attached():
+    """A missing path is a failure instead."""
+    with pytest.raises(Gone):
+        asyncio.run(ours(Writer(GONE)).attach(webapp(), lambda raw: [FIRST], "me"))
+    with pytest.raises(NotFound) as raised:
+        asyncio.run(ours(Writer(NO_PATH)).attach(webapp(), lambda raw: [FIRST], "me"))
+    assert raised.value is NO_PATH
+
+
+def test_a_version_that_was_withdrawn_is_left_for_the_one_that_is_served():
+    """They show the same object, and it must not be kept by a finalizer that is done."""
+    writes = Writer(NO_PATH, webapp())
+    writes.now = Resource("example.com", "v2", "webapps")
+    asyncio.run(ours(writes).strip(webapp(FIRST), "me"))
+    assert writes.asked == [WEBAPPS, writes.now]
+
+
+@pytest.mark.parametrize(("status", "requests"), [(409, 10), (422, 10), (403, 1), (500, 1)])
+def test_a_conflict_is_tried_ten_times_and_anything_else_once(status, requests):
+    """Then it is the caller's to wait."""
+    writes = Writer(*[ApiError(status=status)] * 20, fresh=[webapp(version=str(n)) for n in range(20)])
+    with pytest.raises(ApiError) as raised:
+        asyncio.run(ours(writes).attach(webapp(), lambda raw: [FIRST], "me"))
+    assert raised.value.status == status and len(writes.sent) == requests
+
+
+def test_a_stop_waits_only_for_removals_that_are_under_way():
+    """One that has come to its end is forgotten."""
+
+    async def main():
+        finalizers = ours(Writer(webapp()))
+        assert not finalizers.removals()
+        detaching = asyncio.create_task(finalizers.detach(webapp(FIRST), FIRST, "me"))
+        await asyncio.sleep(0)
+        assert len(finalizers.removals()) == 1
+        await detaching
+        await asyncio.sleep(0)
+        return finalizers.removals()
+
+    assert asyncio.run(main()) == ()
+
+
+def test_a_finalizer_taken_off_a_living_object_is_no_cleanup_of_its_deletion():
+    """It may be put on again, and is to be run then."""
+    cleanups = Cleanups()
+    asyncio.run(ours(Writer(webapp()), cleanups).detach(webapp(FIRST), FIRST, "me"))
+    assert not cleanups.is_done(webapp(FIRST, deleting=True), FIRST)
+
+
+def test_what_is_gone_is_forgotten_and_nothing_else():
+    """Neither what has succeeded nor what was removed of others."""
+    cleanups = Cleanups()
+    going = {uid: webapp(FIRST, SECOND, deleting=True, uid=uid) for uid in ("u1", "u2")}
+    for raw in going.values():
+        cleanups.succeeded.add((raw["metadata"]["uid"], FIRST))
+        cleanups.remove(raw, SECOND)
+    cleanups.forget("u1")
+    assert not cleanups.is_done(going["u1"], FIRST) and not cleanups.is_done(going["u1"], SECOND)
+    assert cleanups.is_done(going["u2"], FIRST) and cleanups.is_done(going["u2"], SECOND)
+
+
+def test_the_oldest_removals_are_forgotten_when_there_are_too_many(monkeypatch):
+    """Objects that end where nobody sees it would stay for ever."""
+    monkeypatch.setattr(room, "_REMEMBERED", 2)
+    cleanups = Cleanups()
+    going = [webapp(FIRST, deleting=True, uid=f"u{n}") for n in range(3)]
+    for raw in going:
+        cleanups.remove(raw, FIRST)
+    assert [cleanups.is_done(raw, FIRST) for raw in going] == [False, True, True]

@@ -1,0 +1,216 @@
+"""What follows from a run, case by case: when the object is due again, and what is logged."""
+
+import asyncio
+import logging
+import types
+
+import kopf
+import pytest
+
+import opkit
+from opkit._core.api.resource import Resource, ServedAs
+from opkit._core.reconcile.report import Outcome, Report
+from opkit._core.reconcile.retry import Retry
+from opkit._core.reconcile.triggers import Trigger
+from opkit._runtime.controller.results import Results
+from opkit._runtime.controller.retry_policy import Policy
+from opkit._workqueue.requests import Request
+from opkit.errors import ApiError, describe
+
+NOW = 100.0
+RETRY, RESYNC, REQUEUE = ({trigger} for trigger in (Trigger.RETRY, Trigger.RESYNC, Trigger.REQUEUE))
+
+
+@pytest.fixture
+def results():
+    """Results in the middle of every spread: three retries after 10, 20 and 30 s, a resync after 1000 s."""
+    return with_resync(1000.0)
+
+
+def with_resync(resync):
+    return Results(
+        controller="controller",
+        resource=ServedAs(Resource("example.com", "v1", "webapps")),
+        policy=Policy(Retry(initial=10, factor=2, maximum=30, attempts=4), resync=resync),
+        writer=None,
+        manager="me",
+        now=lambda: NOW,
+        random=types.SimpleNamespace(random=lambda: 0.5),
+    )
+
+
+class TemporaryError(Exception):
+    """An author's own, which has nothing to do with opkit's."""
+
+    delay = 7
+
+
+class Unprintable(Exception):
+    def __str__(self):
+        raise OSError
+
+
+def request(**fields):
+    return Request("u", NOW - 1, frozenset({Trigger.MODIFIED}), **fields)
+
+
+def failed(error=None, **fields):
+    return Report(Outcome.FAILURE, why="down", error=error, handler="reconcile", **fields)
+
+
+def succeeded(**fields):
+    return Report(Outcome.SUCCESS, handler="reconcile", **fields)
+
+
+def settle(results, report, **fields):
+    """What waits next: the seconds until then, why, and the attempt it will be."""
+    again = asyncio.run(results.settle(request(**fields), report))
+    return None if again is None else (pytest.approx(again.due - NOW), set(again.triggers), again.attempt)
+
+
+@pytest.mark.parametrize(
+    ("report", "fields", "expected"),
+    [
+        (succeeded(), {}, (1000, RESYNC, 1)),
+        (succeeded(), {"attempt": 3, "conflicts": 2}, (1000, RESYNC, 1)),
+        (succeeded(result=opkit.success()), {}, (1000, RESYNC, 1)),
+        (succeeded(result=opkit.success(requeue_after=7)), {"attempt": 3}, (7, REQUEUE, 1)),
+        (succeeded(result=opkit.success(requeue_after=0)), {}, (0, REQUEUE, 1)),
+        (succeeded(finalizing=True), {}, None),
+        (succeeded(finalizing=True, result=opkit.success(requeue_after=7)), {}, (7, REQUEUE, 1)),
+        (Report(Outcome.SKIPPED), {}, None),
+        (Report(Outcome.CANCELLED), {}, None),
+        (Report(Outcome.SKIPPED, refused_by="paused"), {}, (1000, RESYNC, 1)),
+        (failed(), {}, (10, RETRY, 2)),
+        (failed(), {"attempt": 2}, (20, RETRY, 3)),
+        (failed(), {"attempt": 3}, (30, RETRY, 4)),
+        (failed(), {"attempt": 4}, (1000, RESYNC, 5)),
+        (failed(finalizing=True), {"attempt": 4}, (30, RETRY, 5)),
+        (failed(OSError()), {"attempt": 4}, (1000, RESYNC, 5)),
+        (failed(opkit.PermanentError()), {}, (1000, RESYNC, 2)),
+        (failed(kopf.PermanentError()), {}, (1000, RESYNC, 2)),
+        (failed(opkit.PermanentError(), finalizing=True), {}, (10, RETRY, 2)),
+        (failed(opkit.TemporaryError("", delay=7)), {"attempt": 2}, (7, RETRY, 3)),
+        (failed(kopf.TemporaryError("", delay=7)), {"attempt": 2}, (7, RETRY, 3)),
+        (failed(opkit.TemporaryError("", delay=7)), {"attempt": 4}, (1000, RESYNC, 5)),
+        (failed(opkit.TemporaryError("", delay=0)), {}, (0, RETRY, 2)),
+        (failed(opkit.TemporaryError("", delay=-1)), {}, (10, RETRY, 2)),
+        (failed(TemporaryError()), {}, (10, RETRY, 2)),
+        (failed(result=opkit.failure("", requeue_after=7)), {"attempt": 2}, (7, RETRY, 3)),
+        (failed(result=opkit.failure("")), {}, (10, RETRY, 2)),
+        (failed(ApiError(status=500)), {}, (10, RETRY, 2)),
+        (failed(ApiError(status=500), by_runtime=True), {"attempt": 2}, (20, RETRY, 3)),
+        (failed(ApiError(status=503, retry_after=2)), {"attempt": 2}, (2.1, RETRY, 3)),
+        (failed(ApiError(status=503, retry_after=2), result=opkit.failure("")), {"attempt": 2}, (2.1, RETRY, 3)),
+        (failed(ApiError(status=429, retry_after=2)), {"attempt": 2}, (2.1, RETRY, 3)),
+        (failed(ApiError(status=429, retry_after=2), by_runtime=True), {"attempt": 2}, (2.1, RETRY, 2)),
+        (failed(ApiError(status=429), by_runtime=True), {"attempt": 2}, (20, RETRY, 2)),
+        (failed(ApiError(status=409)), {"attempt": 2}, (0.5, RETRY, 2)),
+        (failed(ApiError(status=409)), {"attempt": 2, "conflicts": 1}, (0.5, RETRY, 2)),
+        (failed(ApiError(status=409)), {"attempt": 2, "conflicts": 2}, (20, RETRY, 3)),
+        (failed(), {"retry_due": NOW + 3, "attempt": 2}, (3, RETRY, 2)),
+        (failed(), {"retry_due": NOW, "attempt": 2}, (20, RETRY, 3)),
+        (failed(opkit.TemporaryError("", delay=7)), {"retry_due": NOW + 3, "attempt": 2}, (7, RETRY, 3)),
+    ],
+)
+def test_each_verdict_has_one_consequence(results, report, fields, expected):
+    """Whatever came before, as far as the request remembers it."""
+    assert settle(results, report, **fields) == expected
+
+
+def test_an_event_may_bring_a_failed_object_forward_once(results):
+    """Neither the retry it overtook nor a delay that is asked for in its run gives that right again."""
+
+    def overtaken(report, **fields):
+        return asyncio.run(results.settle(request(**fields), report)).overtaken
+
+    temporary = failed(opkit.TemporaryError("", delay=7))
+    assert not overtaken(failed())
+    assert overtaken(failed(), retry_due=NOW + 3)
+    assert overtaken(temporary, retry_due=NOW + 3)
+    assert not overtaken(temporary, retry_due=NOW)
+    assert not overtaken(temporary)
+
+
+def test_a_conflict_changes_nothing_of_the_backoff_that_it_met(results):
+    """It is tried again for free, and counted."""
+    conflict = failed(ApiError(status=409))
+    again = asyncio.run(results.settle(request(retry_due=NOW + 50, overtaken=True, conflicts=1), conflict))
+    assert (again.retry_due, again.overtaken, again.conflicts) == (NOW + 50, True, 2)
+    assert asyncio.run(results.settle(request(conflicts=2), conflict)).conflicts == 0
+
+
+def test_what_fails_is_known_until_it_succeeds_or_goes(results):
+    """A run that did not take place changes nothing."""
+    settle(results, failed())
+    for outcome in (Outcome.SKIPPED, Outcome.CANCELLED):
+        settle(results, Report(outcome))
+    assert results.failing == {"u": "down"}
+    settle(results, succeeded())
+    assert results.failing == {} and results.last_run == {"u": NOW}
+    settle(results, failed())
+    results.forget("u")
+    assert results.failing == {} and results.last_run == {}
+
+
+def test_a_run_that_was_skipped_has_not_been(results):
+    """Changes that follow are nobody's doing. A cancelled one may have done something."""
+    settle(results, Report(Outcome.SKIPPED))
+    assert results.last_run == {}
+    settle(results, Report(Outcome.CANCELLED))
+    assert results.last_run == {"u": NOW}
+
+
+@pytest.mark.parametrize(
+    ("report", "level", "traceback"),
+    [
+        (succeeded(), logging.INFO, False),
+        (failed(), logging.WARNING, False),
+        (failed(OSError("down")), logging.ERROR, True),
+        (failed(OSError("down"), by_runtime=True), logging.WARNING, False),
+        (failed(opkit.TemporaryError("down")), logging.WARNING, False),
+        (failed(TemporaryError("down")), logging.ERROR, True),
+        (failed(kopf.PermanentError("down")), logging.WARNING, False),
+        (failed(ApiError("down", status=500)), logging.WARNING, False),
+        (Report(Outcome.SKIPPED), None, False),
+        (Report(Outcome.CANCELLED), None, False),
+    ],
+)
+def test_only_what_nobody_expected_has_a_traceback(results, caplog, report, level, traceback):
+    """An author's error that has a name for it, and answers of servers, are told in a line."""
+    caplog.set_level(logging.DEBUG)
+    settle(results, report)
+    lines = [line for line in caplog.records if line.name == "opkit.objects" and "Gave up" not in line.message]
+    assert [line.levelno for line in lines] == ([] if level is None else [level])
+    assert [bool(line.exc_info) for line in lines] == ([] if level is None else [traceback])
+
+
+def test_without_resync_nothing_waits_after_the_last_attempt():
+    """Nor after a success, or what a condition has refused."""
+    results = with_resync(None)
+    for report in (failed(opkit.PermanentError()), succeeded(), Report(Outcome.SKIPPED, refused_by="paused")):
+        assert settle(results, report) is None
+
+
+def test_giving_up_is_told_and_so_is_a_nonsense_delay(results, caplog):
+    """As errors: somebody has to do something."""
+    settle(results, failed(), attempt=3)
+    assert not [line for line in caplog.records if line.levelno >= logging.ERROR]
+    settle(results, failed(), attempt=4)
+    settle(results, failed(opkit.TemporaryError("", delay="soon")))
+    given_up, nonsense = [line.getMessage() for line in caplog.records if line.levelno >= logging.ERROR]
+    assert "Gave up after attempt 4" in given_up and "using the retry policy's delay" in nonsense
+
+
+@pytest.mark.parametrize(
+    ("error", "text"),
+    [
+        (OSError("a\nb"), "OSError: a"),
+        (OSError(), "OSError"),
+        (OSError("\n"), "OSError"),
+        (Unprintable(), "Unprintable (its text raised OSError)"),
+    ],
+)
+def test_an_error_is_told_in_one_line(error, text):
+    """Its kind, and the first line of its text, if it has any."""
+    assert describe(error) == text

@@ -1,0 +1,187 @@
+"""Events as values: what they may say, which are counted together, and which wait for which."""
+
+import datetime
+
+import pytest
+
+from opkit._core.api.names import domain_problems
+from opkit._runtime.recorder import event_backlog
+from opkit._runtime.recorder.event import as_word, event
+from opkit._runtime.recorder.event_backlog import Backlog
+from opkit._runtime.recorder.event_series import SeriesBook
+
+NOON = datetime.datetime(2030, 1, 1, 12, tzinfo=datetime.UTC)
+
+
+def web(uid="u1", **meta):
+    return {"apiVersion": "example.com/v1", "kind": "Web", "metadata": {"name": "a", "uid": uid, **meta}}
+
+
+def told(reason="A", message="text", type="Normal", action="Act", uid="u1", **options):
+    return event(web(uid), reason, message, type, action=action, **options)
+
+
+# Limits.
+
+
+@pytest.mark.parametrize(
+    "wrong, text",
+    [
+        ({"type": "Error"}, "Normal or Warning"),
+        ({"reason": ""}, "needs a reason"),
+        ({"action": ""}, "needs an action"),
+        ({"related": {"kind": "Web"}}, "a kind and a name"),
+        ({"related": "web"}, "a kind and a name"),
+    ],
+    ids=lambda value: str(value)[:30],
+)
+def test_what_no_server_would_take_is_refused(wrong, text):
+    """In one line, at the line that tells it."""
+    with pytest.raises(ValueError, match=text) as raised:
+        told(**wrong)
+    assert "\n" not in str(raised.value)
+
+
+@pytest.mark.parametrize(("given", "sent"), [("Scaled up", "Scaled up"), ("ä" * 65, "ä" * 64), (404, "404")])
+def test_reason_and_action_may_have_spaces_and_are_truncated(given, sent):
+    made = told(reason=given, action=given)
+    assert made.reason == made.action == sent
+
+
+def test_a_long_message_is_cut_between_characters():
+    """The limit is one of bytes."""
+    assert told(message="x" + "€" * 1000).message == "x" + "€" * 341
+    assert told(message="\ud800").message == "?"
+    assert told(message=ValueError("as it is")).message == "as it is"
+
+
+@pytest.mark.parametrize("name, word", [("reconcile", "reconcile"), ("my web app", "my-web-app"), (" ", "Reconcile")])
+def test_any_name_makes_an_action(name, word):
+    """A controller may have spaces in its name."""
+    assert as_word(name) == word and told(action=as_word("x" * 200)).action == "x" * 128
+
+
+# Series.
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        {"uid": "u2"},
+        {"type": "Warning"},
+        {"reason": "B"},
+        {"action": "Rest"},
+        {"message": "other"},
+        {"related": web("u3")},
+    ],
+    ids=lambda other: next(iter(other)),
+)
+def test_events_are_equal_if_all_that_they_say_is(other):
+    """Who they are about, and what they name besides."""
+    book = SeriesBook()
+    first = book.enter(told(), 0, NOON)
+    assert book.enter(told(), 1, NOON) is first and first.count == 2
+    second = book.enter(told(**other), 2, NOON)
+    assert second is not first and second.name != first.name
+
+
+def test_operators_that_say_the_same_have_events_of_their_own():
+    """Or one would count in the other's name. After a restart an operator goes on with its own."""
+    names = [SeriesBook(source).enter(told(), 0, NOON).name for source in ("one", "other", "one")]
+    assert names[0] == names[2] != names[1]
+
+
+def test_what_is_empty_is_not_there():
+    """An object with an empty namespace is in none, and servers refuse references that say otherwise."""
+    body = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a", "namespace": "", "uid": ""}}
+    told = event(body, "A", "text", action="Act")
+    assert told.about == {"apiVersion": "v1", "kind": "Node", "name": "a"} and told.namespace == "default"
+
+
+@pytest.mark.parametrize(
+    "name", ["shop", "a.b", "system:node", "Admins", f"{'a' * 199}-b", f"{'a' * 198}.-b", "a" * 253, ":", "a..b"]
+)
+def test_whatever_an_object_is_called_its_event_has_a_name_that_servers_take(name):
+    """Roles may have names that Events may not, and long ones are cut."""
+    event_name = SeriesBook().enter(event(web(name=name), "A", "b", action="C"), 0, NOON).name
+    assert domain_problems(event_name) == []
+    assert event_name.startswith(name[:1].lower().strip(":"))
+
+
+def test_of_many_messages_the_rest_are_combined():
+    """After ten different ones within ten minutes."""
+    book = SeriesBook()
+    series = [book.enter(told(message=str(number)), number, NOON) for number in range(13)]
+    assert [one.is_combined for one in series] == [False] * 10 + [True] * 3
+    assert series[10] is series[12] and series[12].event.message == "(combined from similar events): 12"
+    assert book.enter(told(message="3"), 14, NOON) is series[3], "those that are known are themselves"
+    assert not book.enter(told(message="again"), 605, NOON).is_combined, "the first are long ago"
+
+
+def test_an_object_that_begins_too_many_series_is_silenced():
+    """25 at once, and one more every five minutes; what is known already is still counted."""
+    book = SeriesBook()
+    series = [book.enter(told(reason=f"R{number}"), 0, NOON) for number in range(30)]
+    assert [one is not None for one in series] == [True] * 25 + [False] * 5
+    assert book.enter(told(reason="R1"), 1, NOON) is series[1]
+    assert book.enter(told(reason="R26", type="Warning"), 1, NOON), "warnings have room of their own"
+    assert book.enter(told(reason="R26", uid="u2"), 1, NOON), "and so has each object"
+    assert book.enter(told(reason="R26"), 299, NOON) is None
+    assert book.enter(told(reason="R26"), 300, NOON)
+    assert book.enter(told(reason="R27"), 300, NOON) is None
+
+
+# What waits.
+
+
+@pytest.fixture
+def series():
+    book = SeriesBook()
+    return lambda uid, reason="A": book.enter(told(uid=uid, reason=reason), 0, NOON)
+
+
+def test_what_has_to_wait_holds_up_its_own_object_alone(series):
+    """Or people would read things in the wrong order."""
+    backlog = Backlog()
+    first, second, other = series("u1"), series("u1", "B"), series("u2")
+    for one in (first, second, other):
+        backlog.add(one, 0)
+    assert backlog.take(0) is first
+    backlog.put_back(first, 10)
+    assert backlog.take(0) is other
+    backlog.finish(other, 0)
+    assert backlog.take(0) is None and backlog.due == 10
+    assert backlog.take(10) is first and backlog.take(10) is None
+    backlog.finish(first, 10)
+    assert backlog.take(10) is second
+    backlog.finish(second, 10)
+    assert backlog.due is None
+
+
+def test_counts_wait_for_their_time(series):
+    """Unless there is no time left, or a test is in a hurry."""
+    backlog = Backlog()
+    one, other = series("u1"), series("u2")
+    backlog.add_count(one, 60)
+    backlog.add_count(other, 50)
+    assert backlog.take(49) is None and backlog.take() is other
+    backlog.hurry(49)
+    assert backlog.take(49) is one
+
+
+def test_the_oldest_of_who_tells_most_is_dropped(series, monkeypatch):
+    """Others have hardly said a thing."""
+    monkeypatch.setattr(event_backlog, "_WAITING", 3)
+    backlog = Backlog()
+    quiet, loud = series("u1"), [series("u2", reason) for reason in "ABC"]
+    assert [backlog.add(one, 0) for one in (quiet, *loud)] == [None, None, None, loud[0]]
+    late = series("u3")
+    assert backlog.add(late, 0) is loud[1]
+    assert backlog.add(series("u4"), 0) is quiet, "all have said one thing: the oldest"
+    again = series("u1", "B")
+    assert backlog.add(again, 0) is loud[2], "who was dropped may speak again"
+    taken = []
+    while (one := backlog.take(0)) is not None:
+        taken.append(one)
+        backlog.finish(one, 0)
+    assert {late, again} < {*taken} and len(taken) == 3

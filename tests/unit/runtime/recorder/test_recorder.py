@@ -1,0 +1,328 @@
+"""Kubernetes Events by themselves: one after another, counted up, and never in the way of a stop."""
+
+import asyncio
+import logging
+import random
+
+import pytest
+
+import opkit
+from opkit._core.timing.clock import LoopClock
+from opkit._leaderelection.leader_state import Lead
+from opkit._runtime.observers.observer import Observer
+from opkit._runtime.recorder import event_series
+from opkit._runtime.recorder.recorder import EventRecorder
+from opkit._runtime.writer.writer import Writer
+from opkit.errors import ApiError
+
+
+class Server:
+    """Keeps Events by their names; each request takes as long as a test says."""
+
+    def __init__(self, takes=0.0, refuses="", error=None):
+        self.takes = takes
+        self.refuses = refuses
+        self.error = error or ApiError.of(403)
+        """What is raised for the reasons that it refuses; after the Event was made, if that is lost."""
+        self.loses_answers = False
+        self.kept = {}
+        self.requests = []
+
+    async def create(self, resource, body, namespace, *, manager):
+        await self._take("create", body["reason"])
+        if body["reason"] in self.refuses:
+            raise self.error
+        if (name := body["metadata"]["name"]) in self.kept:
+            raise ApiError.of(409, "AlreadyExists")
+        self.kept[name] = {**body, "namespace": namespace}
+        if self.loses_answers:
+            self.loses_answers = False
+            raise ApiError.of(0)
+        return self.kept[name]
+
+    async def patch(self, resource, name, namespace, patch, *, type, subresource, manager):
+        await self._take("patch", sorted(patch))
+        if self.kept.get(name, {}).get("reason", "?") in self.refuses:
+            raise self.error
+        if name not in self.kept:
+            raise ApiError.of(404)
+        self.kept[name].update(patch)
+        return self.kept[name]
+
+    async def _take(self, *request):
+        self.requests.append(request)
+        await asyncio.sleep(self.takes)
+
+    def counts(self):
+        return {event["reason"]: event["count"] for event in self.kept.values()}
+
+
+class Desk:
+    """An operator's poster of Events, and the server that it posts to."""
+
+    def __init__(self, loop, server):
+        self.loop = loop
+        self.server = server
+        self.lead = Lead()
+        writer = Writer(server, Observer(), self.lead)
+        self.poster = EventRecorder(writer, LoopClock(loop), "opkit", random=random.Random(1))
+
+    def post(self, *reasons, name="a", namespace="ns", message="text", **options):
+        async def main():
+            for reason in reasons:
+                about = {"kind": "Web", "metadata": {"name": name, "namespace": namespace}}
+                self.poster.post(about, reason, message, **options)
+
+        self.loop.create_task(main())
+        self.loop.run_now()
+
+    def flush(self, within):
+        """When flushing ended."""
+
+        async def main():
+            await self.poster.flush(within)
+            assert len(asyncio.all_tasks()) == 1, "nothing is left behind"
+            return self.loop.time()
+
+        task = self.loop.create_task(main())
+        self.loop.run_until(self.loop.time() + 100)
+        return task.result()
+
+
+@pytest.fixture
+def desk(loop):
+    return lambda server=None: Desk(loop, server or Server())
+
+
+def test_events_are_posted_one_after_another_in_their_order(desk):
+    """Also those that come while one is on its way."""
+    one = desk(Server(takes=10))
+    one.post("A", "B")
+    one.post("C")
+    assert one.server.requests == [("create", "A")]
+    one.loop.run_until(100)
+    assert one.server.requests == [("create", reason) for reason in "ABC"]
+
+
+def test_one_that_is_refused_does_not_hold_up_the_next(desk):
+    """Nor those that come when all before it are over."""
+    one = desk(Server(refuses="A"))
+    one.post("A", "B")
+    one.post("C")
+    assert one.server.counts() == {"B": 1, "C": 1}
+
+
+def test_what_waits_when_the_lead_is_lost_is_not_posted(desk):
+    """Another process leads, and tells of its own work; what comes after the lead is back is posted."""
+    one = desk(Server(takes=10))
+    one.post("A", "B", "C")
+    one.lead.lose()
+    one.loop.run_until(50)
+    one.lead.gain()
+    one.post("D")
+    assert [reason for _, reason in one.server.requests] == ["A", "D"]
+
+
+def test_equal_events_are_one_request_a_minute(desk):
+    """The first one is created at once, with what has come until then; the others are counted together."""
+    one = desk()
+    one.post("A")
+    one.post(*"AAA")
+    assert one.server.requests == [("create", "A")]
+    one.loop.run_until(59)
+    one.post("A")
+    assert one.server.counts() == {"A": 1}
+    one.loop.run_until(60)
+    assert one.server.requests[1:] == [("patch", ["count", "lastTimestamp", "series"])]
+    assert one.server.counts() == {"A": 5}
+    one.loop.run_until(200)
+    assert len(one.server.requests) == 2, "nothing is left to be written"
+    one.post("A")
+    assert one.server.counts() == {"A": 6}, "at once, since the last write is long ago"
+    assert [event["namespace"] for event in one.server.kept.values()] == ["ns"]
+    assert one.poster.outcomes == {"created": 1, "merged": 5, "updated": 2}
+
+
+def test_ten_thousand_at_once_are_two_requests(desk):
+    """The last count is written when the operator stops."""
+    one = desk()
+    one.post(*["A"] * 10_000)
+    one.post(*["A"] * 10_000)
+    one.flush(2)
+    assert [verb for verb, _ in one.server.requests] == ["create", "patch"]
+    assert one.server.counts() == {"A": 20_000}
+
+
+def test_counting_goes_on_from_what_the_operator_had_counted_before_its_restart(desk):
+    """A count never falls."""
+    server = Server()
+    desk(server).post("A", "A", "A")
+    again = desk(server)
+    again.post("A")
+    assert server.counts() == {"A": 4}
+    again.post("A")
+    again.flush(2)
+    assert server.counts() == {"A": 5}
+
+
+def test_an_event_whose_creation_was_not_answered_is_counted_once(desk):
+    """It is there when it is created again, and is no other one."""
+    one = desk()
+    one.server.loses_answers = True
+    one.post("A", "A")
+    one.loop.run_until(20)
+    assert one.server.counts() == {"A": 2}
+
+
+def test_the_counts_of_what_was_posted_longest_ago_are_forgotten(desk, monkeypatch):
+    """They are no reason for the memory to grow; the server still knows them."""
+    monkeypatch.setattr(event_series, "_REMEMBERED", 2)
+    one = desk()
+    one.post(*"ABC")
+    one.server.requests.clear()
+    one.post("C", "A")
+    one.flush(2)
+    assert one.server.requests[0] == ("create", "A"), "this one was forgotten"
+    assert one.server.counts() == {"A": 2, "B": 1, "C": 2}
+
+
+def test_an_event_that_has_expired_is_created_again_with_its_count(desk):
+    """Servers keep Events for an hour."""
+    one = desk()
+    one.post("A", "A")
+    one.server.kept.clear()
+    one.loop.run_until(4000)
+    one.post("A")
+    assert one.server.counts() == {"A": 3}
+
+
+@pytest.mark.parametrize("status", [0, 429, 500, 503])
+def test_an_outage_loses_no_first_event(desk, status):
+    """A server that has no time, or is not there, is asked again; the order of an object's events stays."""
+    one = desk(Server(refuses="ABC", error=ApiError.of(status)))
+    one.post(*"ABA")
+    one.post("C", name="b")
+    one.loop.run_until(30)
+    assert one.server.kept == {}
+    one.server.refuses = ""
+    one.loop.run_until(45)
+    assert one.server.counts() == {"A": 2, "B": 1, "C": 1}
+    made = [reason for verb, reason in one.server.requests if verb == "create"][-3:]
+    assert sorted(made) == [*"ABC"] and made.index("A") < made.index("B")
+
+
+def test_a_server_that_never_has_time_is_left_in_peace(desk):
+    """After a dozen tries, ten seconds apart."""
+    one = desk(Server(refuses="A", error=ApiError.of(503)))
+    one.post("A")
+    one.loop.run_until(1000)
+    assert len(one.server.requests) == 13 and one.poster.outcomes == {"failed": 1}
+    one.server.refuses = ""
+    one.post("A")
+    assert one.server.counts() == {"A": 1}
+
+
+def test_a_lack_of_permission_is_told_once(desk, caplog):
+    """With what has to be granted."""
+    one = desk(Server(refuses="AB"))
+    one.post("A", "B")
+    one.post("A")
+    (line,) = [record.message for record in caplog.records if record.levelno >= logging.WARNING]
+    assert line.startswith("Events are not posted: grant create and patch on events (core group)")
+    assert one.poster.outcomes == {"failed": 3}
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        ApiError.of(404, details={"name": "ns"}),
+        ApiError.of(403, details={"causes": [{"reason": "NamespaceTerminating"}]}),
+    ],
+    ids=["gone", "going"],
+)
+def test_in_a_namespace_that_is_gone_there_is_nobody_to_tell(desk, caplog, error):
+    """That is no lack of a permission, and no reason to try again."""
+    one = desk(Server(refuses="A", error=error))
+    one.post("A")
+    one.loop.run_until(100)
+    assert len(one.server.requests) == 1 and one.poster.outcomes == {"dropped": 1} and not caplog.records
+
+
+def test_both_apis_of_events_find_what_they_look_for(desk):
+    """Older readers look at the count and two times, newer ones at the series."""
+    one = desk()
+    one.post("A", type="Warning", action="Scale")
+    one.post("A", type="Warning", action="Scale")
+    one.flush(2)
+    (event,) = one.server.kept.values()
+    assert (event["count"], event["series"]["count"], event["action"], event["type"]) == (2, 2, "Scale", "Warning")
+    assert event["source"]["component"] == event["reportingComponent"] == "opkit"
+    assert event["firstTimestamp"].removesuffix("Z") == event["eventTime"][:19] and event["reportingInstance"]
+
+
+def test_a_combined_event_has_the_last_of_its_messages(desk):
+    """The first ten stand by themselves."""
+    one = desk()
+    for number in range(20):
+        one.post("A", message=f"number {number}")
+    one.flush(2)
+    messages = {event["message"]: event["count"] for event in one.server.kept.values()}
+    assert len(messages) == 11 and messages["(combined from similar events): number 19"] == 10
+
+
+def test_an_event_about_an_object_without_namespace_says_nothing_of_one(desk):
+    """It lives in the default namespace, as everywhere in Kubernetes."""
+    one = desk()
+    one.post("A", namespace=None)
+    (event,) = one.server.kept.values()
+    assert event["namespace"] == event["metadata"]["namespace"] == "default"
+    assert event["involvedObject"] == {"kind": "Web", "name": "a"}
+
+
+@pytest.mark.parametrize("takes, over, posted", [(0.25, 1.0, "ABCD"), (0.75, 2.0, "AB")], ids=["in-time", "too-slow"])
+def test_flushing_posts_what_there_is_time_for_and_gives_up_the_rest(desk, takes, over, posted):
+    """A server that is slow, or away, must not hold up the exit."""
+    one = desk(Server(takes))
+    one.post(*"ABCD")
+    assert one.flush(2.0) == over
+    assert "".join(one.server.counts()) == posted
+
+
+def test_flushing_where_nothing_is_to_be_posted_is_over_at_once(desk):
+    """Nothing ever was, or all of it is."""
+    one = desk()
+    assert one.flush(2.0) == 0
+    one.post("A")
+    before = one.loop.time()
+    assert one.flush(2.0) == before
+
+
+def test_an_event_goes_through_the_door_of_all_writes(event_injector, registry):
+    """So tests see it, and nothing is posted past what guards writes."""
+
+    @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
+    async def reconcile(event):
+        event("Ready", "All is well.")
+
+    op = event_injector(registry)
+    op.add("webapps", "shop")
+    op.drain()
+    (write,) = op.writes()
+    assert (write.verb, write.resource.plural, write.body["reason"]) == ("create", "events", "Ready")
+
+
+def test_an_outage_of_the_server_loses_no_event(event_injector, registry):
+    """For half a minute there is no answer to any of them, and then they are all posted."""
+
+    @opkit.reconcile("example.com", "v1", "webs", registry=registry)
+    async def reconcile(name, event):
+        event("Seen", f"this is {name}")
+
+    op = event_injector(registry)
+    op.fail("create", "events").unreachable(9)
+    for name in "abc":
+        op.add("webs", name)
+    op.advance(22)
+    assert op.list("events") == []
+    op.advance(16)
+    assert sorted(event["message"] for event in op.list("events")) == ["this is a", "this is b", "this is c"]

@@ -1,0 +1,62 @@
+"""Entries as text: nothing is lost on the way, and another version of opkit can read it."""
+
+import json
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from opkit._core.reconcile.triggers import Trigger
+from opkit._workqueue.backends.encoding import from_text, to_text
+from opkit._workqueue.backlog import Entry
+from opkit._workqueue.requests import Request
+
+numbers = st.integers(1, 2**53)
+names = st.text(min_size=1).filter(lambda name: name.isprintable() or name.isascii())
+
+requests = st.builds(
+    Request,
+    key=st.just("uid"),
+    due=st.integers(-1000, 1000).map(float),
+    triggers=st.frozensets(st.sampled_from(Trigger), min_size=1),
+    attempt=numbers,
+    generation=st.none() | numbers,
+    retry_due=st.none() | st.integers(-1000, 1000).map(float),
+    overtaken=st.booleans(),
+    conflicts=st.integers(0, 5),
+    afresh=st.booleans(),
+    listed=st.booleans(),
+)
+entries = st.builds(
+    Entry,
+    resource=st.just("webapps.example.com"),
+    controller=st.just("web"),
+    namespace=st.none() | names,
+    name=names,
+    request=requests,
+    returns=st.integers(0, 100),
+)
+
+
+def fields(entry):
+    request = {name: getattr(entry.request, name) for name in Request.__slots__}
+    return [entry.place, entry.namespace, entry.name, entry.returns, request]
+
+
+@given(entries)
+def test_all_comes_back(entry):
+    """Whatever is in it, also after some time."""
+    text = to_text(entry, 5000.0)
+    assert fields(from_text(text, entry.place, 5000.0 + entry.request.due, 5000.0)) == fields(entry)
+    later = from_text(text, entry.place, 5000.0 + entry.request.due, 5100.0).request
+    assert later.due == entry.request.due - 100
+    assert entry.request.retry_due is None or later.retry_due == pytest.approx(entry.request.retry_due - 100)
+
+
+def test_another_version_may_know_more():
+    """Its fields are ignored, and a trigger that nobody here knows is somebody's wish."""
+    text = json.dumps({"n": "home", "t": ["TIDE"], "new": {"a": 1}})
+    found = from_text(text, Entry("r", "c", None, "home", Request("uid", 0.0, frozenset())).place, 0.0, 0.0)
+    assert found.name == "home"
+    assert found.request.triggers == {Trigger.MANUAL}
+    assert found.request.attempt == 1
