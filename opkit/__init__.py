@@ -18,7 +18,7 @@ from opkit import _aliases, filter, schema
 from opkit._core.api.body import Body, Meta
 from opkit._core.api.conditions import Condition, Conditions
 from opkit._core.api.resource import Resource
-from opkit._core.config.choices import (
+from opkit._core.config.settings import (
     ConflictStrategy,
     LeaderElectionMode,
     OnLeave,
@@ -26,14 +26,13 @@ from opkit._core.config.choices import (
     QueueStrategy,
     ReconcileStrategy,
     Role,
+    Settings,
     WatchStrategy,
 )
-from opkit._core.config.settings import Settings
 from opkit._core.crd.objects import Object
 from opkit._core.reconcile.results import Result, failure, success
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
-from opkit._registry.classes import resource
 from opkit._registry.decorators import (
     delete,
     finalizer,
@@ -42,6 +41,7 @@ from opkit._registry.decorators import (
     probe,
     rbac,
     reconcile,
+    resource,
     secondary,
     shutdown,
     startup,
@@ -75,8 +75,7 @@ if TYPE_CHECKING:
     from opkit._leaderelection.custom import CustomLead, Elector
     from opkit._leaderelection.leadership import Leadership
     from opkit._leaderelection.shard_ownership import Scope, Shards
-    from opkit._runtime.handlers.blocking_cluster import BlockingCluster
-    from opkit._runtime.handlers.cluster import Cluster
+    from opkit._runtime.handlers.cluster import BlockingCluster, Cluster
     from opkit._runtime.handlers.values import Event, Memo, Patch, Requeue, Stopping
     from opkit._runtime.operator import Operator
 
@@ -156,7 +155,7 @@ __all__ = [
 
 # What most handler modules have no use for. Some of it brings the event loop.
 _ON_DEMAND = {
-    "BlockingCluster": "opkit._runtime.handlers.blocking_cluster",
+    "BlockingCluster": "opkit._runtime.handlers.cluster",
     "Cluster": "opkit._runtime.handlers.cluster",
     "CustomLead": "opkit._leaderelection.custom",
     "Elector": "opkit._leaderelection.custom",

@@ -9,7 +9,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 
 ALIASES = {
-    "opkit.choices": "opkit._core.config.choices",
+    "opkit.choices": "opkit._core.config.settings",
     "opkit.cli": "opkit._cli",  # the console script of an editable install
     "opkit.conditions": "opkit._core.api.conditions",
     "opkit.flow.queue": "opkit._workqueue.queue",
@@ -19,7 +19,7 @@ ALIASES = {
     "opkit.operator": "opkit._runtime.operator",
     "opkit.results": "opkit._core.reconcile.results",
     "opkit.retry": "opkit._core.reconcile.retry",
-    "opkit.settings_group": "opkit._core.config.settings_group",
+    "opkit.settings_group": "opkit._core.config.settings",
     "opkit.triggers": "opkit._core.reconcile.triggers",
 }
 _EMPTY_PACKAGES = ("opkit.flow", "opkit.flow.workqueue")

@@ -1,27 +1,25 @@
 """Export the classes of the operator's settings, for type annotations."""
 
-from opkit._core.config.choices import (
-    ConflictStrategy,
-    LeaderElectionMode,
-    OnLeave,
-    OnStuck,
-    QueueStrategy,
-    ReconcileStrategy,
-    Role,
-    WatchStrategy,
-)
 from opkit._core.config.settings import (
+    ConflictStrategy,
     EventSettings,
     FinalizerSettings,
+    LeaderElectionMode,
     LeaderElectionSettings,
     MetricsSettings,
+    OnLeave,
+    OnStuck,
     PageSettings,
     ParallelSettings,
     QueueSettings,
+    QueueStrategy,
     ReconcileSettings,
+    ReconcileStrategy,
+    Role,
     Settings,
     ShutdownSettings,
     WatchSettings,
+    WatchStrategy,
 )
 from opkit._core.reconcile.retry import Retry
 

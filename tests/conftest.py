@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from opkit._core.api.body import clone
-from opkit._runtime.cache import bodies
+from opkit._runtime.cache import store
 
 # `benchmarks` is no part of the package that is installed, but found beside it. At the end, so that the installed opkit
 # stays the one that is tested.
@@ -63,14 +63,14 @@ def unchanged_bodies(monkeypatch):
     Each is packed at once, so that no test passes only because a body is still the one that came.
     """
     held = collections.deque(maxlen=10_000)
-    hold = bodies.Bodies._hold
+    hold = store.Bodies._hold
 
     def note(self, uid, raw, packed):
         held.append((raw, clone(raw)))
         hold(self, uid, raw, packed)
 
-    monkeypatch.setattr(bodies, "OPEN", 0)
-    monkeypatch.setattr(bodies.Bodies, "_hold", note)
+    monkeypatch.setattr(store, "OPEN", 0)
+    monkeypatch.setattr(store.Bodies, "_hold", note)
     yield
     for raw, before in held:
         assert raw == before, "a body was changed that a store has"

@@ -21,8 +21,8 @@ from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, kinds_in_files
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.namespaces import namespace_list
-from opkit._core.config.choices import LeaderElectionMode
 from opkit._core.config.operator_name import lease_name
+from opkit._core.config.settings import LeaderElectionMode
 from opkit._registry.loader import checked_plan, load
 from opkit._registry.loader.source_files import handlers_here
 from opkit._registry.plan.plan import Plan

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from opkit._core.config.choices import Role
-from opkit._core.config.settings import Settings
+from opkit._core.config.settings import Role, Settings
 from opkit._core.slotted import slotted
 from opkit.errors import BacklogError
 

@@ -1,4 +1,12 @@
-"""`opkit run`: an operator from handler files, until a signal ends it."""
+"""
+`opkit run`: an operator from handler files, until a signal ends it.
+
+The options of `opkit run` that say how several replicas agree on who works.
+
+Takes them over the settings in a file of handlers; what is not given here stays as it is there.
+
+Kopf's options: those of `kopf run` that `opkit run` has no use for, with what to use instead.
+"""
 
 from __future__ import annotations
 
@@ -15,19 +23,16 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from opkit._cli.connection_options import chosen_cluster, embedded_environment
-from opkit._cli.election import ElectionOptions, election_options
 from opkit._cli.endpoints import Doors, One, door_options, opened
 from opkit._cli.failure import told_plainly
-from opkit._cli.fork_signals import children_hear_their_own_signals
-from opkit._cli.kopf_options import kopf_options
 from opkit._cli.logs import LogFormat, configure, take_turns
 from opkit._cli.namespaces import namespace_list
 from opkit._cli.queue_options import QueueOptions, queue_options
 from opkit._cli.reload.worker import this_version
-from opkit._cli.signals import Signals, leave_behind, leave_to_others
+from opkit._cli.signals import Signals, children_hear_their_own_signals, leave_behind, leave_to_others
 from opkit._cli.supervisor.membership import this_one
-from opkit._core.config.choices import ReconcileStrategy
-from opkit._core.config.settings import Settings
+from opkit._core.config.settings import LeaderElectionMode, ReconcileStrategy, Settings
+from opkit._core.slotted import slotted
 from opkit._endpoints.status.local_socket import offered
 from opkit._leaderelection.pod_identity import Whereabouts
 from opkit._registry.loader import load
@@ -40,6 +45,88 @@ from opkit.errors import ApiError, CredentialsError
 if TYPE_CHECKING:
     from opkit._apiserver.http.embedded import Reservation
     from opkit._cli.until_idle import IdleWatch
+
+_MODES = [LeaderElectionMode.NONE.value, LeaderElectionMode.SINGLE.value, LeaderElectionMode.SCOPED.value]
+
+
+@slotted(frozen=True)
+class ElectionOptions:
+    """What was asked for."""
+
+    mode: str | None
+    lease: str | None
+    lease_namespace: str | None
+    identity: str | None
+
+    def apply(self, settings: Settings) -> None:
+        """Put it into the settings."""
+        election = settings.leader_election
+        if self.mode is not None:
+            election.mode = LeaderElectionMode(self.mode)
+        if self.lease is not None:
+            election.lease_name = self.lease
+        if self.lease_namespace is not None:
+            election.lease_namespace = self.lease_namespace
+        if self.identity is not None:
+            election.identity = self.identity
+
+
+def election_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    """The options, given to the command as `election`."""
+
+    @click.option("--leader-election", "mode", type=click.Choice(_MODES), help="How replicas agree on who works.")
+    @click.option("--standalone", is_flag=True, help="The same as --leader-election none, as in kopf.")
+    @click.option("--lease", metavar="NAME", help="The Lease that replicas compete for.")
+    @click.option("--lease-namespace", metavar="NS", help="Its namespace.  [default: that of the pod]")
+    @click.option("--identity", metavar="NAME", help="The name of this replica in the Lease.  [default: the pod's]")
+    @functools.wraps(function)
+    def wrapper(
+        mode: str | None,
+        standalone: bool,
+        lease: str | None,
+        lease_namespace: str | None,
+        identity: str | None,
+        **options: Any,
+    ) -> Any:
+        if standalone and mode not in (None, "none"):
+            raise click.UsageError(f"--standalone and --leader-election {mode} can't be combined")
+        if options.get("processes") is not None:
+            if standalone or mode not in (None, "scoped"):
+                raise click.UsageError("--processes shares the objects: it only works with --leader-election scoped")
+            mode = LeaderElectionMode.SCOPED.value
+        if lease is not None and mode is None and not standalone:
+            mode = LeaderElectionMode.SINGLE.value
+        mode = LeaderElectionMode.NONE.value if standalone else mode
+        if options.get("until_idle") and mode not in (None, "none"):
+            other = "--leader-election" if options.get("processes") is None else "--processes"
+            raise click.UsageError(f"--until-idle is for one replica: it can't be combined with {other}")
+        return function(election=ElectionOptions(mode, lease, lease_namespace, identity), **options)
+
+    return wrapper
+
+
+def kopf_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Refuse them with a hint. None is in the help."""
+    options = (
+        click.option("--dev", is_flag=True, hidden=True, expose_value=False, callback=_refusing("use `opkit dev`")),
+        click.option("-P", "--peering", hidden=True, expose_value=False, callback=_refusing(_ELECTION)),
+        click.option("-p", "--priority", hidden=True, expose_value=False, callback=_refusing(_ELECTION)),
+    )
+    for option in options:
+        function = option(function)
+    return function
+
+
+_ELECTION = "for several replicas, use --leader-election single --lease NAME"
+
+
+def _refusing(instead: str) -> Callable[[click.Context, click.Parameter, Any], None]:
+    def refuse(context: click.Context, parameter: click.Parameter, value: Any) -> None:
+        if value and not context.resilient_parsing:
+            raise click.UsageError(f"{parameter.opts[-1]} is an option of kopf: {instead}")
+
+    return refuse
+
 
 logger = logging.getLogger("opkit.run")
 

@@ -4,6 +4,20 @@ Signals: the first asks the operator to stop, the second ends the process; neith
 Takes an operator; ends the process itself where nothing else does: what blocks the loop for longer than the grace
 allows, and what is left behind once the operator has ended (threads, processes, tasks that go on). Never judges what is
 worth waiting for within the grace.
+
+The signal thread: hears signals while the main thread can't.
+
+Python runs signal handlers in the main thread, between two of its steps. None comes while that thread is in a call that
+no signal interrupts: a long computation in C, a lock, a sleep that began just as the signal came. The wakeup descriptor
+is written to at once, whatever the main thread does (https://docs.python.org/3/library/signal.html#signal.set_wakeup_fd).
+
+Takes the function to tell; passes on to the loop what the loop would have read. Never judges what a signal means.
+
+Fork signals: processes that handlers fork get signals of their own.
+
+A fork inherits how its parent hears of signals: the handlers, and the socket that wakes the parent's loop. A signal
+to the child would be told to the operator, which would stop, while the child would go on. So a child goes back to what
+a new process does, and no signal reaches it before: one that comes that early waits.
 """
 
 from __future__ import annotations
@@ -13,15 +27,121 @@ import contextlib
 import logging
 import os
 import signal
+import socket
 import sys
 import threading
 import time
-from collections.abc import Iterator, Sequence
-from types import FrameType
+from collections.abc import Callable, Iterator, Sequence
+from types import FrameType, TracebackType
 from typing import NoReturn, Protocol
 
-from opkit._cli.signal_thread import SignalThread
 from opkit._core.config.settings import Settings
+
+_NOBODY = -1
+
+
+class SignalThread:
+    """Tells `hear` of each signal that has a handler, in a thread of its own, for the time of a `with` block."""
+
+    def __init__(self, hear: Callable[[int], None]) -> None:
+        self._hear = hear
+        self._read, self._write = socket.socketpair()
+        self._write.setblocking(False)
+        self._before = _NOBODY
+        self._is_closing = False
+        self._thread = threading.Thread(target=self._listen, name="opkit-signals", daemon=True)
+
+    def __enter__(self) -> SignalThread:
+        self.regain()
+        self._thread.start()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._is_closing = True
+        signal.set_wakeup_fd(self._before)
+        # Closing is not enough: processes that were forked have it open too.
+        self._write.shutdown(socket.SHUT_WR)
+        self._thread.join()
+        self._write.close()
+        self._read.close()
+
+    def regain(self) -> bool:
+        """
+        Take the wakeup descriptor; whether another had it, so that signals were missed here.
+
+        `loop.add_signal_handler` takes it each time. To be called in the main thread.
+        """
+        if self._is_closing:
+            return False
+        before = signal.set_wakeup_fd(self._write.fileno(), warn_on_full_buffer=False)
+        if before == self._write.fileno():
+            return False
+        self._before = before
+        return True
+
+    def _listen(self) -> None:
+        while numbers := self._read.recv(64):
+            for number in numbers:
+                self._hear(number)
+            if self._before != _NOBODY:
+                # Full or closed: then the loop is awake, or gone.
+                with contextlib.suppress(OSError):
+                    os.write(self._before, numbers)
+
+
+_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+
+# Forks can't be unregistered from, so it is done once, and counts while an operator runs.
+_registered = False
+_running = 0
+
+
+class _Blocked(threading.local):
+    """What a thread that forks had blocked before; `None` if nothing was changed for the fork."""
+
+    before: set[int | signal.Signals] | None = None
+
+
+_blocked = _Blocked()
+
+
+@contextlib.contextmanager
+def children_hear_their_own_signals() -> Iterator[None]:
+    """While the block runs, forked children get the usual signal handlers."""
+    global _registered, _running
+    if not _registered:
+        os.register_at_fork(before=_block, after_in_parent=_unblock, after_in_child=_reset)
+        _registered = True
+    _running += 1
+    try:
+        yield
+    finally:
+        _running -= 1
+
+
+def _block() -> None:
+    """Let signals wait, for the thread that is about to fork and for its child. Other threads still take them."""
+    _blocked.before = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS) if _running else None
+
+
+def _unblock() -> None:
+    if _blocked.before is not None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, _blocked.before)
+
+
+def _reset() -> None:
+    """What a new process does with signals. Runs in the child, in whichever thread has forked: now the main one."""
+    if _blocked.before is None:
+        return
+    signal.set_wakeup_fd(-1)
+    # What a Python handler raises here would be lost, so a SIGINT that has come already ends the child itself.
+    interrupt = signal.SIG_DFL if signal.SIGINT in signal.sigpending() else signal.default_int_handler
+    for number in _SIGNALS:
+        signal.signal(number, interrupt if number is signal.SIGINT else signal.SIG_DFL)
+    _unblock()
+
 
 logger = logging.getLogger("opkit.run")
 

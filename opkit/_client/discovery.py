@@ -3,6 +3,16 @@ Discovery: what a server serves of what is asked for, while it changes.
 
 Takes a server that can be scanned group by group; gives topologies, a new one whenever CustomResourceDefinitions or
 namespaces come, go or change. What can't be scanned now stays as it was, and keeps nothing else from being served.
+
+Scanning: the resources of one API group, as its server names them.
+
+Takes a function that gets a path; gives resources of all versions. Odd entries are common (aggregated APIs, old
+servers): what can't be used is left out, and keeps nothing else from being found.
+
+Namespaces: those that an author's patterns mean, while they come and go.
+
+Takes a server that can be watched, and a set to be kept; tells when the set has changed. Without the permission to
+watch namespaces, those patterns are served that are just names.
 """
 
 from __future__ import annotations
@@ -10,13 +20,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import AsyncGenerator, Iterable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
-from opkit._client.namespaces import PAUSE, watch_namespaces
 from opkit._client.resumable_watch import Watchable, resumable_watch
-from opkit._client.scanning import Found
-from opkit._core.api.body import Raw
+from opkit._core.api import namespace_patterns
+from opkit._core.api.body import Raw, metadata
 from opkit._core.api.protocol import Mark, Topology, WatchScope
 from opkit._core.api.resolution import resolution_error, unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
@@ -24,6 +33,185 @@ from opkit._core.timing.backoff import Pacing, Spacing
 from opkit.errors import ApiError, NotFound
 
 logger = logging.getLogger("opkit.discovery")
+
+# No answer, wrong credentials, too many requests: that is not about what was asked for.
+_ABOUT_US = (0, 401, 429)
+
+# Seconds for one answer: a part of the server that hangs must not keep the others from being looked at.
+_PATIENCE = 15.0
+
+Get = Callable[[str], Awaitable[Any]]
+"""Gets a path, and gives the decoded answer. Raises `ApiError`."""
+
+
+class Found(list[Resource]):
+    """The resources of a group, as far as it could be discovered."""
+
+    failed: frozenset[str] = frozenset()
+    """The versions that could not be: nothing is known of what they serve now."""
+
+
+async def scan_groups(get: Get) -> list[str]:
+    """The API groups that the server has; the core group is the empty one. Raises `ApiError`."""
+    answer = await _ask(get, "/apis", "groups")
+    return ["", *(str(group["name"]) for group in _entries(answer, "groups") if group.get("name"))]
+
+
+async def scan_group(get: Get, group: str) -> Found:
+    """The resources of one group, in all its versions. Raises `ApiError`; a group that is not there has none."""
+    if not group:
+        return Found(_resources(await _ask(get, "/api/v1", "resources"), "", "v1", preferred=True))
+    try:
+        answer = await _ask(get, f"/apis/{group}", "versions")
+    except NotFound:
+        return Found()
+    preferred = (answer.get("preferredVersion") or {}).get("version")
+    versions = [str(entry.get("version") or "") for entry in _entries(answer, "versions")]
+    answers = await asyncio.gather(*(_scan_version(get, group, version) for version in versions))
+    found = Found()
+    found.failed = frozenset(version for version, one in zip(versions, answers, strict=True) if one is None)
+    for version, one in zip(versions, answers, strict=True):
+        found += _resources(one or {}, group, version, version == preferred)
+    return found
+
+
+async def _scan_version(get: Get, group: str, version: str) -> Mapping[str, Any] | None:
+    """What one version serves; `None` if it can't be discovered. Raises `ApiError` for what is not about it."""
+    try:
+        return await _ask(get, f"/apis/{group}/{version}", "resources")
+    except NotFound:
+        return {}  # the last resource of this version is gone, and the version with it
+    except ApiError as error:
+        if error.status in _ABOUT_US:
+            raise
+        logger.warning("%s/%s can't be discovered and is skipped: %s", group, version, error)
+        return None
+
+
+async def _ask(get: Get, path: str, key: str) -> Mapping[str, Any]:
+    """
+    One document of the discovery. Raises `ApiError` for whatever else was answered, and for no answer in time.
+
+    An empty answer, a page of a proxy, a Status: to believe them would be to take all resources for gone.
+    """
+    try:
+        async with asyncio.timeout(_PATIENCE):
+            answer = await get(path)
+    except TimeoutError as error:
+        raise ApiError(f"{path} got no answer within {_PATIENCE:g} s", status=504) from error
+    if isinstance(answer, Mapping) and key in answer and isinstance(answer[key], list | None):
+        return answer
+    raise ApiError(f"the answer to {path} has no list of {key}", status=502)
+
+
+def _resources(answer: Mapping[str, Any], group: str, version: str, preferred: bool) -> Iterator[Resource]:
+    entries: Sequence[Mapping[str, Any]] = [entry for entry in _entries(answer, "resources") if entry.get("name")]
+    for entry in entries:
+        name, kind = str(entry["name"]), str(entry.get("kind") or "")
+        # A subresource, which is listed with its resource below.
+        if "/" in name:
+            continue
+        yield Resource(
+            group=group,
+            version=version,
+            plural=name,
+            kind=kind,
+            singular=str(entry.get("singularName") or kind.lower()),
+            shortcuts=frozenset(entry.get("shortNames") or ()),
+            categories=frozenset(entry.get("categories") or ()),
+            subresources=frozenset(
+                str(other["name"]).partition("/")[2] for other in entries if str(other["name"]).startswith(f"{name}/")
+            ),
+            namespaced=bool(entry.get("namespaced")),
+            preferred=preferred,
+            verbs=frozenset(entry.get("verbs") or ()),
+        )
+
+
+def _entries(answer: Any, key: str) -> list[Mapping[str, Any]]:
+    """The entries of a list that may be absent, null, or hold something else."""
+    found = answer.get(key) if isinstance(answer, Mapping) else None
+    return [entry for entry in found or () if isinstance(entry, Mapping)]
+
+
+_NAMESPACES = Resource(group="", version="v1", plural="namespaces", kind="Namespace", namespaced=False)
+
+# Seconds before a watch of definitions or namespaces that has failed is asked for again, at first.
+PAUSE = 1.0
+
+
+async def watch_namespaces(
+    cluster: Watchable,
+    patterns: frozenset[str],
+    namespaces: set[str | None],
+    changed: asyncio.Event,
+    known: asyncio.Event,
+    note: Callable[[str, str], None],
+) -> None:
+    """
+    Keep the set of matching namespaces, until it is cancelled. `known` is set with the first answer.
+
+    What is wrong is noted in one line. Raises `ApiError` for what keeps it from a first answer.
+    """
+    exact = namespace_patterns.exact(patterns)
+    if exact == patterns:
+        # Plain names need no permission on namespaces, and a watch in one that is not there yet is just empty.
+        namespaces.update(exact)
+        known.set()
+        await asyncio.Event().wait()
+    pacing = Pacing(PAUSE, random.random)
+    clock = asyncio.get_running_loop().time
+    while True:
+        started = clock()
+        try:
+            await _follow(cluster, patterns, namespaces, changed, known)
+            pause = pacing.ended(clock() - started)
+        except ApiError as error:
+            if error.status != 403 and not known.is_set():
+                # No namespace is known yet, so there is nothing to keep serving: the caller reports it and tries again.
+                raise
+            if error.status == 403:
+                note("namespaces", f"Namespaces can't be watched, so only {sorted(exact)} are served: {error}")
+                known.set()
+                if not exact <= namespaces or not namespaces:
+                    namespaces.update(exact)
+                    changed.set()
+            elif pacing.failures == 1:
+                note("namespaces", f"Namespaces can't be watched; the known ones are still served: {error}")
+            pause = pacing.failed(clock() - started)
+        await asyncio.sleep(pause)
+
+
+async def _follow(
+    cluster: Watchable,
+    patterns: frozenset[str],
+    namespaces: set[str | None],
+    changed: asyncio.Event,
+    known: asyncio.Event,
+) -> None:
+    listed: set[str] = set()
+    async for batch in resumable_watch(cluster, WatchScope(_NAMESPACES)):
+        if batch is Mark.BEGIN_LIST:
+            listed = set()
+        elif batch is Mark.END_LIST:
+            if namespaces != listed or not known.is_set():
+                namespaces.clear()
+                namespaces.update(listed)
+                known.set()
+                changed.set()
+        elif not isinstance(batch, Mark):
+            for type_, raw in batch:
+                name = str(metadata(raw).get("name") or "")
+                is_meant = any(namespace_patterns.matches(name, pattern) for pattern in patterns)
+                if type_ == "LISTED" and is_meant:
+                    listed.add(name)
+                elif type_ == "DELETED" and name in namespaces:
+                    namespaces.discard(name)
+                    changed.set()
+                elif type_ in ("ADDED", "MODIFIED") and is_meant and name not in namespaces:
+                    namespaces.add(name)
+                    changed.set()
+
 
 _CRDS = ResourceSelector(name="customresourcedefinitions", group="apiextensions.k8s.io")
 

@@ -17,9 +17,8 @@ from typing import Any
 from opkit._client import managed_fields
 from opkit._client.connection import RETRIES, Connection
 from opkit._client.decoding import Decode, decode
-from opkit._client.discovery import Discovery
+from opkit._client.discovery import Discovery, scan_group, scan_groups
 from opkit._client.listing import ListDecoder
-from opkit._client.scanning import scan_group, scan_groups
 from opkit._client.transport import kopf_adapter
 from opkit._client.transport.http import Response
 from opkit._client.transport.responses import unreadable

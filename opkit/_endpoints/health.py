@@ -15,7 +15,7 @@ import json
 from collections.abc import Mapping, Set
 from typing import TYPE_CHECKING, Any
 
-from opkit._core.config.choices import LeaderElectionMode, Role
+from opkit._core.config.settings import LeaderElectionMode, Role
 from opkit._core.timing.clock import Clock, LoopClock
 from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.routes import Face

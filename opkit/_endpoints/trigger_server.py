@@ -18,7 +18,7 @@ import aiohttp
 import aiohttp.web
 
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.config.choices import Role
+from opkit._core.config.settings import Role
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.server.routes import Face
 from opkit.errors import ApiError, BacklogError, NotFound

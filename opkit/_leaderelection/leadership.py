@@ -7,7 +7,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Any
 
-from opkit._core.config.choices import LeaderElectionMode
+from opkit._core.config.settings import LeaderElectionMode
 from opkit._core.slotted import slotted
 from opkit._leaderelection.state import State
 

@@ -18,6 +18,22 @@ emptied its Lease, or if another one has, after it was silent for the whole dura
 The last one that leaves takes the map away, and only then a single holder can have the Lease of that name. If all were
 killed at once, the map stays, and a single holder waits: it can't know that they are dead, and nobody empties their
 Leases. `kubectl delete lease -l opkit/ring=NAME` tells it so; a ring needs no help.
+
+The roster: what is seen of a ring, its members and its map.
+
+Takes the Leases of the ring in the order in which they were written. Says who belongs into the map; never decides who
+writes it, and sends nothing.
+
+The scribe: writes the next map of a ring, when the last one does not fit its members any more.
+
+Every member has one, and all would write the same: they take turns, and the server accepts one map for each version.
+Knows the Lease with the map also when it is none yet, and does not come by the watch: a single holder has it then, and
+is waited for.
+
+Burials: what is done for the members of a ring that do it no more themselves.
+
+One that was silent for as long as its Lease promised gets it emptied. That is more than to leave it alone: should it
+live after all, its next renewal is refused, and it knows that it has lost everything. Old empty Leases are deleted.
 """
 
 from __future__ import annotations
@@ -25,18 +41,318 @@ from __future__ import annotations
 import datetime
 import math
 import random
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.sharding import Layout
+from opkit._core.sharding import Layout, Map, Member, UnknownFormat, UnusableMap, balanced, read, written
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.burials import Burials
-from opkit._leaderelection.elector import Request, Shares, Standing, Times
+from opkit._leaderelection.elector import NEVER, Request, Shares, Standing, Times
 from opkit._leaderelection.lease_lock import Keeper
-from opkit._leaderelection.roster import Roster
-from opkit._leaderelection.scribe import Scribe
+from opkit._leaderelection.observed_lease import Witness
+from opkit._leaderelection.record import MAP, Record, empty_lease, note_of, stamp
 from opkit._leaderelection.state import State
 from opkit.errors import ApiError
+
+
+class Roster:
+    """All Leases of one ring."""
+
+    def __init__(self, name: str, layout: Layout, times: Times, random: random.Random) -> None:
+        self.name = name
+        self.members: dict[str, Witness] = {}
+        """By the names of their Leases: all that there are, and all that are in the map."""
+        self.lease = Witness(times, random)
+        """The one with the map."""
+        self.map: Map | None = None
+        """The last one that could be used."""
+        self.version: str | None = None
+        """The version of the Lease with the map. Two maps that say the same are two all the same."""
+        self.is_usable = False
+        """Whether the map is what that Lease says now."""
+        self.unknown_format: str | None = None
+        """The reason why the map can't be read, if another version of opkit wrote it."""
+        self._layout = layout
+        self._times = times
+        self._random = random
+
+    def listed(self, bodies: Collection[Raw], now: float) -> None:
+        """These Leases are there, and no others."""
+        found = {metadata(body)["name"]: body for body in bodies}
+        for witness in (self.lease, *self.members.values()):
+            witness.regain_sight(now)
+        for name in (*sorted((found.keys() | self.members.keys()) - {self.name}), self.name):
+            self.see(name, found.get(name), now)
+
+    def lose_sight(self) -> None:
+        for witness in (self.lease, *self.members.values()):
+            witness.lose_sight()
+
+    def see(self, name: str, body: Raw | None, now: float) -> bool:
+        """Take a Lease for what it is now; whether anything can follow from it."""
+        if name == self.name:
+            self._see_map(body, now)
+            return True
+        if body is None and not self._is_mapped(name):
+            return self.members.pop(name, None) is not None
+        seen = self.members.get(name) or self._meet(name)
+        known = seen.record.holder, metadata(seen.body or {}).get("annotations")
+        seen.see(body, now)
+        # Nearly all that comes are renewals.
+        return known != (seen.record.holder, metadata(body or {}).get("annotations"))
+
+    def _is_mapped(self, name: str) -> bool:
+        return self.map is not None and name in self.map.members
+
+    def _meet(self, name: str) -> Witness:
+        self.members[name] = Witness(self._times, self._random)
+        return self.members[name]
+
+    def _see_map(self, body: Raw | None, now: float) -> None:
+        self.lease.see(body, now)
+        version = metadata(body or {}).get("resourceVersion")
+        if version == self.version:
+            return
+        self.version, self.is_usable, self.unknown_format = version, False, None
+        text = note_of(body, MAP)
+        if text is None:
+            return
+        try:
+            self.map = read(text)
+        except UnusableMap as error:
+            self.unknown_format = str(error) if isinstance(error, UnknownFormat) else None
+            return  # the next one is made from what was known before
+        self.is_usable = True
+        for name in sorted(self.map.members.keys() - self.members.keys()):
+            self._meet(name).miss(now)
+        for name in [name for name, seen in self.members.items() if seen.body is None and not self._is_mapped(name)]:
+            del self.members[name]
+
+    # Who is who.
+
+    def rank(self, name: str) -> int:
+        """The place of a member among those who would all do the same: so mostly one does it, and first."""
+        return sum(other < name for other, seen in self.members.items() if seen.record.holder)
+
+    def others(self, besides: str) -> list[Witness]:
+        """Those beside this member who hold a Lease, or may live without one."""
+        return [
+            seen
+            for other, seen in self.members.items()
+            if other != besides and (seen.record.holder or seen.body is None)
+        ]
+
+    def has_acknowledged(self, name: str, member: Member) -> bool:
+        """Whether this member of the map has acted on it: it holds nothing more that the map gives to others."""
+        seen = self.members[name]
+        return seen.record.holder == member.process and lease_metadata.seen_map_of(seen.body) == self.version
+
+    def kept(self, besides: str) -> frozenset[int]:
+        """The slots in which something of the others still runs, though the map has given them away."""
+        known = self.map.members if self.map is not None else {}
+        return frozenset().union(
+            *(lease_metadata.keeps_of(self.members[name].body) for name in known if name != besides)
+        )
+
+    def wanted(self) -> tuple[dict[str, Member], set[str]]:
+        """Who belongs into the map, with the slots that they have in it; and who of them is about to leave."""
+        known: Mapping[str, Member] = self.map.members if self.map is not None else {}
+        members, leaving = {}, set()
+        for name, seen in self.members.items():
+            before = known.get(name)
+            if seen.body is None:
+                if before is not None:  # its Lease has vanished, and it may live
+                    members[name] = before
+            elif seen.record.holder and lease_metadata.layout_of(seen.body) == str(self._layout):
+                slots = before.slots if before is not None else frozenset()
+                serves, address = lease_metadata.serves_of(seen.body), lease_metadata.address_of(seen.body)
+                members[name] = Member(seen.record.holder, serves, slots, address)
+                if lease_metadata.is_leaving(seen.body):
+                    leaving.add(name)
+        return members, leaving
+
+    def is_for_others(self) -> bool:
+        """Whether replicas that put objects into other slots are at work: we wait until all of them are gone."""
+        try:
+            layout: str | None = str(read(note_of(self.lease.body, MAP) or "").layout)
+        except UnknownFormat:
+            layout = None
+        except UnusableMap:
+            return False
+        if layout == str(self._layout):
+            return False
+        theirs = (lease_metadata.layout_of(seen.body) for seen in self.members.values() if seen.record.holder)
+        return any(one == layout if layout is not None else one != str(self._layout) for one in theirs)
+
+
+RANK = 0.5
+"""Seconds between those who want to do the same for all: mostly the first has done it by then."""
+
+# Seconds for which joins are collected, from the last one and from the first one on: each map costs everybody a write.
+_JOINS, _ALL_JOINS = 1.0, 5.0
+
+
+class Scribe:
+    """Writes maps for one member."""
+
+    def __init__(
+        self, member: str, namespace: str, roster: Roster, layout: Layout, times: Times, random: random.Random
+    ) -> None:
+        self.due = math.inf
+        """When it has something to send."""
+        self._member = member
+        self._namespace = namespace
+        self._roster = roster
+        self._layout = layout
+        self._times = times
+        self._random = random
+        self._misfit: object = None
+        self._misfit_since = 0.0
+        # A Lease that is no map yet does not come by the watch, and need not be waited for if nobody holds it.
+        self._must_look, self._is_foreign = True, False
+
+    # When.
+
+    def judge(self, now: float) -> None:
+        """Find out whether the map fits those who are there, and when it is our turn to write the next one."""
+        wanted, leaving = self._roster.wanted()
+        if self._fits(wanted, leaving):
+            self._misfit, self.due = None, math.inf
+            return
+        misfit = (self._roster.version, frozenset(wanted.items()), frozenset(leaving))
+        if misfit == self._misfit:
+            return
+        if self._misfit is None:
+            self._misfit_since = now
+        self._misfit = misfit
+        at = now if self._loses_somebody(wanted, leaving) else min(now + _JOINS, self._misfit_since + _ALL_JOINS)
+        self.due = at + RANK * self._roster.rank(self._member)
+
+    def _fits(self, wanted: Mapping[str, Member], leaving: Collection[str]) -> bool:
+        if not wanted:
+            return True
+        map = self._roster.map
+        if not self._roster.is_usable or map is None or map.layout != self._layout:
+            return False
+        return wanted == map.members and not any(wanted[name].slots for name in leaving)
+
+    def _loses_somebody(self, wanted: Mapping[str, Member], leaving: Collection[str]) -> bool:
+        """Whether objects are served by nobody until there is another map."""
+        map = self._roster.map
+        before = map.members if map is not None and self._roster.is_usable else {}
+        gone = any(name not in wanted or wanted[name].process != member.process for name, member in before.items())
+        return gone or any(name in before and before[name].slots for name in leaving)
+
+    # What.
+
+    def write(self, now: float, *, may_write: bool) -> Request | None:
+        """What is to be sent, now that it is due: the next map, or a question for what stands at its place."""
+        self.due = now + self._times.next_try(self._random)
+        lease = self._roster.lease
+        if (self._must_look and lease.body is None) or (self._is_foreign and now < lease.free_at):
+            return Request("get", self._roster.name, timeout=self._times.timeout)
+        if not may_write or not self._is_ours(now):
+            return None
+        wanted, leaving = self._roster.wanted()
+        epoch = self._roster.map.epoch + 1 if self._roster.map is not None else 1
+        return self._put(written(balanced(wanted, self._layout, leaving, epoch)))
+
+    def _is_ours(self, now: float) -> bool:
+        lease = self._roster.lease
+        if note_of(lease.body, MAP) is None:
+            # Whoever knows the last map can write it anew; all others wait for those who do.
+            return (lease.body is None and self._roster.map is not None) or now >= lease.free_at
+        return not self._roster.is_for_others()
+
+    def erase(self) -> Request | None:
+        """Take the map away, if there is one: then a single holder may have the Lease."""
+        return self._put(None) if note_of(self._roster.lease.body, MAP) is not None else None
+
+    def _put(self, text: str | None) -> Request:
+        known = self._roster.lease.body
+        body = lease_metadata.noted(
+            known or empty_lease(self._roster.name, self._namespace),
+            {MAP: text},
+            lease_metadata.labels(self._roster.name),
+        )
+        return Request("update" if known else "create", self._roster.name, body, self._times.timeout)
+
+    def answered(self, request: Request, answer: Raw | ApiError, now: float) -> bool:
+        """Learn what stands at the place of the map; whether anything can follow from it."""
+        if request.verb == "get" and (not isinstance(answer, ApiError) or answer.status == 404):
+            self.due = min(self.due, now)  # now it is known what to write
+        if isinstance(answer, ApiError):
+            is_gone = answer.status == 404 and self._is_foreign
+            self._must_look = answer.status == 409 and (request.verb == "create" or self._is_foreign)
+            if is_gone:
+                self._is_foreign = False
+                self._roster.lease.see(None, now)
+            return is_gone
+        if request.verb != "get":
+            return False  # it counts when the watch shows it: everything has to be seen in its order
+        self._must_look, self._is_foreign = False, note_of(answer, MAP) is None
+        if self._is_foreign:
+            self._roster.lease.see(answer, now)
+        return self._is_foreign
+
+
+# Seconds after which the empty Lease of a member that has left is deleted. No request of its process can be under way
+# any more then.
+_TOMBSTONE = 3600.0
+
+
+class Burials:
+    """Done by one member for all others."""
+
+    def __init__(self, member: str, namespace: str, roster: Roster, times: Times, random: random.Random) -> None:
+        self.due = math.inf
+        """When to look again. Renewals only put off what is to be done, so it is never too late."""
+        self._member = member
+        self._namespace = namespace
+        self._roster = roster
+        self._times = times
+        self._random = random
+        self._next: dict[str, float] = {}
+        """When a Lease may be tried again."""
+
+    def plan(self) -> None:
+        """Find out when somebody may be due, now that members have come or gone."""
+        self.due = min((at for _, at in self._dues()), default=math.inf)
+
+    def _dues(self) -> Iterator[tuple[str, float]]:
+        turn = RANK * self._roster.rank(self._member)
+        known = self._roster.map.members if self._roster.map is not None else {}
+        for name, seen in self._roster.members.items():
+            if name == self._member:
+                continue
+            if seen.record.holder or (seen.body is None and name in known):
+                yield name, max(seen.free_at + turn, self._next.get(name, NEVER))
+            elif seen.body is not None:
+                yield name, max(seen.free_at + _TOMBSTONE + turn, self._next.get(name, NEVER))
+
+    def hold(self, now: float, wall: datetime.datetime) -> list[Request]:
+        """Requests for all that are due."""
+        found = [name for name, at in self._dues() if at <= now]
+        for name in found:
+            self._next[name] = math.inf
+        self.plan()
+        return [self._bury(name, wall) for name in found]
+
+    def answered(self, name: str, now: float) -> None:
+        """A request for this Lease has ended. What has become of it is shown by the watch."""
+        self._next[name] = now + self._times.next_try(self._random)
+        self.plan()
+
+    def _bury(self, name: str, wall: datetime.datetime) -> Request:
+        seen = self._roster.members[name]
+        if seen.body is not None and not seen.record.holder:
+            return Request("delete", name, timeout=self._times.timeout)
+        # A Lease that has vanished is created, so that whoever has held it finds another one in its place.
+        empty = Record("", stamp(wall), stamp(wall), seen.record.transitions, duration=1.0)
+        body = lease_metadata.noted(
+            seen.body or empty_lease(name, self._namespace), {}, lease_metadata.labels(self._roster.name)
+        )
+        return Request("update" if seen.body else "create", name, empty.put_into(body), self._times.timeout)
+
 
 # Seconds for which the last ones to leave wait for each other, so that one of them can take the map away.
 _LAST = 1.0

@@ -15,7 +15,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable
 
 from opkit._core.api.body import metadata
-from opkit._core.config.choices import ConflictStrategy
+from opkit._core.config.settings import ConflictStrategy
 from opkit._core.counters import QueueMeter
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.slotted import slotted

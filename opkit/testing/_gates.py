@@ -11,8 +11,7 @@ from typing import Any
 
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.invoker import Invoker
-from opkit._runtime.handlers.run import Run
-from opkit._runtime.handlers.source import Source
+from opkit._runtime.handlers.run import Run, Source
 
 
 class Gate:

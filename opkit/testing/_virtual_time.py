@@ -196,7 +196,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         super().close()
 
     def wait_from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """How a thread waits for the loop: see `opkit._runtime.handlers.threads`."""
+        """How a thread waits for the loop: see `opkit._runtime.handlers.invoker`."""
         job = _job.current
         if job is None:
             coroutine.close()

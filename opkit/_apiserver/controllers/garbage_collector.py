@@ -3,23 +3,105 @@ Garbage collection: objects go with their owners, and namespaces with what is in
 
 Takes changes from storage; acts by ordinary requests, under the name of a real cluster's controller. Only where it is
 wanted: a bare API server collects nothing. Never acts inside of its own writes: what they call for waits its turn.
+
+Who owns whom, and where each object is.
+
+Takes notes of objects that are stored and gone; gives places. Never looks into storage, and never decides what follows.
+
+The end of a namespace: first what is in it, then the namespace.
+
+Takes the name of a namespace of which something has changed; deletes by ordinary requests. Never ends a namespace that
+nobody has asked to delete.
 """
 
 from __future__ import annotations
 
 from collections import deque
 
-from opkit._apiserver.controllers import namespaces
-from opkit._apiserver.controllers.ownership import Ownership, Place
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.records import Record
-from opkit._apiserver.storage.storage import Commit
+from opkit._apiserver.storage.storage import Commit, Key
 from opkit._apiserver.writes.backend import NAMESPACES, Backend
 from opkit._apiserver.writes.delete import FOREGROUND, ORPHAN, delete
 from opkit._apiserver.writes.options import DeleteOptions, Options
-from opkit._apiserver.writes.update import patch
+from opkit._apiserver.writes.update import patch, replace
 from opkit._core.api.body import Raw
 from opkit.errors import NotFound
+
+Place = tuple[Key, str, str]
+"""Where an object is: the kind's key, namespace, name."""
+
+
+class Ownership:
+    """The owners of each place, and what each owner owns. Owners are known by their UIDs."""
+
+    def __init__(self) -> None:
+        self._owners: dict[Place, frozenset[str]] = {}
+        self._dependents: dict[str, set[Place]] = {}
+        self._places: dict[str, Place] = {}
+
+    def put(self, place: Place, uid: str, owners: frozenset[str]) -> list[Place]:
+        """Record a stored object. Return the owners that it has left, which may have been waiting for it."""
+        before = self._link(place, owners)
+        self._places[uid] = place
+        return [self._places[owner] for owner in sorted(before - owners) if owner in self._places]
+
+    def drop(self, place: Place, uid: str) -> list[Place]:
+        """An object is gone. Gives those whom that concerns: what it owned, then its own owners."""
+        owners = self._link(place, frozenset())
+        self._places.pop(uid, None)
+        # In an order of their own: sets have another one in each process.
+        dependents = sorted(self._dependents.pop(uid, ()))
+        return dependents + [self._places[owner] for owner in sorted(owners) if owner in self._places]
+
+    def place_of(self, uid: str) -> Place | None:
+        return self._places.get(uid)
+
+    def dependents(self, uid: str) -> list[Place]:
+        """What this object owns, in order."""
+        return sorted(self._dependents.get(uid, ()))
+
+    def _link(self, place: Place, owners: frozenset[str]) -> frozenset[str]:
+        """Give a place these owners; gives those that it had."""
+        before = self._owners.pop(place, frozenset())
+        for uid in before - owners:
+            self._dependents.get(uid, set()).discard(place)
+        if owners:
+            self._owners[place] = owners
+            for uid in owners:
+                self._dependents.setdefault(uid, set()).add(place)
+        return before
+
+
+def _terminate_namespace(backend: Backend, name: str) -> None:
+    """Delete what is in a namespace that is being deleted, and the namespace when it is empty."""
+    namespace = backend.namespace(name)
+    if namespace is None or not namespace.body()["metadata"].get("deletionTimestamp"):
+        return
+    is_empty = True
+    for endpoint in [kind.preferred for kind in backend.catalog.stored() if kind.namespaced]:
+        for record in backend.records(endpoint, name):
+            is_empty = False
+            # A deletion may take others along, or change them: only what is still as it was listed is meant.
+            if backend.find(endpoint, record.name, name) is record:
+                # Without a policy, Jobs and ReplicationControllers would leave their Pods behind.
+                delete(backend, endpoint, record, DeleteOptions(uid=record.uid, propagation="Background"))
+    if is_empty or _is_empty(backend, name):
+        _finalize(backend, name)
+
+
+def _is_empty(backend: Backend, name: str) -> bool:
+    kinds = [kind for kind in backend.catalog.stored() if kind.namespaced]
+    return not any(next(backend.storage[kind.key].all(name), None) for kind in kinds)
+
+
+def _finalize(backend: Backend, name: str) -> None:
+    """Take away what keeps the namespace."""
+    endpoint = backend.catalog[NAMESPACES].preferred
+    body = endpoint.decode(backend.get(endpoint, name))
+    body["spec"] = {**body.get("spec", {}), "finalizers": []}
+    replace(backend, endpoint, name, None, body, Options(subresource="finalize"))
+
 
 _OPTIONS = Options(manager="kube-controller-manager")
 
@@ -65,7 +147,7 @@ class Garbage:
             while self._due:
                 item = self._due.popleft()
                 if isinstance(item, str):
-                    namespaces.end(self._backend, item)
+                    _terminate_namespace(self._backend, item)
                 else:
                     self._judge(item)
         finally:
@@ -80,7 +162,7 @@ class Garbage:
         meta = record.body()["metadata"]
         if endpoint.kind.key == NAMESPACES:
             if meta.get("deletionTimestamp"):
-                namespaces.end(self._backend, record.name)
+                _terminate_namespace(self._backend, record.name)
         elif meta.get("deletionTimestamp"):
             self._serve_finalizers(endpoint, record, meta)
         elif owners := meta.get("ownerReferences"):

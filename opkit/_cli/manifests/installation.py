@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 
 from opkit._core.api.body import Raw
-from opkit._core.config.choices import LeaderElectionMode
+from opkit._core.config.settings import LeaderElectionMode
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,7 +15,7 @@ from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kind, Kinds
 from opkit._cli.manifests.usage import Usage
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.config.choices import LeaderElectionMode
+from opkit._core.config.settings import LeaderElectionMode
 from opkit._leaderelection.election_loop import LEASES
 from opkit._leaderelection.permissions import NEEDED, NEEDED_TO_SHARE, WANTED
 from opkit._registry.plan.parts import Handler, ResourcePlan

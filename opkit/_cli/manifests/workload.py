@@ -13,8 +13,7 @@ from typing import Any
 from opkit._cli.manifests.installation import Installation
 from opkit._core.api.body import Raw
 from opkit._core.api.namespace_patterns import matches
-from opkit._core.config.choices import LeaderElectionMode
-from opkit._core.config.settings import ShutdownSettings
+from opkit._core.config.settings import LeaderElectionMode, ShutdownSettings
 
 HEALTH_PORT, METRICS_PORT = 8081, 8080
 

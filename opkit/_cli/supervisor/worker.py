@@ -19,8 +19,7 @@ from collections.abc import Iterator
 from types import TracebackType
 
 from opkit._cli.supervisor.link import GO
-from opkit._core.config.choices import LeaderElectionMode
-from opkit._core.config.settings import Settings
+from opkit._core.config.settings import LeaderElectionMode, Settings
 from opkit._core.slotted import slotted
 from opkit._leaderelection.pod_identity import Whereabouts
 

@@ -1,4 +1,10 @@
-"""Read credentials from login handlers, or from kopf's built-in logins."""
+"""
+Read credentials from login handlers, or from kopf's built-in logins.
+
+Known arguments: functions that are called with more than they ask for, as kopf calls login handlers.
+
+kopf wants them to end in `**_`. Handlers of opkit need not, so these need not either.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +12,8 @@ import asyncio
 import concurrent.futures
 import dataclasses
 import datetime
+import functools
+import inspect
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
@@ -13,9 +21,29 @@ import kopf
 
 from opkit._client.auth.connection_info import Infos
 from opkit._client.auth.credential_cache import Reading
-from opkit._client.auth.known_arguments import taking_only_known
 from opkit._client.transport import kopf_adapter
 from opkit.errors import CredentialsError
+
+
+def taking_only_known(function: Callable[..., Any]) -> Callable[..., Any]:
+    """The function, called with those of the arguments that it has parameters for."""
+    parameters = inspect.signature(function).parameters.values()
+    if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):
+        return function
+    names = {parameter.name for parameter in parameters}
+
+    def known(given: dict[str, Any]) -> dict[str, Any]:
+        return {name: value for name, value in given.items() if name in names}
+
+    @functools.wraps(function)
+    async def asynchronous(**given: Any) -> Any:
+        return await function(**known(given))
+
+    @functools.wraps(function)
+    def plain(**given: Any) -> Any:
+        return function(**known(given))
+
+    return asynchronous if inspect.iscoroutinefunction(function) else plain
 
 
 def ask_handlers(

@@ -4,14 +4,18 @@ Structural schemas: what a definition holds of an author's type.
 Takes the JSON schema that pydantic makes; gives one that the API server takes as it is, with notes on what it leaves
 out, and problems where it can't say what the type says. The server's schemas are a dialect: one type for each value,
 no references, no nulls of their own, and `nullable` instead of them.
+
+Unions: one schema for a value that may be of several types.
+
+Takes the schemas of the alternatives, made already; gives the one that a definition can hold. Raises `Unsayable` with
+what an author can do instead.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from opkit._core.crd import unions
 from opkit._core.crd.json_schemas import NOTE, PROBLEM, reads_in_go
 from opkit._core.crd.markers import (
     ATOMIC,
@@ -25,7 +29,85 @@ from opkit._core.crd.markers import (
     PRESERVE,
     RULES,
 )
-from opkit._core.crd.unions import Schema, Unsayable
+
+Schema = dict[str, Any]
+
+_ADVICE = (
+    "give its models a discriminator (pydantic.Field(discriminator=...)), or annotate it with opkit.schema.anything()"
+)
+
+# What may stand beside `x-kubernetes-int-or-string`: each of them concerns only one of the two.
+_OF_NUMBERS = ("minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf")
+_OF_TEXTS = ("minLength", "maxLength", "pattern")
+
+
+_SCALARS = frozenset({"string", "integer", "number", "boolean"})
+
+
+class Unsayable(ValueError):
+    """What no definition can hold; the text says what to do."""
+
+
+def merged_union(alternatives: Sequence[Schema]) -> Schema:
+    """The schema of a union without a discriminator."""
+    first, *others = alternatives
+    if all(one == first for one in others):
+        return first
+    types = {one.get("type") for one in alternatives}
+    if len(types) == 1 and all("enum" in one for one in alternatives):
+        return {**first, "enum": list(dict.fromkeys(value for one in alternatives for value in one["enum"]))}
+    if any("enum" in one for one in alternatives):
+        raise Unsayable(f"a union of fixed values and other types can't be in a definition: {_ADVICE}")
+    if len(types) == 1 and types <= _SCALARS:
+        return {key: value for key, value in first.items() if all(one.get(key) == value for one in others)}
+    if types == {"integer", "string"} and len(alternatives) == 2:
+        kept = {key: one[key] for one in alternatives for key in (*_OF_NUMBERS, *_OF_TEXTS) if key in one}
+        return {INT_OR_STRING: True, "anyOf": [{"type": "integer"}, {"type": "string"}], **kept}
+    if types == {"integer", "number"} and all(set(one) <= {"type", "format"} for one in alternatives):
+        return {"type": "number"}
+    if types == {"number", "string"} and len(alternatives) == 2:
+        # So numbers keep all their digits: as a decimal.Decimal has them.
+        return next(one for one in alternatives if one["type"] == "string")
+    raise Unsayable(f"a union of such types can't be in a definition: {_ADVICE}")
+
+
+def discriminated(name: str, variants: Sequence[Schema]) -> Schema:
+    """
+    The schema of models that are told apart by the field `name`: one object with the fields of all of them.
+
+    Which fields go with which value is said beside it, in the only form that the API server takes.
+    """
+    properties: dict[str, Schema] = {}
+    for variant in variants:
+        if variant.get("type") != "object" or name not in variant.get("properties", {}):
+            raise Unsayable(f"each model of a union with a discriminator needs the field {name} itself")
+        if RULES in variant:
+            raise Unsayable(
+                "a rule above one of several models can't be in a definition: put it above the one with the union"
+            )
+        for field, schema in variant["properties"].items():
+            if field == name:
+                values = properties.get(name, {}).get("enum", [])
+                schema = {**schema, "enum": [*values, *(value for value in schema["enum"] if value not in values)]}
+            elif properties.get(field, schema) != schema:
+                raise Unsayable(f"{field} is something else in another model of the union: rename one of them")
+            properties[field] = schema
+    required = [_required(name, variant) for variant in variants]
+    return {
+        "type": "object",
+        "properties": properties,
+        "required": [field for field in required[0] if all(field in one for one in required)],
+        "oneOf": [
+            {"properties": {name: {"enum": variant["properties"][name]["enum"]}}, "required": fields}
+            for variant, fields in zip(variants, required, strict=True)
+        ],
+    }
+
+
+def _required(name: str, variant: Schema) -> list[str]:
+    """The discriminator first: without it nothing can be read, even where a model has a default for it."""
+    return [name, *(field for field in variant.get("required", ()) if field != name)]
+
 
 _KEPT = {
     "string": ("minLength", "maxLength", "enum"),
@@ -45,7 +127,6 @@ _FORMATS = {
     "binary": "byte", "base64": "byte", "ipv4network": "cidr", "ipv6network": "cidr",
 }  # fmt: skip
 
-_SCALARS = frozenset({"string", "integer", "number", "boolean"})
 
 _VALUES_IN_YAML = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null"})
 
@@ -170,8 +251,8 @@ class Structure:
         finally:
             self._has_defaults = has_defaults
         if (name := found.get("discriminator", {}).get("propertyName")) is not None:
-            return unions.discriminated(name, made)
-        return dict(unions.merged(made))
+            return discriminated(name, made)
+        return dict(merged_union(made))
 
     def _scalar(self, found: Schema, path: str) -> Schema:
         made = {"type": found["type"]}

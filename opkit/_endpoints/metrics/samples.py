@@ -18,7 +18,7 @@ import platform
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from opkit._core.config.choices import LeaderElectionMode
+from opkit._core.config.settings import LeaderElectionMode
 from opkit._core.counters import ControllerMeter, Histogram
 from opkit._core.reconcile.triggers import Trigger
 from opkit._endpoints.metrics.families import ALL, Family

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from opkit._core.api.body import Raw, finalizers, identity, metadata
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.config.choices import Role
+from opkit._core.config.settings import Role
 from opkit._endpoints.status.controllers import in_room
 from opkit._endpoints.status.objects import row
 

@@ -13,7 +13,7 @@ import importlib.metadata
 import os
 from typing import TYPE_CHECKING, Any
 
-from opkit._core.config.choices import Role
+from opkit._core.config.settings import Role
 from opkit._endpoints.health import readiness
 from opkit._endpoints.status.controllers import AtWork, at_work
 from opkit._endpoints.status.recent import Recent

@@ -3,11 +3,24 @@ The compiler: from declarations to a plan, or every problem at once.
 
 Takes the declarations of a registry, gives a `Plan`, raises `RegistrationError`. A declaration with a problem still
 counts for the others, so that one mistake is told once. Never calls a handler, never touches the network.
+
+Metrics names: how each controller is called in metrics, where no resource stands beside its name.
+
+Takes the plans of resources; gives them with `metrics_name` filled in: the author's own `controller=`, or the resource,
+as in controller-runtime. Longer only where that would mean two controllers.
+
+Permissions: what `@opkit.rbac` was given, checked.
+
+Takes the options as the author gave them, gives a `Permission`. Raises `TypeError` or `ValueError` with one sentence.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import collections
+import dataclasses
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import Settings
@@ -31,13 +44,115 @@ from opkit._registry.plan import options, resources
 from opkit._registry.plan.crds import compile_definitions, declared_classes
 from opkit._registry.plan.functions import compile_handler
 from opkit._registry.plan.group import Group
-from opkit._registry.plan.metrics_names import named_for_metrics
-from opkit._registry.plan.parts import Handler, Permission
-from opkit._registry.plan.permissions import permission
+from opkit._registry.plan.parts import ControllerPlan, Handler, Permission, ResourcePlan
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.problems import Problems
+from opkit._registry.plan.resource_names import group_of
+from opkit._registry.plan.resources import named
 from opkit._registry.plan.shared_queue import find_problems
 from opkit.errors import Problem, RegistrationError
+
+
+def named_for_metrics(plans: Sequence[ResourcePlan]) -> tuple[ResourcePlan, ...]:
+    """The plans, in which each controller has a name of its own for metrics."""
+    wishes = [[list(_candidates(plan, controller)) for controller in plan.controllers] for plan in plans]
+    uses = collections.Counter(name for names in wishes for one in names for name in one)
+    return tuple(
+        dataclasses.replace(
+            plan,
+            controllers=tuple(
+                dataclasses.replace(controller, metrics_name=next((name for name in one if uses[name] == 1), one[-1]))
+                for controller, one in zip(plan.controllers, names, strict=True)
+            ),
+        )
+        for plan, names in zip(plans, wishes, strict=True)
+    )
+
+
+def _candidates(plan: ResourcePlan, controller: ControllerPlan) -> Iterator[str]:
+    """Its possible names, the best first; the last one is its own."""
+    name, group = plan.resource.name.lower(), plan.resource.group
+    if controller.metrics_name:
+        yield controller.metrics_name
+    elif len(plan.controllers) == 1:
+        yield name
+        if group:
+            yield f"{name}.{group}"
+    yield f"{name}/{controller.name}"
+    yield f"{plan.resource}/{controller.name}"
+
+
+_RESOURCE = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(/[a-z]+)?")
+_GROUP = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*")
+_VERB = re.compile(r"[a-z]+")
+
+_READING = "get, list or watch"
+
+# Words of HTTP and of people that no API server asks for. Others may be verbs of somebody's own.
+_NOT_VERBS = {
+    "read": _READING,
+    "view": _READING,
+    "post": "create",
+    "add": "create",
+    "put": "update",
+    "replace": "update",
+    "write": "create, patch or update",
+    "edit": "patch or update",
+    "apply": "create and patch",
+    "remove": "delete",
+    "all": "each verb",
+}
+
+# An object has no name yet when it is created, and a whole collection has none.
+_NAMELESS = ("create", "deletecollection")
+
+
+def permission(given: Mapping[str, Any]) -> Permission:
+    """The permission that a declaration asks for."""
+    words, group = given["resource"], given["group"]
+    if len(words) == 1 and isinstance(words[0], type):
+        selector = named(words)
+        words, group = (selector.name,), group or selector.group
+    resource = _resource(words)
+    if not isinstance(group, str) or (group and not _GROUP.fullmatch(group)):
+        raise TypeError(f'group must be an API group, as in "apps", or "" for the core group, not {group!r}')
+    known = group_of(resource.partition("/")[0])
+    if not group and known:
+        raise ValueError(f'{resource} are not in the core group: add group="{known}"')
+    verbs = _words(given["verbs"], "verbs")
+    names = _words(given["names"], "names") if given["names"] is not None else ()
+    _check_verbs(resource, verbs, names)
+    namespace = given["namespace"]
+    if namespace is not None and (not isinstance(namespace, str) or not _RESOURCE.fullmatch(namespace)):
+        raise TypeError(f"namespace must be the name of one, not {namespace!r}")
+    return Permission(resource, verbs, group, names, namespace)
+
+
+def _resource(words: tuple[Any, ...]) -> str:
+    if len(words) != 1 or not isinstance(words[0], str) or not _RESOURCE.fullmatch(words[0]):
+        said = repr(words[0]) if len(words) == 1 else f"{len(words)} words"
+        example = 'opkit.rbac("deployments", group="apps", verbs=["get"])'
+        raise TypeError(f"rbac needs the plural of a resource, as in {example}, not {said}")
+    return words[0]
+
+
+def _check_verbs(resource: str, verbs: tuple[str, ...], names: tuple[str, ...]) -> None:
+    for verb in verbs:
+        if verb in _NOT_VERBS:
+            raise ValueError(f"{verb!r} is no verb of Kubernetes: use {_NOT_VERBS[verb]}")
+        if not _VERB.fullmatch(verb):
+            raise ValueError(f"{verb!r} is no verb: name each one, as in verbs=['get', 'list']")
+        if names and verb in _NAMELESS:
+            raise ValueError(f"{verb} can't be limited to names: declare it for all {resource}, in an rbac of its own")
+
+
+def _words(value: Any, what: str) -> tuple[str, ...]:
+    """Texts in alphabetical order, each once."""
+    words = [value] if isinstance(value, str) or not isinstance(value, Iterable) else list(value)
+    if not words or isinstance(value, str) or not all(isinstance(word, str) and word for word in words):
+        raise TypeError(f"{what} must be a list of texts, not {value!r}")
+    return tuple(sorted(set(words)))
+
 
 # Stands for a resource that can't be read, in what else is told about a declaration.
 _UNREADABLE = ResourceSelector("unreadable", group="unreadable")

@@ -13,7 +13,7 @@ from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
-from opkit._core.config.choices import ReconcileStrategy
+from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings

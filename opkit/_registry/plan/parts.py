@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.config.choices import ReconcileStrategy
+from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._core.slotted import slotted
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
-from opkit._registry.declarations.typed import TypedArgument
+from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.predicates.expressions import Filter
 
 

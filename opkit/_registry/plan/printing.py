@@ -12,7 +12,7 @@ import os
 from collections.abc import Iterator
 from typing import Any
 
-from opkit._core.config.choices import WatchStrategy
+from opkit._core.config.settings import WatchStrategy
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
 from opkit._registry.plan.parts import ControllerPlan, Filters, Finalizer, Handler, Parts, Poll, ResourcePlan, Secondary

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from opkit._core.config.choices import QueueStrategy, ReconcileStrategy, Role
-from opkit._core.config.settings import Settings
+from opkit._core.config.settings import QueueStrategy, ReconcileStrategy, Role, Settings
 from opkit._registry.plan.parts import ControllerPlan, Handler, ResourcePlan
 from opkit.errors import Problem
 

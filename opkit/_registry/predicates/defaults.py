@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.config.choices import ReconcileStrategy
+from opkit._core.config.settings import ReconcileStrategy
 
 # Of the metadata, what people and controllers write there.
 _IGNORED = ("annotations", "finalizers", "labels", "ownerReferences")

@@ -18,7 +18,7 @@ import logging
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
-from opkit._core.config.choices import ReconcileStrategy
+from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.slotted import slotted
 from opkit._registry.plan.parts import Filters, Finalizer
 from opkit._registry.predicates.defaults import default_filter, moves_deletion

@@ -4,6 +4,11 @@ A controller: the rooms of the steps for one reconcile handler, connected.
     store --change--> sieve --request--> lane (queue, coordinator) --> reconciler --report--> results --request--> lane
 
 Takes changes of its store; owns the controller's sieve, lane, reconciler and results.
+
+Lanes: the queue that a controller has, and how what comes out of it is served.
+
+Usually that is a queue of its own in memory, and the controller itself. With a queue that several processes share, an
+object may be unknown here: then it is read before its run, and forgotten after it.
 """
 
 from __future__ import annotations
@@ -13,10 +18,10 @@ import dataclasses
 from collections.abc import Collection, Iterable
 from typing import Protocol
 
-from opkit._core.api.body import Raw, identity, is_deleting, metadata
+from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.resource import ServedAs
 from opkit._core.api.selector import FieldSelector
-from opkit._core.config.choices import Role
+from opkit._core.config.settings import QueueStrategy, Role
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._core.slotted import slotted
@@ -30,7 +35,6 @@ from opkit._runtime.controller.failure_events import Failures
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.controller.foreign_finalizers import attached_by
 from opkit._runtime.controller.kind import Kind
-from opkit._runtime.controller.lanes import make_lane
 from opkit._runtime.controller.reconciler import Reconciler, Steps, undecodable
 from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.retry_policy import Policy, logger
@@ -42,8 +46,104 @@ from opkit._runtime.observers.loop_detector import LoopDetector
 from opkit._runtime.observers.observer import Refusal
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
 from opkit._runtime.writer.writer import Gone
-from opkit._workqueue.queue import Added
+from opkit._workqueue.coordinator import Lane, Serve
+from opkit._workqueue.queue import Added, InMemoryQueue, Queue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
+from opkit.errors import ApiError, is_not_leading
+
+# Seconds until a watch shows what another process has seen already.
+_SIGHT = 1.0
+
+
+def make_lane(controller: Controller, serve: Serve, resource: ServedAs, runtime: Runtime, kind: Kind) -> Lane:
+    """The lane of a controller. `serve` runs a request for an object that is in its store."""
+    settings, exchange = runtime.settings.queue, runtime.exchange
+    queue: Queue
+    if exchange is not None:
+        from opkit._workqueue.shared_queue import BackedQueue
+
+        takes = settings.role is not Role.WATCH
+        queue = BackedQueue(exchange, runtime.clock, resource.now.kind_name, controller.name, takes=takes)
+        reader = Reader(controller, serve, resource, runtime, kind)
+        serve = reader.serve if settings.role is Role.WORK else reader.serve_known
+    elif isinstance(settings.strategy, QueueStrategy):
+        queue = InMemoryQueue(keeps_bodies=False)
+    else:
+        queue = settings.strategy  # checked when the plan was compiled: it has the queue's methods
+    return Lane(controller.name, queue, serve, meter=controller.meter)
+
+
+class Reader:
+    """Reads the objects of a controller that watches nothing, each for its run alone."""
+
+    def __init__(self, controller: Controller, serve: Serve, resource: ServedAs, runtime: Runtime, kind: Kind) -> None:
+        self._controller = controller
+        self._serve = serve
+        self._resource = resource
+        self._runtime = runtime
+        self._kind = kind
+
+    async def serve_known(self, request: Request) -> Request | None:
+        """Run a request for an object that is watched here; later, if others have seen it first."""
+        if request.key in self._controller.store:
+            return await self._serve(request)
+        raw = await self._read(request)
+        if isinstance(raw, dict):
+            request.due = self._runtime.clock.now() + _SIGHT
+            return request
+        return raw
+
+    async def serve(self, request: Request) -> Request | None:
+        """Run a request for the newest state of its object."""
+        raw = await self._read(request)
+        if not isinstance(raw, dict):
+            return raw
+        self._controller.store.show(raw)
+        try:
+            return await self._serve(request)
+        finally:
+            self._forget(raw)
+
+    async def _read(self, request: Request) -> Raw | Request | None:
+        """
+        The object of a request. Without one the request that comes next; `None` if the object is gone, if another one
+        has its name, or if it has left the selector: who watches sees to what that means.
+        """
+        assert request.body is not None
+        try:
+            raw = await self._runtime.writer.fresh(self._resource.now, request.body)
+        except Gone:
+            return None
+        except ApiError as error:
+            if is_not_leading(error):
+                raise asyncio.CancelledError from error
+            return await self._fail(request, request.body, error)
+        return raw if self._controller.wants(raw) else None
+
+    async def _fail(self, request: Request, known: Raw, error: ApiError) -> Request | None:
+        """It could not be read: that is a failure like any other of the API server."""
+        now = self._resource.now
+        subject = Subject({"apiVersion": now.api_version, "kind": now.kind, **known}, now, self._controller.name)
+        report = Report(
+            Outcome.FAILURE,
+            why=f"reading {reference(known)}: {error}",
+            error=error,
+            subject=subject,
+            by_runtime=True,
+            handler="reading the object",
+        )
+        again = await self._controller.results.settle(request, report)
+        self._controller.note_run(request, report, again, self._runtime.clock.now())
+        self._controller.results.forget(request.key)
+        return again
+
+    def _forget(self, raw: Raw) -> None:
+        """Keep nothing: the next run of the object may be another worker's."""
+        uid = identity(raw)
+        self._controller.store.let_go([uid])
+        self._controller.results.forget(uid)
+        self._kind.forget(uid, reference(raw))
+
 
 # A change that comes so soon after a run of its object is taken for the run's own doing.
 _OWN_DOING = 1.0

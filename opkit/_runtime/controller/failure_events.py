@@ -13,8 +13,7 @@ from collections.abc import Callable
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.reconcile.report import Report
-from opkit._runtime.recorder.event import as_word
-from opkit._runtime.recorder.recorder import EventRecorder
+from opkit._runtime.recorder.recorder import EventRecorder, as_word
 from opkit.errors import ApiError
 
 REASON = "ReconcileFailed"

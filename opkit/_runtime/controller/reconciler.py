@@ -27,8 +27,7 @@ from opkit._runtime.cache.view import View
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.controller.results import UNSENDABLE, Results
 from opkit._runtime.handlers.invoker import Invoker
-from opkit._runtime.handlers.run import Run
-from opkit._runtime.handlers.source import typed_values
+from opkit._runtime.handlers.run import Run, typed_values
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.writer.writer import Gone
 from opkit._workqueue.requests import Request

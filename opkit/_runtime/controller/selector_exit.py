@@ -14,7 +14,7 @@ from typing import Protocol
 
 from opkit._core.api.body import Raw, identity, is_deleting, reference
 from opkit._core.api.resource import ServedAs
-from opkit._core.config.choices import OnLeave
+from opkit._core.config.settings import OnLeave
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.controller.finalizers import Finalizers

@@ -18,7 +18,7 @@ from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.protocol import Batch, Mark, Topology, WatchScope
 from opkit._core.api.resource import Resource, ServedAs
 from opkit._core.api.selector import LabelSelector
-from opkit._core.config.choices import OnLeave, WatchStrategy
+from opkit._core.config.settings import OnLeave, WatchStrategy
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
 from opkit._runtime.cache.progress import WatchProgress

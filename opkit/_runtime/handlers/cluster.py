@@ -4,14 +4,17 @@ The `cluster` argument of handlers: the API as the runtime sees it.
 `Cluster` is awaited in async handlers; `BlockingCluster` is the same for handlers in threads. Both resolve
 names of resources, fill in the handled object's namespace, read from the server itself and write through the `Writer`.
 They never cache an object.
+
+The `cluster` argument of handlers in threads.
 """
 
 from __future__ import annotations
 
+import asyncio
 import builtins
 import contextlib
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
-from typing import Any, TypeVar, get_args, overload
+from typing import Any, TypeVar, cast, get_args, overload
 
 from opkit._client.transport.retries import own_conflict
 from opkit._core.api.body import Body, Raw, finalizers, identity, metadata
@@ -22,13 +25,117 @@ from opkit._core.crd.objects import Answer, Object, as_json, body_of, words_of
 from opkit._core.slotted import slotted
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
-from opkit._runtime.handlers.calls import Calls
+from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
 from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_eviction, manifest_of
+from opkit._runtime.handlers.run import Calls
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.delivery import Delivery
 from opkit._runtime.writer.ownership import Claim, controller_of
 from opkit._runtime.writer.writer import Gone, Writer
 from opkit.errors import ApiError, NotFound
+
+T = TypeVar("T")
+
+
+class BlockingCluster:
+    """
+    The API, for handlers in threads: the methods of `Cluster`, which wait for the answer.
+
+    Waiting in the event loop's own thread would deadlock. There, the methods return coroutines if the handler has
+    returned one, as a decorated async function does, and raise `RuntimeError` otherwise.
+    """
+
+    def __init__(self, access: Cluster, loop: asyncio.AbstractEventLoop) -> None:
+        self._access = access
+        self._loop = loop
+
+    def _wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        if in_loop_thread(self._loop):
+            if self._access._calls.may_await:
+                return cast(T, coroutine)
+            # Else Python would complain that it was never awaited, which is true and beside the point.
+            coroutine.close()
+            raise RuntimeError("this cluster object belongs to a handler in a thread; it can't be used in the loop")
+        return wait_for(coroutine, self._loop)
+
+    @overload
+    def get(self, resource: type[Typed], name: str, namespace: str | None = None) -> Typed: ...
+
+    @overload
+    def get(self, resource: ResourceName, name: str, namespace: str | None = None) -> Body: ...
+
+    def get(self, resource: Any, name: str, namespace: str | None = None) -> Any:
+        return self._wait(self._access.get(resource, name, namespace))
+
+    @overload
+    def list(
+        self,
+        resource: type[Typed],
+        namespace: str | None = None,
+        label_selector: str | None = None,
+        field_selector: str | None = None,
+    ) -> builtins.list[Typed]: ...
+
+    @overload
+    def list(
+        self,
+        resource: ResourceName,
+        namespace: str | None = None,
+        label_selector: str | None = None,
+        field_selector: str | None = None,
+    ) -> builtins.list[Body]: ...
+
+    def list(
+        self,
+        resource: Any,
+        namespace: str | None = None,
+        label_selector: str | None = None,
+        field_selector: str | None = None,
+    ) -> builtins.list[Any]:
+        found: builtins.list[Any] = self._wait(self._access.list(resource, namespace, label_selector, field_selector))
+        return found
+
+    def create(self, body: Mapping[str, Any], owner: AnyBody | None = None) -> Body:
+        return self._wait(self._access.create(body, owner))
+
+    def apply(
+        self,
+        body: Mapping[str, Any],
+        owner: AnyBody | None = None,
+        force: bool = False,
+        manager: str | None = None,
+    ) -> Body:
+        return self._wait(self._access.apply(body, owner, force, manager))
+
+    def patch(
+        self, resource: AnyResource, name: str, namespace: str | None, patch: Any, type: PatchType = "merge"
+    ) -> Body:
+        return self._wait(self._access.patch(resource, name, namespace, patch, type))
+
+    def patch_status(
+        self, resource: AnyResource, name: str, namespace: str | None, patch: Any, type: PatchType = "merge"
+    ) -> Body:
+        return self._wait(self._access.patch_status(resource, name, namespace, patch, type))
+
+    def replace(self, body: Mapping[str, Any]) -> Body:
+        return self._wait(self._access.replace(body))
+
+    def delete(
+        self,
+        resource: AnyResource,
+        name: str,
+        namespace: str | None = None,
+        uid: str | None = None,
+        propagation: Propagation = "background",
+    ) -> None:
+        return self._wait(self._access.delete(resource, name, namespace, uid, propagation))
+
+    def attach_finalizer(self, name: str) -> None:
+        return self._wait(self._access.attach_finalizer(name))
+
+    def detach_finalizer(self, name: str) -> None:
+        return self._wait(self._access.detach_finalizer(name))
+
 
 ResourceName = str | Sequence[str] | Resource
 """How handlers name a resource: `"deployments"`, `("apps", "v1", "deployments")`, as in the decorators."""
@@ -37,7 +144,6 @@ AnyResource = ResourceName | type[Object]
 AnyBody = Mapping[str, Any] | Object
 """An object that plays a part: its body, or a typed one."""
 
-T = TypeVar("T")
 Typed = TypeVar("Typed", bound=Object)
 
 

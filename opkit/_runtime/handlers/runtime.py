@@ -17,9 +17,8 @@ from opkit._core.counters import Meters
 from opkit._core.slotted import slotted
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import Lead
-from opkit._runtime.handlers.invoker import Invoker
+from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
 from opkit._runtime.handlers.run import current_run
-from opkit._runtime.handlers.threads import in_loop_thread, wait_for
 from opkit._runtime.handlers.values import Memo
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.recorder.recorder import EventRecorder

@@ -17,14 +17,13 @@ from opkit._core.api.resource import ServedAs
 from opkit._core.crd.objects import Object, body_of
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
-from opkit._runtime.handlers.blocking_cluster import BlockingCluster
-from opkit._runtime.handlers.cluster import Cluster, Handled
+from opkit._runtime.handlers.cluster import BlockingCluster, Cluster, Handled
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.handlers.values import Event, Memo, Requeue
-from opkit._runtime.recorder.event import as_word
-from opkit._runtime.recorder.event import event as make_event
+from opkit._runtime.recorder.recorder import as_word
+from opkit._runtime.recorder.recorder import event as make_event
 
 
 class Controller(Protocol):

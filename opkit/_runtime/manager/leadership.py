@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from opkit._core.api.body import Raw
-from opkit._core.config.choices import LeaderElectionMode, OnStuck
+from opkit._core.config.settings import LeaderElectionMode, OnStuck
 from opkit._leaderelection.leader_state import Lead
 from opkit._leaderelection.leadership import Leadership
 from opkit._leaderelection.state import State

@@ -7,6 +7,16 @@ still to be written (removals of finalizers, Events), then the lead, so that ano
 one can follow any more, and last the connection that all of them may need. Whatever of the
 author's is under way when the stop is asked for, a startup handler or a login too, gets the same grace
 (semantics: 10.6).
+
+The stop: when it was asked for, and what is left of the grace since then.
+
+Takes the one request to stop; bounds what the author's functions that run outside of any object may still take. From
+the first signal on nothing of them goes on for longer than the grace (semantics: 10.6).
+
+Activities: the functions of the author that are called for the operator, not for an object.
+
+Takes handlers of the plan and what they may ask for; gives what they return. Startup handlers that fail
+temporarily are called again, as in kopf; any other failure is the caller's to tell.
 """
 
 from __future__ import annotations
@@ -17,37 +27,195 @@ import copy
 import itertools
 import logging
 import random
-from collections.abc import AsyncIterator, Callable, Collection
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._client.transport.kopf_settings import ignored_settings
 from opkit._core.api.protocol import Cluster
-from opkit._core.config.choices import LeaderElectionMode, Role
-from opkit._core.config.settings import Settings
+from opkit._core.config.settings import LeaderElectionMode, Role, Settings
 from opkit._core.counters import Meters
+from opkit._core.reconcile.results import seconds
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import Lead
+from opkit._registry.plan.parts import Handler
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
-from opkit._runtime.handlers.invoker import Invoker
+from opkit._runtime.handlers.invoker import Invoker, Pool
+from opkit._runtime.handlers.run import Source
 from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.handlers.threads import Pool
 from opkit._runtime.handlers.values import Memo
-from opkit._runtime.manager.activities import Probes, shut_down, start_up
 from opkit._runtime.manager.leadership import GiveUp, Leading
-from opkit._runtime.manager.stopping import Stop, Stopped
 from opkit._runtime.manager.watches import Watches
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.writer.ownership import Ownership
 from opkit._runtime.writer.writer import Writer
-from opkit.errors import RegistrationError, StartupError
+from opkit.errors import RegistrationError, StartupError, describe, is_temporary
 
 if TYPE_CHECKING:
     from opkit._leaderelection.election import Election
     from opkit._workqueue.queue_client import Exchange
 
+_activity_logger = logging.getLogger("opkit.activities")
+
+_PAUSE = 1.0
+
+# Below the timeout of the generated liveness probe: a restart does not cure a probe whose dependency hangs.
+_PROBE_TIMEOUT = 2.0
+
+
+async def start_up(handlers: Iterable[Handler], arguments: Mapping[str, Any], invoker: Invoker, stop: Stop) -> None:
+    """Call the startup handlers one after the other, until a stop is asked for. Raises `StartupError`."""
+    for handler in handlers:
+        while not stop.is_asked:
+            try:
+                await invoker.call(handler, Source(f"startup handler {handler.name}", **arguments))
+                break
+            except Exception as error:
+                if not is_temporary(error):
+                    raise StartupError(
+                        f"the startup handler {handler.name} ({handler.file}:{handler.line}) failed: {describe(error)}"
+                    ) from error
+                delay = seconds(getattr(error, "delay", None), "the delay of a TemporaryError")
+                _activity_logger.warning("The startup handler %s failed and is called again: %s", handler.name, error)
+                await stop.sleep(_PAUSE if delay is None else delay)
+
+
+async def shut_down(handlers: Iterable[Handler], arguments: Mapping[str, Any], invoker: Invoker) -> None:
+    """Call the shutdown handlers one after the other; the failure of one does not keep the next from its turn."""
+    for handler in handlers:
+        try:
+            await invoker.call(handler, Source(f"shutdown handler {handler.name}", **arguments))
+        except Exception as error:
+            _activity_logger.error("The shutdown handler %s failed: %s", handler.name, describe(error), exc_info=error)
+
+
+class Probes:
+    """Call the user's probes concurrently, with at most one call of each in progress."""
+
+    def __init__(self, probes: Iterable[tuple[str, Handler]], arguments: Mapping[str, Any], invoker: Invoker) -> None:
+        self._probes = dict(probes)
+        self._arguments = arguments
+        self._invoker = invoker
+        self._calls: dict[str, asyncio.Task[Any]] = {}
+        """The calls whose results have not been returned yet."""
+
+    async def results(self) -> dict[str, Any]:
+        """Return the results by name, with a message for each probe that raised an exception or is still running."""
+        for name, handler in self._probes.items():
+            if name not in self._calls:
+                self._calls[name] = asyncio.create_task(self._call(name, handler), name=f"probe {name}")
+        calls = {name: self._calls[name] for name in self._probes}
+        if calls:
+            await asyncio.wait(calls.values(), timeout=_PROBE_TIMEOUT)
+        self._calls = {name: call for name, call in self._calls.items() if not call.done()}
+        return {
+            name: call.result() if call.done() and not call.cancelled() else f"no result within {_PROBE_TIMEOUT:g} s"
+            for name, call in calls.items()
+        }
+
+    async def _call(self, name: str, handler: Handler) -> Any:
+        try:
+            return await self._invoker.call(handler, Source(f"probe {name}", **self._arguments))
+        except (Exception, SystemExit, asyncio.CancelledError) as error:  # nothing waits for a cancelled call
+            return describe(error)
+
+    def cancel(self) -> None:
+        """Cancel the calls in progress."""
+        for call in self._calls.values():
+            call.cancel()
+
+
 logger = logging.getLogger("opkit.operator")
+
+T = TypeVar("T")
+
+# Seconds for what is cancelled to end; what swallows its cancellation must not hold up the exit.
+_LAST_WORDS = 3.0
+
+
+class Stopped(Exception):
+    """Something was cut off, because the grace of the stop was over."""
+
+
+class Stop:
+    """The stop of one operator. `grace` is asked when it is needed: a startup handler may set it."""
+
+    def __init__(self, clock: Clock, grace: Callable[[], float]) -> None:
+        self._clock = clock
+        self._grace = grace
+        self._asked = asyncio.Event()
+        self._at: float | None = None
+
+    def ask(self) -> None:
+        """Begin to stop. More than once does no harm."""
+        if self._at is None:
+            self._at = self._clock.now()
+            self._asked.set()
+
+    @property
+    def is_asked(self) -> bool:
+        return self._asked.is_set()
+
+    async def wait(self) -> None:
+        """Wait until it is asked for."""
+        await self._asked.wait()
+
+    async def sleep(self, seconds: float) -> None:
+        """Wait so long, or until the stop is asked for."""
+        try:
+            async with asyncio.timeout(seconds):
+                await self._asked.wait()
+        except TimeoutError:
+            pass
+
+    @property
+    def remaining(self) -> float:
+        """Seconds that are left of the grace."""
+        began = self._clock.now() if self._at is None else self._at
+        return max(0.0, began + self._grace() - self._clock.now())
+
+    async def bound(self, work: Coroutine[Any, Any, T], what: str, at_least: float = 0.0) -> T:
+        """
+        Do the work; after a stop only for what is left of the grace, or `at_least` so many seconds.
+
+        Gives what it gives, and raises what it raises; `Stopped` if it was cut off.
+        """
+        task = asyncio.get_running_loop().create_task(work, name=what)
+        stop = asyncio.get_running_loop().create_task(self._asked.wait(), name="stop signal")
+        try:
+            await asyncio.wait({task, stop}, return_when=asyncio.FIRST_COMPLETED)
+            if not task.done():
+                await asyncio.wait({task}, timeout=max(self.remaining, at_least))
+        except asyncio.CancelledError:
+            await _cancel(task)
+            raise
+        finally:
+            stop.cancel()
+        if not task.done():
+            logger.warning("%s did not end within %g s and is cut off.", what, self._grace())
+            await _cancel(task)
+            raise Stopped(what)
+        return task.result()
+
+    async def end(self, tasks: Sequence[asyncio.Task[Any]], at_least: float = _LAST_WORDS) -> None:
+        """
+        Wait for tasks that are about to end, for what is left of the grace, or `at_least` so many seconds.
+
+        Those that take longer are named and cancelled, also if they were cancelled before and are cleaning up.
+        """
+        if not tasks:
+            return
+        _, late = await asyncio.wait(tasks, timeout=max(self.remaining, at_least))
+        for task in late:
+            logger.warning("The %s did not end within %g s and is cut off.", task.get_name(), self._grace())
+        await asyncio.gather(*map(_cancel, late))
+
+
+async def _cancel(task: asyncio.Task[Any]) -> None:
+    task.cancel()
+    await asyncio.wait({task}, timeout=_LAST_WORDS)
+
 
 # Seconds for what is still to be posted when everything else has ended.
 _LAST_EVENTS = 2.0

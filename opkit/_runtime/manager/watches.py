@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from opkit._core.api.protocol import Topology, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.config.choices import Role
+from opkit._core.config.settings import Role
 from opkit._core.slotted import slotted
 from opkit._core.timing.backoff import Pacing
 from opkit._registry.plan.parts import Poll

@@ -10,15 +10,15 @@ from collections.abc import Callable, Iterator
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.config.choices import ReconcileStrategy
+from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.slotted import slotted
 from opkit._registry.plan.parts import Filters, Secondary
 from opkit._runtime.cache.predicates import Sieve
 from opkit._runtime.controller.controller import Controller
 from opkit._runtime.controller.retry_policy import logger
 from opkit._runtime.controller.served_resource import ServedResource
+from opkit._runtime.handlers.run import ObjectSource
 from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.handlers.source import ObjectSource
 from opkit._runtime.sources.reader import SecondaryReader
 from opkit._runtime.sources.secondary import Dependents, Key, Relate, named, owners
 

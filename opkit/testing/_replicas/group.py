@@ -12,6 +12,16 @@ The town: several replicas of one operator over one API server, in virtual time.
 
 Each replica has an event loop and a clock of its own. What they and the API server send each other takes its time, and
 can be cut, late or lost. Whenever a replica works on an object while another one may do so too, the test fails.
+
+The judge of a town: sees to it that no two replicas work on one object.
+
+Is told of each run as it begins, and of each write as it reaches the store. Both are wrong while another replica may
+work on the same object, whether it does or not: what keeps them apart is the election, and never luck.
+
+What is served: which objects were reconciled as they are, by whichever replica.
+
+Is told of all runs and refusals; compares them with what stands in the store. That somebody else worked on an object at
+some time is no excuse for leaving its last change alone.
 """
 
 from __future__ import annotations
@@ -23,15 +33,24 @@ import functools
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import TracebackType
-from typing import Any
+from typing import Any, Protocol
 
+from opkit._apiserver import topology
+from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import Store
-from opkit._core.config.choices import LeaderElectionMode
-from opkit._core.config.settings import Settings
+from opkit._core.api.body import Raw, finalizers, identity, is_deleting, metadata, reference
+from opkit._core.api.selector import FieldSelector, LabelSelector
+from opkit._core.config.settings import LeaderElectionMode, Settings
+from opkit._core.reconcile.report import Call, Report
+from opkit._core.reconcile.triggers import Trigger
 from opkit._leaderelection.pod_identity import Whereabouts
 from opkit._leaderelection.shard_ownership import Shards
 from opkit._registry.decorators import startup
+from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
+from opkit._registry.plan.plan import Plan
 from opkit._registry.registry import Registry
+from opkit._runtime.observers.observer import Observer, Refusal
+from opkit.errors import OpkitError
 from opkit.testing._convergence import History
 from opkit.testing._crds import define
 from opkit.testing._failures import NotSettled, verify
@@ -40,16 +59,121 @@ from opkit.testing._injector import START
 from opkit.testing._observations import Records
 from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
-from opkit.testing._replicas.api_server import ApiServer
-from opkit.testing._replicas.connection import Wire
-from opkit.testing._replicas.judge import Judge, Overlap
+from opkit.testing._references import endpoint_of
 from opkit.testing._replicas.leases import Lease
-from opkit.testing._replicas.network import Network
+from opkit.testing._replicas.network import ApiServer, Network, Timeline, Wire
 from opkit.testing._replicas.replica import Replica
-from opkit.testing._replicas.served import Served
-from opkit.testing._replicas.timeline import Timeline
 from opkit.testing._sources import Code, Handlers
 from opkit.testing._virtual_time import VirtualLoop, apart_from_running_loop, no_real_sleep
+
+# What every replica may write at any time: the election itself, and what is said of it.
+_FREE = frozenset({"leases", "selfsubjectaccessreviews", "events"})
+
+
+class Overlap(OpkitError):
+    """Two replicas could work on one object at the same time."""
+
+
+class Worker(Protocol):
+    """A replica, as far as it can be in the way of another."""
+
+    name: str
+
+    def may_work_on(self, uid: str) -> bool:
+        """Whether it would begin a run of this object now, or write for it."""
+
+
+class Judge:
+    """One for all replicas."""
+
+    def __init__(self, workers: Sequence[Worker]) -> None:
+        self._workers = workers
+        self.is_watching = True
+        self.overlap: str | None = None
+        """The first that it has seen, until somebody takes it."""
+
+    def of(self, worker: Worker) -> Witness:
+        """What is to be told of a replica."""
+        return Witness(functools.partial(self._look, worker))
+
+    def _look(self, worker: Worker, uid: str, what: str) -> None:
+        if self.overlap is not None or not self.is_watching:
+            return
+        others = [other.name for other in self._workers if other is not worker and other.may_work_on(uid)]
+        if others:
+            self.overlap = f"{worker.name} {what}, while {' and '.join(others)} may work on the same object"
+
+
+class Witness(Observer):
+    """Tells the judge what one replica does."""
+
+    def __init__(self, look: Callable[[str, str], None]) -> None:
+        self._look = look
+
+    def on_call(self, call: Call) -> None:
+        where = f"{call.namespace}/{call.name}" if call.namespace else call.name
+        self._look(call.uid, f"runs {call.handler} for {where}")
+
+    def see_write(self, verb: str, plural: str, sent_for: str | None, answer: Any) -> None:
+        """A write was carried out; `sent_for` is the object (UID) whose handler has sent it, if one has."""
+        if plural not in _FREE:
+            body: Raw = answer if isinstance(answer, dict) else {}
+            self._look(sent_for or identity(body), f"writes {plural} {reference(body)} ({verb})")
+
+
+# Refusals of changes that need no run, not of the object.
+_NO_NEWS = frozenset({"default", "write-echo"})
+
+
+class Served(Observer):
+    """One for all replicas."""
+
+    def __init__(self) -> None:
+        self._seen: dict[tuple[str, str], int] = {}
+        """The last generation that each controller has dealt with, by the object (UID) and its name."""
+
+    def on_run(self, uid: str, controller: str, attempt: int, triggers: frozenset[Trigger], report: Report) -> None:
+        if report.subject is not None:
+            self._note(uid, controller, report.subject.body)
+
+    def on_refusal(self, refusal: Refusal) -> None:
+        if refusal.by not in _NO_NEWS:
+            self._note(refusal.uid, refusal.controller, refusal.body)
+
+    def _note(self, uid: str, controller: str, body: Raw) -> None:
+        self._seen[uid, controller] = max(self._seen.get((uid, controller), 0), _generation(body))
+
+    def missing(self, store: Store, plan: Plan) -> Iterator[str]:
+        """What has been left alone since its last change, in words."""
+        for one in plan.resources:
+            for found in one.resource.select(topology.resources(store))[:1]:
+                endpoint = endpoint_of(store, found)
+                for record in store.list(endpoint, Selection()).records:
+                    body = endpoint.decode(record)
+                    for controller in one.controllers:
+                        if _is_wanted(body, one, controller) and (why := self._why_missing(body, controller.name)):
+                            yield f"{found.plural} {reference(body)} is at generation {_generation(body)}, {why}"
+
+    def _why_missing(self, body: Raw, controller: str) -> str:
+        seen = self._seen.get((identity(body), controller))
+        if seen is None:
+            return f"never reconciled by {controller}"
+        return f"last reconciled by {controller} at generation {seen}" if seen < _generation(body) else ""
+
+
+def _generation(body: Raw) -> int:
+    """0 for kinds that have none: of these it is only known whether they were looked at."""
+    return metadata(body).get("generation") or 0
+
+
+def _is_wanted(body: Raw, resource: ResourcePlan, controller: ControllerPlan) -> bool:
+    if is_deleting(body):
+        return any(one.name in finalizers(body) for one in resource.finalizers)
+    labels, fields = LabelSelector.parse(controller.label_selector), controller.field_selector
+    return labels.matches(metadata(body).get("labels") or {}) and (
+        not fields or FieldSelector.parse(fields).matches(body)
+    )
+
 
 # Virtual seconds within which stopping replicas have to be gone, beyond the grace of their handlers.
 _STOPPING = 60.0

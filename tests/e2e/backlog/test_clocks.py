@@ -10,7 +10,7 @@ import time
 import pytest
 
 from opkit.backlog import from_url
-from opkit.testing._conformance.backlog_tools import KIND, WEB, entry, take
+from opkit.testing._conformance.backlogs import KIND, WEB, entry, take
 from tests.e2e.backlog.postgres_server import postgres_server
 from tests.e2e.backlog.redis_server import redis_server
 
@@ -22,7 +22,7 @@ for name in ("time", "monotonic", "time_ns", "monotonic_ns"):
 
 import asyncio, os, signal, sys
 from opkit.backlog import End, from_url
-from opkit.testing._conformance.backlog_tools import KIND, WEB, entry
+from opkit.testing._conformance.backlogs import KIND, WEB, entry
 
 async def work():
     backlog = from_url(sys.argv[1], name=sys.argv[2])

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from opkit._cli import main
 from opkit._core.reconcile.triggers import Trigger
 from opkit.backlog import from_url
-from opkit.testing._conformance.backlog_tools import AUDIT, HOUR, WEB, entry
+from opkit.testing._conformance.backlogs import AUDIT, HOUR, WEB, entry
 from tests.e2e.backlog.redis_server import redis_server
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from opkit.backlog import BacklogError, BacklogUnavailable, postgres
 from opkit.testing import BacklogConformance
-from opkit.testing._conformance.backlog_tools import entry, take, two_clients, uids_of
+from opkit.testing._conformance.backlogs import entry, take, two_clients, uids_of
 from tests.e2e.backlog.postgres_server import PASSWORD, postgres_server
 from tests.e2e.backlog.test_postgres import patiently
 

@@ -14,7 +14,7 @@ from opkit._workqueue.backends.postgres import connections as postgres_connectio
 from opkit._workqueue.backends.postgres import statements
 from opkit.backlog import BacklogError, BacklogUnavailable, End, postgres
 from opkit.testing import BacklogConformance
-from opkit.testing._conformance.backlog_tools import (
+from opkit.testing._conformance.backlogs import (
     AUDIT,
     HOUR,
     KIND,

@@ -10,7 +10,7 @@ import pytest
 from opkit._workqueue.backends.postgres import session
 from opkit._workqueue.backends.postgres import url as postgres_url
 from opkit.backlog import BacklogError, End, from_url
-from opkit.testing._conformance.backlog_tools import entry, take, uids_of
+from opkit.testing._conformance.backlogs import entry, take, uids_of
 from opkit.testing._ports import free_port
 from tests.e2e.backlog.postgres_server import PASSWORD, postgres_server
 

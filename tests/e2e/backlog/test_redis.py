@@ -14,7 +14,7 @@ from opkit._workqueue.backends.redis import connections
 from opkit._workqueue.backends.redis.backend import RedisBacklog
 from opkit.backlog import BacklogError, BacklogUnavailable, Counts, End
 from opkit.testing import BacklogConformance
-from opkit.testing._conformance.backlog_tools import AUDIT, KIND, LONG, WEB, entry, take, uids_of
+from opkit.testing._conformance.backlogs import AUDIT, KIND, LONG, WEB, entry, take, uids_of
 from tests.e2e.backlog.redis_server import redis_server
 from tests.support.client import eventually
 

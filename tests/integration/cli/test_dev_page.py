@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from opkit._cli import dev_page
+from opkit._cli import dev
 from opkit._endpoints.server.address import Address
 
 
@@ -15,9 +15,9 @@ def test_the_port_is_one_to_remember(monkeypatch):
     """Another one only if it is taken."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        monkeypatch.setattr(dev_page, "PAGE_PORT", port)
-        assert dev_page.free_address().port not in (0, port)
-    assert dev_page.free_address() == Address("127.0.0.1", port)
+        monkeypatch.setattr(dev, "PAGE_PORT", port)
+        assert dev.free_address().port not in (0, port)
+    assert dev.free_address() == Address("127.0.0.1", port)
 
 
 @pytest.mark.parametrize(
@@ -38,12 +38,12 @@ def test_a_browser_is_for_people(monkeypatch, environment, is_terminal, has_view
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(sys, "platform", "linux")
     monkeypatch.setattr(sys.stderr, "isatty", lambda: is_terminal)
-    assert dev_page.has_viewer() is has_viewer
+    assert dev.has_viewer() is has_viewer
 
 
 def test_it_is_opened_once_it_answers(monkeypatch):
     """Until then there is nothing to see, and it is opened once."""
-    looks, answers = [], dev_page._answers
+    looks, answers = [], dev._answers
 
     async def main():
         opened, loop = asyncio.Future(), asyncio.get_running_loop()
@@ -57,10 +57,10 @@ def test_it_is_opened_once_it_answers(monkeypatch):
                     listener.listen()
                 return looks[-1]
 
-            monkeypatch.setattr(dev_page, "_LOOK", 0.0)
-            monkeypatch.setattr(dev_page, "_answers", look)
+            monkeypatch.setattr(dev, "_LOOK", 0.0)
+            monkeypatch.setattr(dev, "_answers", look)
             monkeypatch.setattr("webbrowser.open", lambda url: loop.call_soon_threadsafe(opened.set_result, url))
-            async with dev_page.opened(address, "http://there/"), asyncio.timeout(10):
+            async with dev.opened(address, "http://there/"), asyncio.timeout(10):
                 assert await opened == "http://there/"
         assert looks == [False, False, True]
 

@@ -129,7 +129,7 @@ def test_a_signal_that_comes_with_the_fork_is_the_childs(tmp_path, number):
 
 LATE = """
 import contextlib, os
-from opkit._cli.fork_signals import children_hear_their_own_signals
+from opkit._cli.signals import children_hear_their_own_signals
 
 running = contextlib.ExitStack()
 os.register_at_fork(before=lambda: running.enter_context(children_hear_their_own_signals()))

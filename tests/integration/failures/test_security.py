@@ -356,7 +356,7 @@ def test_nothing_of_what_comes_in_is_evaluated():
     """
     unsafe = r"(?<![\w.])(eval|exec)\(|\bpickle\b|\bmarshal\b|shell=True|os\.system\("
     found = {path.name for path in PACKAGE.rglob("*.py") if re.search(unsafe, path.read_text())}
-    assert found == {"annotations.py", "bodies.py"}
+    assert found == {"signature.py", "store.py"}
 
 
 # Names that come from objects.

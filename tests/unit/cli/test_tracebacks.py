@@ -5,8 +5,7 @@ import logging
 import pytest
 
 import opkit
-from opkit._cli.logs import LogFormat, configure
-from opkit._cli.tracebacks import AuthorsTraceback
+from opkit._cli.logs import AuthorsTraceback, LogFormat, configure
 from opkit.testing import FakeEventInjector
 
 

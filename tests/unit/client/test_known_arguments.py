@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from opkit._client.auth.known_arguments import taking_only_known
+from opkit._client.transport.kopf_logins import taking_only_known
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])

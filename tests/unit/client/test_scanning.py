@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from opkit._client import scanning
-from opkit._client.scanning import scan_group, scan_groups
+from opkit._client import discovery
+from opkit._client.discovery import scan_group, scan_groups
 from opkit.errors import ApiError, NotFound
 
 GROUP = {"versions": [{"version": "v2"}, {"version": "v1"}], "preferredVersion": {"version": "v2"}}
@@ -72,7 +72,7 @@ def test_what_is_not_there_is_empty(scan):
 
 def test_a_version_that_hangs_harms_only_itself(scan, monkeypatch):
     """It is given up after a while."""
-    monkeypatch.setattr(scanning, "_PATIENCE", 0.05)
+    monkeypatch.setattr(discovery, "_PATIENCE", 0.05)
     found = scan("e.io", **{"/apis/e.io/v2": asyncio.Event().wait})
     assert [one.version for one in found] == ["v1"] and found.failed == {"v2"}
 

@@ -4,7 +4,7 @@ import pytest
 
 import opkit
 from opkit._apiserver.cluster import SimulatedCluster
-from opkit._core.config.choices import ConflictStrategy, OnLeave, WatchStrategy
+from opkit._core.config.settings import ConflictStrategy, OnLeave, WatchStrategy
 
 WIDGETS = ("example.com", "v1", "widgets")
 BOTH = pytest.mark.parametrize("strategy", list(WatchStrategy), ids=str)

@@ -7,7 +7,7 @@ import pytest
 import opkit
 from opkit.testing import Town
 from opkit.testing._failures import NotSettled
-from opkit.testing._replicas.judge import Overlap
+from opkit.testing._replicas.group import Overlap
 from opkit.testing._virtual_time import RealSleep
 
 WEBAPPS = ("example.com", "v1", "webapps")

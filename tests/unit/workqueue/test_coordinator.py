@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from opkit._core.config.choices import ConflictStrategy
+from opkit._core.config.settings import ConflictStrategy
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import LoopClock
 from opkit._leaderelection.leader_state import Lead

@@ -3,8 +3,7 @@
 import asyncio
 import re
 
-from opkit._endpoints.dashboard.document import document
-from opkit._endpoints.dashboard.routes import face
+from opkit._endpoints.dashboard.routes import document, face
 from tests.integration.endpoints.status.test_routes import served
 
 LARGEST = 60_000

@@ -6,11 +6,11 @@ import sys
 
 import pytest
 
-from opkit._runtime.handlers.forks import end_child_of
+from opkit._runtime.handlers.invoker import end_child_of
 
 PROGRAM = """
 import os, sys
-from opkit._runtime.handlers.forks import end_child_of
+from opkit._runtime.handlers.invoker import end_child_of
 
 process = os.getpid()
 print("half a line", end="")  # still in the buffer when the child begins

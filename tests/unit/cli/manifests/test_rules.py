@@ -5,7 +5,7 @@ import pytest
 import opkit
 from opkit._cli.manifests.rules import not_allowed, rules_for
 from opkit._cli.manifests.usage import Usage
-from opkit._core.config.choices import LeaderElectionMode
+from opkit._core.config.settings import LeaderElectionMode
 
 WEBAPPS = ("example.com", "v1", "webapps")
 FOLLOW = "get list watch"

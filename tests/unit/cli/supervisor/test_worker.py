@@ -6,7 +6,7 @@ import pytest
 
 from opkit._cli.supervisor.membership import VARIABLE, this_one
 from opkit._cli.supervisor.worker import Member
-from opkit._core.config.choices import LeaderElectionMode
+from opkit._core.config.settings import LeaderElectionMode
 
 MEMBER = Member(2, "here/2", 5, 6, 8090)
 

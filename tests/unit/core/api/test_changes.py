@@ -5,8 +5,7 @@ import dataclasses
 
 import pytest
 
-from opkit._client.discovery import Discovery
-from opkit._client.scanning import Found
+from opkit._client.discovery import Discovery, Found
 from opkit._core.api.protocol import Mark
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit.errors import ApiError, Forbidden, NotFound, Unreachable

@@ -1,7 +1,7 @@
 """The operator in numbers."""
 
 import opkit
-from opkit._core.config.choices import WatchStrategy
+from opkit._core.config.settings import WatchStrategy
 from opkit._runtime.cache.store import Store
 from tests.unit.endpoints.status.conftest import WIDGETS
 

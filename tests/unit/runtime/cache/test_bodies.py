@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from opkit._runtime.cache import bodies
-from opkit._runtime.cache.bodies import Bodies
+from opkit._runtime.cache import store
+from opkit._runtime.cache.store import Bodies
 
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text(),
@@ -25,7 +25,7 @@ def is_packed(kept, uid):
 def roomy(monkeypatch, unchanged_bodies):
     """Two bodies stay decoded, as more do in an operator."""
     monkeypatch.undo()
-    monkeypatch.setattr(bodies, "OPEN", 2)
+    monkeypatch.setattr(store, "OPEN", 2)
     return Bodies()
 
 

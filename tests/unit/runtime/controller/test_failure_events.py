@@ -3,7 +3,7 @@
 import pytest
 
 import opkit
-from opkit._runtime.recorder import event_backlog
+from opkit._runtime.recorder import recorder
 from opkit.errors import ApiError
 
 
@@ -86,7 +86,7 @@ def test_what_was_not_told_before_the_lead_was_lost_is_told_after(failing):
 
 def test_each_of_very_many_is_told(webapps, monkeypatch):
     """Also those whose Events had no room among the ones that wait: they come with the retries."""
-    monkeypatch.setattr(event_backlog, "_WAITING", 5)
+    monkeypatch.setattr(recorder, "_WAITING", 5)
 
     async def reconcile():
         raise ValueError("a")

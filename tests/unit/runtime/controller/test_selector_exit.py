@@ -8,7 +8,7 @@ import pytest
 
 from opkit import Settings
 from opkit._core.api.resource import Resource, ServedAs
-from opkit._core.config.choices import OnLeave
+from opkit._core.config.settings import OnLeave
 from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.plan.parts import Finalizer

@@ -7,7 +7,7 @@ import pytest
 from opkit import Settings, Trigger
 from opkit._core.api.protocol import Mark, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.config.choices import OnLeave, WatchStrategy
+from opkit._core.config.settings import OnLeave, WatchStrategy
 from opkit._leaderelection.leader_state import Lead
 from opkit._registry.plan.parts import ControllerPlan, Finalizer, Handler, ResourcePlan
 from opkit._runtime.cache.store import ChangeType

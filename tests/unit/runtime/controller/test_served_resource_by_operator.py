@@ -4,7 +4,7 @@ import asyncio
 
 import opkit
 from opkit import Settings
-from opkit._core.config.choices import OnLeave
+from opkit._core.config.settings import OnLeave
 
 OURS = "example.com/cleanup"
 

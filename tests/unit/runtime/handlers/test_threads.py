@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from opkit._runtime.handlers.threads import Threads, call_in_thread
+from opkit._runtime.handlers.invoker import Threads, call_in_thread
 
 
 def test_a_failure_that_nobody_waits_for_is_told_to_nobody():

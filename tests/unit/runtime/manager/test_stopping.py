@@ -11,7 +11,7 @@ import opkit
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import Store
 from opkit._core.timing.clock import LoopClock
-from opkit._runtime.manager.stopping import Stop, Stopped
+from opkit._runtime.manager.manager import Stop, Stopped
 from opkit.testing._crds import permissive
 
 PRIMARY = ("example.com", "v1", "webs")

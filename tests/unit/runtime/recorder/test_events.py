@@ -5,10 +5,8 @@ import datetime
 import pytest
 
 from opkit._core.api.names import domain_problems
-from opkit._runtime.recorder import event_backlog
-from opkit._runtime.recorder.event import as_word, event
-from opkit._runtime.recorder.event_backlog import Backlog
-from opkit._runtime.recorder.event_series import SeriesBook
+from opkit._runtime.recorder import recorder
+from opkit._runtime.recorder.recorder import Backlog, SeriesBook, as_word, event
 
 NOON = datetime.datetime(2030, 1, 1, 12, tzinfo=datetime.UTC)
 
@@ -171,7 +169,7 @@ def test_counts_wait_for_their_time(series):
 
 def test_the_oldest_of_who_tells_most_is_dropped(series, monkeypatch):
     """Others have hardly said a thing."""
-    monkeypatch.setattr(event_backlog, "_WAITING", 3)
+    monkeypatch.setattr(recorder, "_WAITING", 3)
     backlog = Backlog()
     quiet, loud = series("u1"), [series("u2", reason) for reason in "ABC"]
     assert [backlog.add(one, 0) for one in (quiet, *loud)] == [None, None, None, loud[0]]

@@ -10,7 +10,7 @@ import opkit
 from opkit._core.timing.clock import LoopClock
 from opkit._leaderelection.leader_state import Lead
 from opkit._runtime.observers.observer import Observer
-from opkit._runtime.recorder import event_series
+from opkit._runtime.recorder import recorder
 from opkit._runtime.recorder.recorder import EventRecorder
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import ApiError
@@ -176,7 +176,7 @@ def test_an_event_whose_creation_was_not_answered_is_counted_once(desk):
 
 def test_the_counts_of_what_was_posted_longest_ago_are_forgotten(desk, monkeypatch):
     """They are no reason for the memory to grow; the server still knows them."""
-    monkeypatch.setattr(event_series, "_REMEMBERED", 2)
+    monkeypatch.setattr(recorder, "_REMEMBERED", 2)
     one = desk()
     one.post(*"ABC")
     one.server.requests.clear()

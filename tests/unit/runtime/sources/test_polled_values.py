@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._runtime.sources.standing import Allowance, Standing
+from opkit._runtime.sources.polling import Allowance, Standing
 
 
 def at(seconds, number=0):

@@ -7,7 +7,7 @@ import random
 import weakref
 
 from opkit import Settings
-from opkit._core.config.choices import Role
+from opkit._core.config.settings import Role
 from opkit._workqueue.backends.memory import Data, MemoryBacklog
 from opkit.testing import FakeEventInjector
 from opkit.testing._gates import Gates

@@ -6,12 +6,12 @@ import pytest
 
 import opkit
 from opkit import Registry
-from opkit._core.config.choices import Role
+from opkit._core.config.settings import Role
 from opkit._core.timing.clock import LoopClock
 from opkit._workqueue.outbox import Ends
 from opkit.backlog import End, Hold
 from opkit.errors import BacklogError, BacklogUnavailable
-from opkit.testing._conformance.backlog_tools import entry
+from opkit.testing._conformance.backlogs import entry
 from tests.unit.workqueue.backends.group import Group, add, settings
 
 

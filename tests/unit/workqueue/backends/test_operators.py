@@ -7,7 +7,7 @@ import pytest
 
 import opkit
 from opkit import Registry, Retry
-from opkit._core.config.choices import Role
+from opkit._core.config.settings import Role
 from opkit._endpoints.health import Phase, check, readiness
 from opkit._endpoints.trigger_server import trigger
 from tests.unit.workqueue.backends.group import Group, add, settings
