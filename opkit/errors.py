@@ -29,7 +29,7 @@ class OpkitError(Exception):
     """The base of all errors that opkit itself raises."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True, order=True)
+@dataclasses.dataclass(order=True, unsafe_hash=True, slots=True)
 class Problem:
     """One thing that is wrong with the declarations, and where it is written (no file: nowhere in particular)."""
 

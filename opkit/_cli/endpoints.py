@@ -8,6 +8,7 @@ usage errors, a port that is taken is a failure. Nothing is loaded for a door th
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import functools
 import importlib.util
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -19,7 +20,6 @@ import click
 from opkit._cli.failure import Failure
 from opkit._cli.supervisor.membership import this_one
 from opkit._core.files import reader
-from opkit._core.slotted import slotted
 from opkit._endpoints.server.address import Address, is_loopback, parse_address, parse_url
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ class One:
         return face.face(State(self._operator), guard)
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class _Asked:
     """A door that was asked for, before there is an operator."""
 
@@ -94,7 +94,7 @@ class _Asked:
     certificates: Path | None = None
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Doors:
     """All doors that were asked for."""
 

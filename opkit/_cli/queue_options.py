@@ -6,6 +6,7 @@ Takes them over the settings in a file of handlers; what is not given here stays
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -13,7 +14,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from opkit._core.config.settings import Role, Settings
-from opkit._core.slotted import slotted
 from opkit.errors import BacklogError
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _ROLES = [role.value for role in Role]
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class QueueOptions:
     """What was asked for."""
 

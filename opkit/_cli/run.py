@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import functools
 import logging
 import os
@@ -32,7 +33,6 @@ from opkit._cli.reload.worker import this_version
 from opkit._cli.signals import Signals, children_hear_their_own_signals, leave_behind, leave_to_others
 from opkit._cli.supervisor.membership import this_one
 from opkit._core.config.settings import LeaderElectionMode, ReconcileStrategy, Settings
-from opkit._core.slotted import slotted
 from opkit._endpoints.status.local_socket import offered
 from opkit._leaderelection.pod_identity import Whereabouts
 from opkit._registry.loader import load
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 _MODES = [LeaderElectionMode.NONE.value, LeaderElectionMode.SINGLE.value, LeaderElectionMode.SCOPED.value]
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class ElectionOptions:
     """What was asked for."""
 

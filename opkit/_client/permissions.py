@@ -13,7 +13,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from opkit._core.api.secret_errors import is_secret_path, redact_error
-from opkit._core.slotted import slotted
 from opkit.errors import ApiError, Forbidden
 
 _APPLY = "application/apply-patch+yaml"
@@ -37,7 +36,7 @@ _OF_NAMESPACES = ("status", "finalize")
 _TOGETHER = {"watch": ("list", "watch")}
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class _Right:
     """What somebody may do."""
 

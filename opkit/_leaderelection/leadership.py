@@ -4,18 +4,18 @@ Leadership: what people and programs may know of an operator's part among its re
 
 from __future__ import annotations
 
+import dataclasses
 import math
 from typing import TYPE_CHECKING, Any
 
 from opkit._core.config.settings import LeaderElectionMode
-from opkit._core.slotted import slotted
 from opkit._leaderelection.state import State
 
 if TYPE_CHECKING:
     from opkit._leaderelection.elector import Standing
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(unsafe_hash=True, slots=True)
 class Leadership:
     """A snapshot of this replica's part."""
 

@@ -7,18 +7,17 @@ a container that was started again from a second replica.
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import random
 import socket
 from collections.abc import Mapping
 
-from opkit._core.slotted import slotted
-
 # Random characters that tell two processes of one name apart.
 _SUFFIX_BITS = 40
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Whereabouts:
     """The place of a process."""
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import random
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from pathlib import Path
@@ -29,7 +30,6 @@ from opkit._core.counters import Meters
 from opkit._core.crd.objects import words_of
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
-from opkit._core.slotted import slotted
 from opkit._core.timing.clock import Clock, LoopClock, WakefulClock, moment, time_of
 from opkit._leaderelection.leader_state import Lead
 from opkit._leaderelection.leadership import Leadership
@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from opkit._workqueue.queue_client import Exchange
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Given:
     """What an operator is to use instead of what it would find."""
 
@@ -180,7 +180,7 @@ ResourceName = str | Collection[str] | type
 """A resource as decorators name it: a string, a tuple such as `("apps", "v1", "deployments")`, or a typed class."""
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class OperatorStatistics:
     """A snapshot of a running operator."""
 
@@ -194,7 +194,7 @@ class OperatorStatistics:
     streams: tuple[StreamStatistics, ...]
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Pending:
     """One run that waits or goes on."""
 

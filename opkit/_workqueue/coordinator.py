@@ -18,7 +18,6 @@ from opkit._core.api.body import metadata
 from opkit._core.config.settings import ConflictStrategy
 from opkit._core.counters import QueueMeter
 from opkit._core.reconcile.triggers import Trigger
-from opkit._core.slotted import slotted
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import Lead
 from opkit._workqueue.queue import Added, Queue
@@ -38,7 +37,7 @@ _LAST_WORDS = 3.0
 _DELAYED = frozenset({Trigger.RETRY, Trigger.REQUEUE})
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class Lane:
     """One controller's way through the coordinator: its queue, and who serves what comes out of it."""
 
@@ -50,7 +49,7 @@ class Lane:
     meter: QueueMeter = dataclasses.field(default_factory=QueueMeter)
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class CoordinatorStatistics:
     """A snapshot of the coordinator."""
 

@@ -9,6 +9,7 @@ a key means, never waits, never calls a handler.
 
 from __future__ import annotations
 
+import dataclasses
 import enum
 import heapq
 import itertools
@@ -16,7 +17,6 @@ import operator
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
-from opkit._core.slotted import slotted
 from opkit._workqueue.requests import Request, merge
 
 
@@ -36,7 +36,7 @@ class Added(enum.StrEnum):
     """The queue is closed: the operator stops, or does not lead."""
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(unsafe_hash=True, slots=True)
 class QueueStatistics:
     """A snapshot of the queue."""
 

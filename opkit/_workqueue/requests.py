@@ -7,9 +7,10 @@ Never knows why an object wants a run beyond the names of the triggers.
 
 from __future__ import annotations
 
+import dataclasses
+
 from opkit._core.api.body import Raw
 from opkit._core.reconcile.triggers import Trigger
-from opkit._core.slotted import slotted
 
 CHANGES = frozenset({Trigger.ADDED, Trigger.MODIFIED, Trigger.SECONDARY, Trigger.POLL, Trigger.FINALIZER})
 """Triggers that come from outside events. They may overtake a backoff once; explicit wishes always do."""
@@ -20,7 +21,7 @@ RESYNC_ONLY = frozenset({Trigger.RESYNC})
 _RETRY = Trigger.RETRY
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class Request:
     """
     One object's wish to be reconciled. At most one of them waits per object and controller.

@@ -20,11 +20,10 @@ from types import TracebackType
 
 from opkit._cli.supervisor.link import GO
 from opkit._core.config.settings import LeaderElectionMode, Settings
-from opkit._core.slotted import slotted
 from opkit._leaderelection.pod_identity import Whereabouts
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Member:
     """One of several processes."""
 

@@ -14,6 +14,7 @@ line that names file and field, and never shows a value: it may be a secret.
 from __future__ import annotations
 
 import base64
+import dataclasses
 import datetime
 import os
 import ssl
@@ -26,7 +27,6 @@ from opkit._client.auth.connection_info import load_authorities
 from opkit._client.auth.plugin import run_plugin
 from opkit._client.auth.proxies import checked_proxy
 from opkit._core.files.reader import FileError, read_documents, read_text
-from opkit._core.slotted import slotted
 from opkit.errors import CredentialsError
 
 _Check = Callable[[Any, str, Path], Any]
@@ -182,7 +182,7 @@ _KINDS = ("clusters", "users", "contexts")
 _FILES = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
 
 
-@slotted(frozen=True, repr=False)
+@dataclasses.dataclass(frozen=True, repr=False, slots=True)
 class Credentials:
     """The way into a cluster. Its repr shows the server only."""
 

@@ -13,7 +13,6 @@ from typing import Any
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import Resource
-from opkit._core.slotted import slotted
 
 _VERBS = {"POST": "create", "PUT": "replace", "PATCH": "patch", "DELETE": "delete"}
 
@@ -28,7 +27,7 @@ _PATH = re.compile(
 _CONNECTIONS = frozenset({"attach", "exec", "portforward", "proxy"})
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class ClientWrite:
     """Describe one write of an injected client."""
 

@@ -17,7 +17,6 @@ from typing import Literal, Protocol
 
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.slotted import slotted
 
 PatchType = Literal["merge", "json", "strategic"]
 
@@ -53,7 +52,7 @@ Batch = Mark | Sequence[WatchEvent]
 """What a watch yields: a mark, or the events that arrived together (possibly none: a sign of life)."""
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class WatchScope:
     """What one watch covers: a resource, in one namespace or everywhere, narrowed by a selector or not."""
 
@@ -71,7 +70,7 @@ class WatchScope:
         return f"{self.resource}{where}{f' with {which}' if which else ''}"
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Topology:
     """What a server serves of what was asked for, at one moment. Equal if everything is served in the same way."""
 

@@ -13,7 +13,6 @@ import urllib.parse
 from collections.abc import Iterable, Iterator
 
 from opkit._core.safe_text import safe_repr
-from opkit._core.slotted import slotted
 
 _WATCHED = frozenset({"list", "watch"})
 
@@ -82,7 +81,7 @@ class Resource:
         return path if subresource is None else f"{path}/{subresource}"
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class ServedAs:
     """
     How a resource is served at this moment: its definition may change while its objects are worked on.
@@ -120,7 +119,7 @@ def path_segment(text: str, what: str) -> str:
 _segment = functools.lru_cache(maxsize=4096)(path_segment)
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class ResourceSelector:
     """
     How an author names a resource: any part but the name may be left open.

@@ -11,11 +11,10 @@ supports a field is its own affair.
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
-
-from opkit._core.slotted import slotted
 
 _NAME = re.compile(r"[A-Za-z0-9](?:[-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?")
 _DOMAIN = re.compile(r"(?=.{1,253}$)[a-z0-9](?:[-a-z0-9]*[a-z0-9])?(?:\.[a-z0-9](?:[-a-z0-9]*[a-z0-9])?)*")
@@ -38,7 +37,7 @@ def is_label_value(text: str) -> bool:
     return not text or bool(_NAME.fullmatch(text))
 
 
-@slotted(frozen=True, order=True)
+@dataclasses.dataclass(frozen=True, order=True, slots=True)
 class Requirement:
     """
     One condition on one label.
@@ -95,7 +94,7 @@ class Requirement:
         return f"{self.key} {self.op} ({','.join(self.values)})"
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class LabelSelector:
     """All of these must hold; without any, every object matches. Equal when they mean the same."""
 
@@ -238,7 +237,7 @@ FieldTerm = tuple[str, str, str]
 """A path such as `metadata.name`, `=` or `!=`, and the value."""
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class FieldSelector:
     """All of these must hold; without any, every object matches. Equal when they mean the same."""
 

@@ -4,6 +4,7 @@ Reports: what a run amounts to, as values. Made by reconcile, read by results, s
 
 from __future__ import annotations
 
+import dataclasses
 import enum
 from typing import Any
 
@@ -12,7 +13,6 @@ from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.results import Result
 from opkit._core.reconcile.triggers import Trigger
-from opkit._core.slotted import slotted
 
 
 class Outcome(enum.StrEnum):
@@ -25,7 +25,7 @@ class Outcome(enum.StrEnum):
     """No function of the author was called: there was nothing to do."""
 
 
-@slotted
+@dataclasses.dataclass(slots=True)
 class Call:
     """One call of one function of the author. Times are the clock's monotonic seconds."""
 
@@ -44,7 +44,7 @@ class Call:
     controller: str = ""
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class Subject:
     """What a function was called for: the object as it was shown to it, and the version of the kind that showed it."""
 
@@ -82,7 +82,7 @@ def object_reference(raw: Raw) -> dict[str, Any]:
     }
 
 
-@slotted
+@dataclasses.dataclass(slots=True)
 class Report:
     """What a run amounts to."""
 

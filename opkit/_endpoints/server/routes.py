@@ -8,18 +8,18 @@ who else is served there. Its requests have no bodies: a listener takes in nothi
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from opkit._core.slotted import slotted
 from opkit._endpoints.server.address import Address
 
 if TYPE_CHECKING:
     from aiohttp.web import RouteDef
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Face:
     """Something of an operator that can be served."""
 
@@ -31,7 +31,7 @@ class Face:
     """Entered before the first request is taken, left after the last one was answered."""
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Door:
     """A face, and where it is to be served."""
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import dataclasses
 import itertools
 from collections.abc import Sequence
 
 from opkit._core.counters import ControllerMeter, Meters
-from opkit._core.slotted import slotted
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.shared_task import WhileUsed
@@ -28,14 +28,14 @@ WINDOW = 300.0
 _SHORTEST = 60.0
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class _Note:
     at: float
     errors: int
     took: tuple[int, ...]
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Pace:
     """What one controller did lately. Durations are seconds; `None` without any run."""
 

@@ -6,10 +6,9 @@ The one list of them: signatures are read by it, runs are made for it, and `docs
 
 from __future__ import annotations
 
+import dataclasses
 import enum
 from collections.abc import Mapping
-
-from opkit._core.slotted import slotted
 
 
 class Group(enum.Enum):
@@ -23,7 +22,7 @@ class Group(enum.Enum):
     INVALID = "what does not fit"
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Argument:
     """One name; `type` is what an author may annotate it with."""
 

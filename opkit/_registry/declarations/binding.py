@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import datetime
 import functools
 import inspect
@@ -10,7 +11,6 @@ from collections.abc import Callable
 from typing import Any
 
 from opkit._core.api.conditions import Conditions
-from opkit._core.slotted import slotted
 
 # Never extend these two: a handler may already use a new name for a parameter of its own, with a default.
 _OVERRIDE_ANY_DEFAULT = frozenset({
@@ -21,7 +21,7 @@ _OVERRIDE_ANY_DEFAULT = frozenset({
 _OVERRIDE_SAME_TYPE: dict[str, type] = {"now": datetime.datetime, "term": int, "conditions": Conditions}
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Kept:
     """Name the arguments that opkit must not pass to a function, even through `**kwargs`."""
 

@@ -14,11 +14,10 @@ import types
 from collections.abc import Mapping
 from typing import Any, Final
 
-from opkit._core.slotted import slotted
 from opkit._registry.predicates.expressions import FilterKind
 
 
-@slotted(frozen=True, order=True)
+@dataclasses.dataclass(frozen=True, order=True, slots=True)
 class Place:
     """A line in a file of the author's."""
 
@@ -71,7 +70,7 @@ class FromSettings(enum.Enum):
 FROM_SETTINGS: Final = FromSettings.FROM_SETTINGS
 
 
-@slotted(frozen=True, kw_only=True)
+@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class Declaration:
     """A function that was decorated."""
 
@@ -89,7 +88,7 @@ class Declaration:
             raise AttributeError(f"{type(self).__name__} has no option {name!r}") from error
 
 
-@slotted(frozen=True, kw_only=True)
+@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class ResourceDeclaration(Declaration):
     """One that names a resource, by the positional arguments of its decorator."""
 
@@ -116,7 +115,7 @@ class SecondaryDeclaration(ResourceDeclaration):
     """A mapper from secondary objects to primary ones."""
 
 
-@slotted(frozen=True, kw_only=True)
+@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class FilterDeclaration(ResourceDeclaration):
     """A filter of the resource's events."""
 
@@ -127,7 +126,7 @@ class PollDeclaration(Declaration):
     """A poll of outside state."""
 
 
-@slotted(frozen=True, kw_only=True)
+@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class ActivityDeclaration(Declaration):
     """A startup, shutdown, login or probe handler."""
 
@@ -138,7 +137,7 @@ class PermissionDeclaration(Declaration):
     """What the handlers need to be allowed. Belongs to no function."""
 
 
-@slotted(frozen=True, kw_only=True)
+@dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class Mistake:
     """A decorator called in a way that it does not know: found at once, told with all other problems."""
 

@@ -30,7 +30,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from opkit._core.crd.objects import Object, is_model
-from opkit._core.slotted import slotted
 from opkit._registry.declarations.arguments import Group, names
 from opkit._registry.declarations.binding import bound_names, keeps_default, parameters_of
 from opkit._registry.predicates.expressions import FilterKind, FunctionFilter, function_name
@@ -110,7 +109,7 @@ _PARTS = ("spec", "status")
 _PLAIN = frozenset({"body", "meta", "labels", "annotations"})
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class TypedArgument:
     """How the value of a parameter is read from the object."""
 
@@ -265,7 +264,7 @@ _ALIKE = 0.7
 _MAX_LAYERS = 100
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class ObjectWords:
     """
     The words that mean an object of a declaration's resource; `shown` are those to tell a person.
@@ -327,7 +326,7 @@ _KNOWN = {
 }
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Signature:
     """What a function wants. With `problems`, each one sentence, the rest says as much as could be told."""
 

@@ -14,7 +14,6 @@ from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.crd.objects import Object
-from opkit._core.slotted import slotted
 from opkit._registry.declarations.declarations import ClassDeclaration, Declaration
 from opkit._registry.plan import options
 from opkit._registry.plan.problems import Problems
@@ -22,7 +21,7 @@ from opkit._registry.plan.problems import Problems
 MODELS_MISSING = "typed resources need pydantic: run `pip install pydantic`, or install opkit with the extra `models`"
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Definitions:
     """The bodies, in the order in which their resources were first declared, and what is left out of them."""
 

@@ -4,6 +4,7 @@ The parts of a plan, as values: handlers, controllers, finalizers, the resources
 
 from __future__ import annotations
 
+import dataclasses
 import inspect
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -11,13 +12,12 @@ from typing import Any
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._core.reconcile.retry import Retry
-from opkit._core.slotted import slotted
 from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSettings
 from opkit._registry.declarations.signature import TypedArgument
 from opkit._registry.predicates.expressions import Filter
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Handler:
     """
     A function of the author, and what it wants to be given.
@@ -67,7 +67,7 @@ def globals_of(function: Any) -> dict[str, Any]:
     return getattr(inspect.unwrap(function) if hasattr(function, "__wrapped__") else function, "__globals__", {})
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Finalizer:
     """A cleanup that must succeed before an object may go."""
 
@@ -77,7 +77,7 @@ class Finalizer:
     order: int = 0
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Filters:
     """The author's filters of one controller, each composed to a single one; `None` accepts."""
 
@@ -87,7 +87,7 @@ class Filters:
     generic: Filter | None = None
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class ControllerPlan:
     """
     One reconcile handler with all that belongs to it.
@@ -118,7 +118,7 @@ class ControllerPlan:
     """Seconds for one run; `None` is off."""
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Secondary:
     """Secondary objects, and the function that maps one of them to the primary objects it concerns."""
 
@@ -128,7 +128,7 @@ class Secondary:
     filters: Filters = Filters()
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Poll:
     """A function that fetches outside state every `interval` seconds, for all primary objects or for each."""
 
@@ -138,7 +138,7 @@ class Poll:
     handler: Handler
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class ResourcePlan:
     """
     One resource as the author names it, with its controllers.
@@ -154,7 +154,7 @@ class ResourcePlan:
     polls: tuple[Poll, ...] = ()
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Permission:
     """
     What the author says that handlers need to be allowed.
@@ -175,7 +175,7 @@ class Permission:
         return f"{', '.join(self.verbs)} {resource}{names}{where}"
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Parts:
     """All parts of a plan, as `Plan` has them."""
 

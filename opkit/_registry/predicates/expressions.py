@@ -8,14 +8,13 @@ are, and tell which part of them decided. Never logs and never registers: that i
 from __future__ import annotations
 
 import abc
+import dataclasses
 import enum
 import functools
 import inspect
 import os
 from collections.abc import Callable, Iterator
 from typing import Any
-
-from opkit._core.slotted import slotted
 
 
 class FilterKind(enum.StrEnum):
@@ -34,7 +33,7 @@ class FilterKind(enum.StrEnum):
     """`(body)`: any event; of an update the new body."""
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(unsafe_hash=True, slots=True)
 class FilterDecision:
     """
     What a filter said, and the part of it that settled the matter.

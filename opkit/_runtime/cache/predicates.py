@@ -14,12 +14,12 @@ that raises accepts, since a spare run is cheap and a lost one is not.
 from __future__ import annotations
 
 import collections
+import dataclasses
 import logging
 from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
 from opkit._core.config.settings import ReconcileStrategy
-from opkit._core.slotted import slotted
 from opkit._registry.plan.parts import Filters, Finalizer
 from opkit._registry.predicates.defaults import default_filter, moves_deletion
 from opkit._registry.predicates.expressions import Filter
@@ -31,7 +31,7 @@ logger = logging.getLogger("opkit.sieve")
 _ERROR_LOG_INTERVAL = 60.0
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Verdict:
     """Whether a change is worth a run, and who said so: a filter's printed form, or one of opkit's own rules."""
 
@@ -44,7 +44,7 @@ _BY_DEFAULT = Verdict(False, "default")
 _BY_ECHO = Verdict(False, "write-echo")
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class _Behind:
     """An object with changes that have led to no run."""
 

@@ -16,6 +16,7 @@ The states of one connection, and what may follow:
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import logging
 import random
 from collections.abc import Callable
@@ -24,7 +25,6 @@ from typing import Literal
 from opkit._core.api.protocol import Batch, Cluster, Mark, WatchScope
 from opkit._core.config.settings import WatchSettings
 from opkit._core.counters import ResourceMeter
-from opkit._core.slotted import slotted
 from opkit._core.timing.backoff import TOO_SHORT, Pacing
 from opkit._core.timing.clock import Clock
 from opkit.errors import ApiError
@@ -45,7 +45,7 @@ _ADVICE = {
 }
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class StreamStatistics:
     """A snapshot of a stream. Times are the clock's monotonic seconds."""
 

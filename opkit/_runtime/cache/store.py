@@ -15,6 +15,7 @@ costs nothing more. Never changes a body, and nobody else may: what was changed 
 from __future__ import annotations
 
 import collections
+import dataclasses
 import enum
 import logging
 import marshal
@@ -24,7 +25,6 @@ from typing import Any
 from opkit._client.undecodable import UNDECODABLE, reason_of
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import Batch, EventType, Mark, WatchEvent
-from opkit._core.slotted import slotted
 
 OPEN = 1_000
 """How many bodies stay decoded: few beside those of a large cluster, and more than run at once."""
@@ -117,7 +117,7 @@ class ChangeType(enum.StrEnum):
     DELETED = "DELETED"
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class Change:
     """What happened to one object, as far as this operator can know."""
 
@@ -139,7 +139,7 @@ EVERYONE: Origin = ("*", "")
 """The origin of opkit's own writes, which concern no controller."""
 
 
-@slotted
+@dataclasses.dataclass(slots=True)
 class _OwnWrites:
     """Answers to own writes of one object whose events have not come yet, as (version, origin, body) of each."""
 
@@ -150,7 +150,7 @@ class _OwnWrites:
         return self.expected[-1][2]
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class StoreStatistics:
     """A snapshot of the store. After everything is gone, all numbers are zero."""
 

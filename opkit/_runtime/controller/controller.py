@@ -24,7 +24,6 @@ from opkit._core.api.selector import FieldSelector
 from opkit._core.config.settings import QueueStrategy, Role
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
-from opkit._core.slotted import slotted
 from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.plan.parts import ControllerPlan
 from opkit._runtime.cache.predicates import Sieve
@@ -161,7 +160,7 @@ class Polls(Protocol):
     def note_run(self, uid: str) -> None: ...
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class Shared:
     """What the controllers of one resource share."""
 

@@ -19,7 +19,6 @@ from opkit._core.api.resource import ServedAs
 from opkit._core.counters import ControllerMeter
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
-from opkit._core.slotted import slotted
 from opkit._runtime.cache.store import Change
 from opkit._runtime.controller.reconciler import Reconciler
 from opkit._runtime.controller.results import Results
@@ -43,7 +42,7 @@ _DOUBTS = 5
 _MODIFIED = frozenset({Trigger.MODIFIED})
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class _Owed:
     """The delete handler is still to be told of an object."""
 

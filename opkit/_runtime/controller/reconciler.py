@@ -8,6 +8,7 @@ an object that is being deleted, runs its finalizers. Gives a report. Never enqu
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections.abc import Collection
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol
@@ -18,7 +19,6 @@ from opkit._core.counters import ControllerMeter
 from opkit._core.reconcile.report import Call, Outcome, Report, Subject, skipped
 from opkit._core.reconcile.results import Result, success
 from opkit._core.reconcile.triggers import DeleteReason
-from opkit._core.slotted import slotted
 from opkit._core.timing.clock import Clock
 from opkit._registry.plan.parts import Finalizer, Handler
 from opkit._runtime.cache.predicates import Sieve
@@ -67,7 +67,7 @@ class Interrupts(Protocol):
         """Whether the run of this key is being cancelled by the runtime, not by its own doing."""
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Steps:
     """What a reconciler does with an object, and how long it may take."""
 

@@ -7,6 +7,7 @@ nothing (semantics: 6.2, 6.3). Pure: it is told the time, and given the chance f
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 import random
 
@@ -15,7 +16,6 @@ from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import Trigger
-from opkit._core.slotted import slotted
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import AlreadyOwned, ApiError, NotSynced, is_permanent, is_temporary
 
@@ -31,7 +31,7 @@ _RESYNC_JITTER = 0.1
 _TRIGGERS = {trigger: frozenset({trigger}) for trigger in Trigger}
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Policy:
     """What one controller's runs are followed by. Times are seconds; a `resync` of `None` is off."""
 

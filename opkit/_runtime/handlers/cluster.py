@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import builtins
 import contextlib
+import dataclasses
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from typing import Any, TypeVar, cast, get_args, overload
 
@@ -22,7 +23,6 @@ from opkit._core.api.protocol import Cluster as Server
 from opkit._core.api.protocol import PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
 from opkit._core.crd.objects import Answer, Object, as_json, body_of, words_of
-from opkit._core.slotted import slotted
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
@@ -147,7 +147,7 @@ AnyBody = Mapping[str, Any] | Object
 Typed = TypeVar("Typed", bound=Object)
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Handled:
     """The object that a handler is called for."""
 

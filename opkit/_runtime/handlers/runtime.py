@@ -14,7 +14,6 @@ from opkit._core.api.body import identity
 from opkit._core.api.protocol import Cluster
 from opkit._core.config.settings import Settings
 from opkit._core.counters import Meters
-from opkit._core.slotted import slotted
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import Lead
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
@@ -32,7 +31,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class Runtime:
     """The shared parts of a running operator."""
 

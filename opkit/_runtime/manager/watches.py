@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import functools
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -18,7 +19,6 @@ from typing import TYPE_CHECKING
 from opkit._core.api.protocol import Topology, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.config.settings import Role
-from opkit._core.slotted import slotted
 from opkit._core.timing.backoff import Pacing
 from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
@@ -40,7 +40,7 @@ logger = logging.getLogger("opkit.watches")
 _operator_logger = logging.getLogger("opkit.operator")  # for what concerns the operator as a whole
 
 
-@slotted
+@dataclasses.dataclass(slots=True)
 class _Running:
     stream: Stream
     task: asyncio.Task[None]

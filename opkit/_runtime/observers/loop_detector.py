@@ -8,11 +8,11 @@ changing. Never stops anything.
 from __future__ import annotations
 
 import collections
+import dataclasses
 from collections.abc import Callable
 
 from opkit._core.api.body import Raw
 from opkit._core.api.patches import differing_paths
-from opkit._core.slotted import slotted
 
 LIMIT = 10
 """Self-inflicted changes in a minute that are still taken for coincidence (semantics: 7.12)."""
@@ -26,7 +26,7 @@ _KEPT = 100
 _NOISE = frozenset({"metadata.resourceVersion", "metadata.managedFields"})
 
 
-@slotted
+@dataclasses.dataclass(slots=True)
 class _Trail:
     """What was seen of an object under one generation, within the last minute: when, and what had changed."""
 

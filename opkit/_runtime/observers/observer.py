@@ -7,6 +7,7 @@ at; the rest costs nothing. Times are seconds.
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import logging
 from collections.abc import Callable
@@ -16,12 +17,11 @@ from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource
 from opkit._core.reconcile.report import Call, Report
 from opkit._core.reconcile.triggers import Trigger
-from opkit._core.slotted import slotted
 
 logger = logging.getLogger("opkit.operator")
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(unsafe_hash=True, slots=True)
 class Refusal:
     """A change that did not become a request, and who refused it."""
 
@@ -33,7 +33,7 @@ class Refusal:
     body: Raw
 
 
-@slotted(frozen=True)
+@dataclasses.dataclass(unsafe_hash=True, slots=True)
 class Write:
     """A write that was sent, or was not because it would have changed nothing."""
 

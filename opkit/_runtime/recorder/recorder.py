@@ -42,7 +42,6 @@ from typing import Any, Generic, TypeVar
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import reporting_component
-from opkit._core.slotted import slotted
 from opkit._core.timing.clock import Clock
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import AlreadyExists, ApiError, Forbidden, NotFound, is_not_leading
@@ -55,7 +54,7 @@ _WORD = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _NAME = re.compile(rf"{_WORD}(\.{_WORD})*")
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Event:
     """What is told of an object. Two that say the same are counted as one."""
 
@@ -170,7 +169,7 @@ K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class Series:
     """Equal events of one object, which are one Event object with a count."""
 
@@ -192,7 +191,7 @@ class Series:
     key: tuple[str, ...] = ()
 
 
-@slotted
+@dataclasses.dataclass(slots=True)
 class _Bucket:
     tokens: float
     since: float
@@ -279,7 +278,7 @@ class _Recent(collections.OrderedDict[K, V], Generic[K, V]):
 _WAITING = 1000
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class _Lane:
     """What waits of one object, the oldest first."""
 

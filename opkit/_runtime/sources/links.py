@@ -6,12 +6,12 @@ Takes the plan and the resources that are served; gives links that can be connec
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Iterator
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import ReconcileStrategy
-from opkit._core.slotted import slotted
 from opkit._registry.plan.parts import Filters, Secondary
 from opkit._runtime.cache.predicates import Sieve
 from opkit._runtime.controller.controller import Controller
@@ -23,7 +23,7 @@ from opkit._runtime.sources.reader import SecondaryReader
 from opkit._runtime.sources.secondary import Dependents, Key, Relate, named, owners
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Link:
     """A secondary resource that concerns one controller. Both may be served in another version later on."""
 

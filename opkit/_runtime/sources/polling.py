@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import dataclasses
 import heapq
 import itertools
 import logging
@@ -25,7 +26,6 @@ from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.reconcile.triggers import Trigger
-from opkit._core.slotted import slotted
 from opkit._registry.plan.parts import Poll
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.cluster import BlockingCluster, Cluster
@@ -45,7 +45,7 @@ Moment = tuple[float, int]
 """The clock's monotonic seconds, and a number that orders what happens at the same time."""
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class Standing:
     """One object's values."""
 
@@ -146,7 +146,7 @@ _ALL = ""
 """The key of a poll that fetches the whole set."""
 
 
-@slotted(eq=False)
+@dataclasses.dataclass(eq=False, slots=True)
 class _Turn:
     """When something is polled next: one object, or the whole set."""
 

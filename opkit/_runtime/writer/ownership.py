@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import dataclasses
 import functools
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -17,7 +18,6 @@ from opkit._client.transport.retries import is_version_on_create, own_conflict
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.api.protocol import Cluster, is_optional_request
 from opkit._core.api.resource import Resource
-from opkit._core.slotted import slotted
 from opkit._runtime.writer.field_managers import field_manager, former_managers, transferred
 from opkit.errors import AlreadyExists, AlreadyOwned, ApiError, Conflict, Forbidden, NotFound
 
@@ -42,7 +42,7 @@ class _AlreadyOwnedOnCreate(AlreadyOwned, AlreadyExists):
 _AlreadyOwnedOnCreate.__name__ = AlreadyOwned.__name__
 
 
-@slotted(frozen=True, eq=False)
+@dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Claim:
     """Describe on whose behalf a child is applied."""
 

@@ -8,7 +8,6 @@ import textwrap
 import pytest
 
 import opkit
-from opkit._core.slotted import slotted
 from opkit._registry.plan.parts import ControllerPlan
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.printing import short_path
@@ -121,7 +120,7 @@ def test_data(plan):
 def test_an_option_is_printed_without_being_named(plan):
     """Whoever adds one to the decorator has nothing to do here."""
 
-    @slotted(frozen=True, eq=False)
+    @dataclasses.dataclass(frozen=True, eq=False, slots=True)
     class Newer(ControllerPlan):
         priority: int = 0
 
