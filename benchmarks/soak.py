@@ -534,8 +534,8 @@ def _leftovers(operator: opkit.Operator) -> list[str]:
     found = []
     for served in operator._watches or ():
         known = {uid for store in served.stores.values() for uid in store}
-        if len(served.kind.journal) > len(known):
-            found.append(f"{served.resource}: {len(served.kind.journal)} journals for {len(known)} objects")
+        if len(served.kind.decision_log) > len(known):
+            found.append(f"{served.resource}: {len(served.kind.decision_log)} journals for {len(known)} objects")
         if served.kind.memos.keys() - known:
             found.append(f"{served.resource}: memos of objects that are gone")
         for store in served.stores.values():

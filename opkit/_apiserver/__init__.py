@@ -3,7 +3,7 @@ A cluster in memory: a store that keeps the rules of a real API server, and what
 
 A write goes down this list to the commit in storage, and up again to the controllers:
 
-    cluster      `opkit._core.api.protocol.Cluster` over the store
+    cluster      `opkit._core.api.protocol.ClusterApi` over the store
     topology     what is served of what an operator asks for
     store        the face: get, list, create, replace, patch, apply, delete, watch      <- start here
     controllers  what a cluster does on its own after a write: kinds that come and go, garbage collection

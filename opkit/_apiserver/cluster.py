@@ -1,5 +1,5 @@
 """
-`opkit._core.api.protocol.Cluster` right over the store: no sockets, no time of its own.
+`opkit._core.api.protocol.ClusterApi` right over the store: no sockets, no time of its own.
 
 Works on any event loop; all that it asks of one are futures and timers, so a loop with virtual time makes it
 deterministic. Requests are answered at once unless a fault delays them. Bodies are serialized as by the HTTP client.

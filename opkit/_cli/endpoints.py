@@ -24,8 +24,8 @@ from opkit._endpoints.server.address import Address, is_loopback, parse_address,
 
 if TYPE_CHECKING:
     from opkit._endpoints.server.listeners import Listener
-    from opkit._endpoints.server.routes import Face
-    from opkit._endpoints.status.authentication import Guard, Judge
+    from opkit._endpoints.server.routes import RouteGroup
+    from opkit._endpoints.status.authentication import Authenticator, Judge
     from opkit._runtime.operator import Operator
 
 # What stands for a token file if the API server judges tokens. A file of this name is `./kubernetes`.
@@ -35,19 +35,19 @@ _REVIEWED = "kubernetes"
 class Shown(Protocol):
     """What can be shown at doors."""
 
-    def health(self, path: str) -> Face:
+    def health(self, path: str) -> RouteGroup:
         """The health at this path."""
 
-    def metrics(self) -> Face:
+    def metrics(self) -> RouteGroup:
         """The metrics. Raises `ValueError` if the library for them is missing."""
 
-    def triggers(self, token: str) -> Face:
+    def triggers(self, token: str) -> RouteGroup:
         """Triggers for those who send this token."""
 
     def reviews(self) -> Judge:
         """The API server as the judge of tokens."""
 
-    def state(self, guard: Guard) -> Face:
+    def state(self, guard: Authenticator) -> RouteGroup:
         """The state, for those whom the guard lets pass."""
 
 
@@ -57,17 +57,17 @@ class One:
     def __init__(self, operator: Operator) -> None:
         self._operator = operator
 
-    def health(self, path: str) -> Face:
+    def health(self, path: str) -> RouteGroup:
         from opkit._endpoints import health
 
         return health.face(self._operator, path)
 
-    def metrics(self) -> Face:
+    def metrics(self) -> RouteGroup:
         from opkit._endpoints.metrics import routes as page
 
         return page.face(self._operator)
 
-    def triggers(self, token: str) -> Face:
+    def triggers(self, token: str) -> RouteGroup:
         from opkit._endpoints import trigger_server
 
         return trigger_server.face(self._operator, token)
@@ -77,7 +77,7 @@ class One:
 
         return Reviews(Reviewer(self._operator))
 
-    def state(self, guard: Guard) -> Face:
+    def state(self, guard: Authenticator) -> RouteGroup:
         from opkit._endpoints.dashboard import routes as face
         from opkit._endpoints.status.state import State
 
@@ -90,7 +90,7 @@ class _Asked:
 
     option: str
     address: Address
-    face: Callable[[Shown], Face]
+    face: Callable[[Shown], RouteGroup]
     certificates: Path | None = None
 
 
@@ -208,11 +208,11 @@ def _state(
     token = _read_token(token_from) if token_from is not None and not is_reviewed else None
     folder = Path(certificates) if certificates is not None else None
 
-    def face(shown: Shown) -> Face:
-        from opkit._endpoints.status.authentication import Guard
+    def face(shown: Shown) -> RouteGroup:
+        from opkit._endpoints.status.authentication import Authenticator
 
         judge = shown.reviews() if is_reviewed else None
-        return shown.state(Guard(names, token, judge=judge, has_tls=folder is not None))
+        return shown.state(Authenticator(names, token, judge=judge, has_tls=folder is not None))
 
     yield _Asked("--page", place, face, folder)
 

@@ -25,7 +25,7 @@ from opkit._cli.status_client import Unknown
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.sharding import UnusableMap
+from opkit._core.sharding import InvalidShardMap
 from opkit._core.timing.clock import time_of_day
 from opkit._endpoints.status.formatting import duration, moment, one_line, table
 from opkit._leaderelection import lease_metadata
@@ -167,6 +167,6 @@ async def _owned(
         raise click.UsageError(str(error)) from None
     except NotFound as error:
         raise Unknown(str(error)) from None
-    except UnusableMap as error:
+    except InvalidShardMap as error:
         raise Failure(f"nobody can tell from the map of the ring: {error}") from None
     return {"resource": kind.kind_name, "object": reference(body), **found}

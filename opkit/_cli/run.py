@@ -34,7 +34,7 @@ from opkit._cli.signals import Signals, children_hear_their_own_signals, leave_b
 from opkit._cli.supervisor.membership import this_one
 from opkit._core.config.settings import LeaderElectionMode, ReconcileStrategy, Settings
 from opkit._endpoints.status.local_socket import offered
-from opkit._leaderelection.pod_identity import Whereabouts
+from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._registry.loader import load
 from opkit._registry.loader.isolation import import_library
 from opkit._registry.plan.plan import Plan
@@ -281,7 +281,7 @@ def run(
         kubeconfig=kubeconfig,
         context=context,
         give_up=leave_to_others,
-        whereabouts=member.whereabouts if member is not None else Whereabouts.here(port=doors.port("--trigger")),
+        whereabouts=member.pod_identity if member is not None else PodIdentity.here(port=doors.port("--trigger")),
     )
     if embedded and os.environ.get("KUBECONFIG") != kubeconfig:
         logger.warning(

@@ -6,7 +6,7 @@ Takes a connection and what is to be done with what. Raises `ApiError` if the se
 
 from __future__ import annotations
 
-from opkit._core.api.protocol import Cluster
+from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 
 _REVIEWS = Resource(
@@ -15,7 +15,7 @@ _REVIEWS = Resource(
 
 
 async def is_allowed(
-    cluster: Cluster, verb: str, group: str, resource: str, *, namespace: str | None = None, name: str | None = None
+    cluster: ClusterApi, verb: str, group: str, resource: str, *, namespace: str | None = None, name: str | None = None
 ) -> bool:
     """Whether we may do this. Without a namespace in all of them, without a name to all objects."""
     plural, _, subresource = resource.partition("/")

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from opkit._client.auth.connection_info import Infos
-from opkit._client.auth.credential_cache import Keeper
+from opkit._client.auth.credential_cache import CredentialCache
 from opkit._client.auth.logins import login
 from opkit._client.auth.proxies import ignored_proxy_hint
 from opkit._client.decoding import decode
@@ -94,7 +94,7 @@ class Connection:
             context=context,
             trust_env=self._trust_env,
         )
-        self._keeper: Keeper[Infos] = Keeper(self._login.read, first_pause=_LOGIN_PAUSE)
+        self._keeper: CredentialCache[Infos] = CredentialCache(self._login.read, first_pause=_LOGIN_PAUSE)
         self._logging_in = asyncio.Lock()
         self._used: Infos = ()
         self._sessions = Sessions(fence, connect=_CONNECT if connect is None else connect)

@@ -29,7 +29,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.protocol import Mark, Topology, WatchScope
 from opkit._core.api.resolution import resolution_error, unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.timing.backoff import Pacing, Spacing
+from opkit._core.timing.backoff import Backoff, RateLimit
 from opkit.errors import ApiError, NotFound
 
 logger = logging.getLogger("opkit.discovery")
@@ -159,7 +159,7 @@ async def watch_namespaces(
         namespaces.update(exact)
         known.set()
         await asyncio.Event().wait()
-    pacing = Pacing(PAUSE, random.random)
+    pacing = Backoff(PAUSE, random.random)
     clock = asyncio.get_running_loop().time
     while True:
         started = clock()
@@ -256,8 +256,8 @@ class Discovery:
         self._known: dict[str, Sequence[Resource]] = {}
         self._failed: set[str] = set()
         self._stale: set[str] = set()
-        self._renewals: dict[str, Spacing] = {}
-        self._doubts = Spacing(*_DOUBT_AGAIN)
+        self._renewals: dict[str, RateLimit] = {}
+        self._doubts = RateLimit(*_DOUBT_AGAIN)
         self._noted: set[tuple[str, str]] = set()
         self._resolved: dict[ResourceSelector, tuple[Sequence[Resource], Resource]] = {}
         """What was found by name, and in what: handlers name the same few kinds at each run."""
@@ -318,7 +318,7 @@ class Discovery:
         return found, failed
 
     def _may_renew(self, group: str) -> bool:
-        return self._renewals.setdefault(group, Spacing(*_RENEW_AGAIN)).passes(_now())
+        return self._renewals.setdefault(group, RateLimit(*_RENEW_AGAIN)).passes(_now())
 
     async def _scan(self, group: str) -> Sequence[Resource]:
         found = self._known[group] = await self._cluster.scan(group)
@@ -514,7 +514,7 @@ class Discovery:
 
     async def _watch_crds(self, changed: asyncio.Event) -> None:
         """Tell when definitions come, go or change. Without the permission, others have to look from time to time."""
-        pacing = Pacing(PAUSE, random.random)
+        pacing = Backoff(PAUSE, random.random)
         while True:
             started = _now()
             try:

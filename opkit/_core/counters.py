@@ -57,7 +57,7 @@ class Histogram:
         self.sum += sum(ordered)
 
 
-class QueueMeter:
+class QueueCounters:
     """What passes one lane of a coordinator."""
 
     def __init__(self) -> None:
@@ -72,7 +72,7 @@ class QueueMeter:
         """opkit itself has failed in a run that took so long."""
 
 
-class ControllerMeter(QueueMeter):
+class ControllerCounters(QueueCounters):
     """What one controller does."""
 
     def __init__(self, name: str, handler: str) -> None:
@@ -159,7 +159,7 @@ def _no_calls() -> list[float]:
     return [0, 0.0]
 
 
-class ResourceMeter:
+class ResourceCounters:
     """What the streams of one resource do."""
 
     __slots__ = ("failures", "lists")
@@ -169,7 +169,7 @@ class ResourceMeter:
         self.failures = {"error": 0, "expired": 0, "silent": 0}
 
 
-class RequestMeter:
+class RequestCounters:
     """Requests to the API server, each attempt by itself."""
 
     def __init__(self) -> None:
@@ -205,7 +205,7 @@ class RequestMeter:
         return self._took
 
 
-class LeaseMeter:
+class LeaseCounters:
     """The part in an election. Counted in its own thread."""
 
     def __init__(self) -> None:
@@ -223,7 +223,7 @@ class LeaseMeter:
         """Writes that were not sent, because another replica may have led."""
 
 
-class BacklogMeter:
+class BacklogCounters:
     """The dealings with a shared queue."""
 
     def __init__(self) -> None:
@@ -237,31 +237,31 @@ class BacklogMeter:
         """Entries by resource and controller: due, scheduled and held, as they were counted last."""
 
 
-class Meters:
+class Counters:
     """All meters of an operator."""
 
     def __init__(self, controllers: Iterable[tuple[str, str]] = ()) -> None:
         """`controllers` are named as in metrics, each with its reconcile handler."""
-        self.controllers = {name: ControllerMeter(name, handler) for name, handler in controllers}
+        self.controllers = {name: ControllerCounters(name, handler) for name, handler in controllers}
         """By the controller's name in metrics. All of them from the beginning on: so the first failure is a change."""
-        self.resources: dict[str, ResourceMeter] = {}
+        self.resources: dict[str, ResourceCounters] = {}
         """By `plural.group`."""
         self.writes: collections.Counter[tuple[str, str, str]] = collections.Counter()
         """By resource, verb and result: sent, skipped or failed."""
         self.kubernetes_events: collections.Counter[str] = collections.Counter()
         """By what has become of them."""
-        self.requests = RequestMeter()
-        self.lease = LeaseMeter()
-        self.backlog = BacklogMeter()
+        self.requests = RequestCounters()
+        self.lease = LeaseCounters()
+        self.backlog = BacklogCounters()
 
-    def controller(self, name: str, handler: str) -> ControllerMeter:
+    def controller(self, name: str, handler: str) -> ControllerCounters:
         """The meter of a controller, made if it is not there."""
-        if (meter := self.controllers.get(name)) is None:
-            meter = self.controllers[name] = ControllerMeter(name, handler)
-        return meter
+        if (stats := self.controllers.get(name)) is None:
+            stats = self.controllers[name] = ControllerCounters(name, handler)
+        return stats
 
-    def resource(self, name: str) -> ResourceMeter:
+    def resource(self, name: str) -> ResourceCounters:
         """The meter of a resource, made when it is first asked for."""
-        if (meter := self.resources.get(name)) is None:
-            meter = self.resources[name] = ResourceMeter()
-        return meter
+        if (stats := self.resources.get(name)) is None:
+            stats = self.resources[name] = ResourceCounters()
+        return stats

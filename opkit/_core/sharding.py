@@ -23,11 +23,11 @@ MOST_SLOTS = 1024
 _OFFSET, _PRIME, _MASK = 0xCBF29CE484222325, 0x100000001B3, 0xFFFFFFFFFFFFFFFF
 
 
-class UnusableMap(ValueError):
+class InvalidShardMap(ValueError):
     """A map that somebody has edited by hand."""
 
 
-class UnknownFormat(UnusableMap):
+class UnknownFormat(InvalidShardMap):
     """A map that another version of opkit has written."""
 
 
@@ -57,7 +57,7 @@ def _fnv(text: str) -> int:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Member:
+class ShardMember:
     """One replica, as the map has it."""
 
     process: str
@@ -70,7 +70,7 @@ class Member:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Layout:
+class ShardLayout:
     """How objects are put into slots. Replicas that don't agree on it can't share a ring."""
 
     key: str = "uid"
@@ -81,11 +81,11 @@ class Layout:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Map:
+class ShardMap:
     """Who has what. Every slot is in it exactly once."""
 
-    layout: Layout
-    members: Mapping[str, Member]
+    layout: ShardLayout
+    members: Mapping[str, ShardMember]
     """By the names of their Leases."""
     epoch: int = 1
     """How many maps there were before it, and one more: for people."""
@@ -116,7 +116,9 @@ class Map:
         return self._heir(slot, resource) if any(resource in one.serves for one in self.members.values()) else None
 
 
-def balanced(members: Mapping[str, Member], layout: Layout, leaving: Iterable[str] = (), epoch: int = 1) -> Map:
+def balanced(
+    members: Mapping[str, ShardMember], layout: ShardLayout, leaving: Iterable[str] = (), epoch: int = 1
+) -> ShardMap:
     """
     The map for these members, who come with the slots that they had, if any.
 
@@ -134,7 +136,7 @@ def balanced(members: Mapping[str, Member], layout: Layout, leaving: Iterable[st
     slots = {
         name: kept[name].union(next(free) for _ in range(share - len(kept[name]))) for name, share in shares.items()
     }
-    return Map(
+    return ShardMap(
         layout,
         {
             name: dataclasses.replace(member, slots=slots.get(name, frozenset()))
@@ -147,7 +149,7 @@ def balanced(members: Mapping[str, Member], layout: Layout, leaving: Iterable[st
 # As text.
 
 
-def written(map: Map) -> str:
+def written(map: ShardMap) -> str:
     """The map for an annotation, short and the same for all who write it."""
     members = {
         name: {
@@ -171,25 +173,25 @@ def written(map: Map) -> str:
 
 
 @functools.lru_cache(maxsize=16)
-def read(text: str) -> Map:
-    """A map from its text. Raises `UnusableMap` for one in which a slot is missing, or is there twice."""
+def read(text: str) -> ShardMap:
+    """A map from its text. Raises `InvalidShardMap` for one in which a slot is missing, or is there twice."""
     try:
         found = _parsed(json.loads(text))
     except (KeyError, TypeError, AttributeError, ValueError) as error:
-        if isinstance(error, UnusableMap):
+        if isinstance(error, InvalidShardMap):
             raise
-        raise UnusableMap(f"it can't be read: {type(error).__name__} {error}") from None
+        raise InvalidShardMap(f"it can't be read: {type(error).__name__} {error}") from None
     slots = sorted(slot for member in found.members.values() for slot in member.slots)
     if len(slots) != found.layout.slots or slots != list(range(len(slots))):
-        raise UnusableMap("a slot is missing, or has two owners")
+        raise InvalidShardMap("a slot is missing, or has two owners")
     return found
 
 
-def _parsed(given: dict[str, Any]) -> Map:
+def _parsed(given: dict[str, Any]) -> ShardMap:
     if given["format"] != _FORMAT:
         raise UnknownFormat(f"it has the format {given['format']}, and this version of opkit knows {_FORMAT}")
     members = {
-        name: Member(
+        name: ShardMember(
             str(member["process"]),
             frozenset(map(str, member["serves"])),
             parse_ranges(member["slots"]),
@@ -197,7 +199,7 @@ def _parsed(given: dict[str, Any]) -> Map:
         )
         for name, member in given["members"].items()
     }
-    return Map(Layout(str(given["key"]), int(given["slots"])), members, int(given["epoch"]))
+    return ShardMap(ShardLayout(str(given["key"]), int(given["slots"])), members, int(given["epoch"]))
 
 
 def ranges(slots: Iterable[int]) -> str:

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Any
 
 from opkit._core.config.settings import LeaderElectionMode, Role
 from opkit._core.timing.clock import Clock, LoopClock
-from opkit._endpoints.server.lag import meter
-from opkit._endpoints.server.routes import Face
-from opkit._leaderelection.state import State
+from opkit._endpoints.server.lag import stats
+from opkit._endpoints.server.routes import RouteGroup
+from opkit._leaderelection.state import ElectionState
 
 if TYPE_CHECKING:
     import aiohttp.web
@@ -55,8 +55,8 @@ def check(operator: Operator, clock: Clock, lag: float) -> list[Check]:
         left = f", for another {leadership.valid_for:.1f} s at least" if leadership.valid_for is not None else ""
         # Whatever its state: an election that has died has ended the operator.
         checks.append(Check("lease", True, f"{leadership.state}{left}"))
-    if (exchange := operator.exchange) is not None:
-        checks.append(Check("queue", True, exchange.error or "it answers"))  # a restart would not bring it back
+    if (queue_client := operator._internals.queue_client) is not None:
+        checks.append(Check("queue", True, queue_client.error or "it answers"))  # a restart would not bring it back
     return checks
 
 
@@ -101,15 +101,15 @@ def readiness(operator: Operator) -> Readiness:
     # While one watch works, so does a part of the operator.
     if (streams := operator.streams()) and all(stream.is_denied for stream in streams):
         return Readiness(Phase.CUT_OFF, "the API server denies every watch; the log has the fix")
-    if (exchange := operator.exchange) is not None and exchange.error:
-        return Readiness(Phase.CUT_OFF, f"the shared queue can't be used: {exchange.error}")
+    if (queue_client := operator._internals.queue_client) is not None and queue_client.error:
+        return Readiness(Phase.CUT_OFF, f"the shared queue can't be used: {queue_client.error}")
     leadership = operator.leadership()
     if leadership.problem is not None:
         return Readiness(Phase.CUT_OFF, f"leader election is blocked: {leadership.problem}")
     if operator.leads:
         does = "it takes from the shared queue" if operator.settings.queue.role is Role.WORK else "everything is listed"
         return Readiness(Phase.READY, does)
-    if leadership.state is State.SUSPECT:
+    if leadership.state is ElectionState.SUSPECT:
         return Readiness(Phase.STANDBY, "everything is listed, and nothing runs, since the Lease can't be renewed")
     if leadership.mode is LeaderElectionMode.SINGLE and not leadership.holder:
         # Only the first write shows whether the Lease can be taken. A rollout must not continue before that.
@@ -141,12 +141,12 @@ def _default(value: Any) -> Any:
     return list(value) if isinstance(value, Set) else str(value)
 
 
-def face(operator: Operator, path: str = "/healthz") -> Face:
+def face(operator: Operator, path: str = "/healthz") -> RouteGroup:
     """The health at this path, and beside it at `/readyz` whether the operator is ready."""
     import aiohttp.web
 
     async def answer_health(request: aiohttp.web.Request) -> aiohttp.web.Response:
-        checks = check(operator, LoopClock(), meter.lag())
+        checks = check(operator, LoopClock(), stats.lag())
         ok = all(one.ok for one in checks)
         body: dict[str, Any] = {
             "ok": ok,
@@ -163,4 +163,4 @@ def face(operator: Operator, path: str = "/healthz") -> Face:
         return aiohttp.web.json_response(body, status=200 if now.is_ready else 503)
 
     routes = (aiohttp.web.get(path, answer_health), aiohttp.web.get("/readyz", answer_readiness))
-    return Face("the health", routes)
+    return RouteGroup("the health", routes)

@@ -20,7 +20,7 @@ import aiohttp.web
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import Role
 from opkit._core.timing.clock import LoopClock
-from opkit._endpoints.server.routes import Face
+from opkit._endpoints.server.routes import RouteGroup
 from opkit.errors import ApiError, BacklogError, NotFound
 
 if TYPE_CHECKING:
@@ -99,10 +99,10 @@ async def trigger(operator: Operator, resource: str, namespace: str | None, name
 
 async def _kept(operator: Operator) -> Verdict:
     """The answer to a trigger that was accepted: with a shared queue, once that has it, so that no crash loses it."""
-    if (exchange := operator.exchange) is not None:
+    if (queue_client := operator._internals.queue_client) is not None:
         try:
             async with asyncio.timeout(_STORING):
-                await exchange.outbox.stored()
+                await queue_client.outbox.stored()
         except (BacklogError, TimeoutError):
             return Verdict(503, "the shared queue does not answer")
     return Verdict(202, "accepted")
@@ -160,7 +160,7 @@ def _response(verdict: Verdict, wait: int = 1) -> aiohttp.web.Response:
     return aiohttp.web.json_response(body, status=verdict.status, headers=headers)
 
 
-def face(operator: Operator, token: str) -> Face:
+def face(operator: Operator, token: str) -> RouteGroup:
     """Triggers for those who send this token."""
 
     async def ask(resource: str, namespace: str | None, name: str) -> Verdict:
@@ -169,12 +169,12 @@ def face(operator: Operator, token: str) -> Face:
     return face_of(ask, token)
 
 
-def face_of(ask: Ask, token: str) -> Face:
+def face_of(ask: Ask, token: str) -> RouteGroup:
     """The same for whatever takes triggers."""
     return _face(_Server(ask, token).answer)
 
 
-def open_face(operator: Operator) -> Face:
+def open_face(operator: Operator) -> RouteGroup:
     """The verdicts themselves, without a token: for a place where nobody gets who has not been asked for one."""
 
     async def answer(request: aiohttp.web.Request) -> aiohttp.web.Response:
@@ -183,6 +183,6 @@ def open_face(operator: Operator) -> Face:
     return _face(answer)
 
 
-def _face(answer: Callable[[aiohttp.web.Request], Awaitable[aiohttp.web.Response]]) -> Face:
+def _face(answer: Callable[[aiohttp.web.Request], Awaitable[aiohttp.web.Response]]) -> RouteGroup:
     paths = ("/reconcile/{resource}/{name}", "/reconcile/{resource}/{namespace}/{name}")
-    return Face("triggers", tuple(aiohttp.web.post(path, answer) for path in paths))
+    return RouteGroup("triggers", tuple(aiohttp.web.post(path, answer) for path in paths))

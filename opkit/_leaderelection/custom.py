@@ -16,7 +16,7 @@ from typing import Protocol
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.elector import NEVER, Standing
 from opkit._leaderelection.shard_ownership import Scope
-from opkit._leaderelection.state import State
+from opkit._leaderelection.state import ElectionState
 from opkit.errors import describe
 
 logger = logging.getLogger("opkit.lease")
@@ -69,13 +69,13 @@ class CustomLead:
         if until is not None:
             self._timer = self._clock.call_at(until, self.lose)
         self._number += 1  # it may be for other objects
-        self._announce(Standing(State.LEADING, end, end, self._turn, map=str(self._number)))
+        self._announce(Standing(ElectionState.LEADING, end, end, self._turn, map=str(self._number)))
 
     def lose(self) -> None:
         """Another replica may work. More than once does no harm."""
         self._end_timer()
         self._is_held = False
-        self._announce(Standing(State.STANDBY, NEVER, NEVER, self._turn))
+        self._announce(Standing(ElectionState.STANDBY, NEVER, NEVER, self._turn))
 
     def _end_timer(self) -> None:
         if self._timer is not None:
@@ -114,14 +114,14 @@ class CustomElection:
         self.running = asyncio.get_running_loop().create_task(self._run(), name="elector")
 
     def _announce(self, standing: Standing) -> None:
-        if standing.state is State.LEADING:
+        if standing.state is ElectionState.LEADING:
             if self._is_leaving and standing.turn != self._turn:
                 return  # what is held is kept until everything has ended, and nothing is taken any more
             self._turn = standing.turn
         if self._call is not None:
             self._call.cancel()
             self._call = None
-        if standing.state is not State.LEADING:
+        if standing.state is not ElectionState.LEADING:
             self._call = self._clock.call_at(self._clock.now() + _MARGIN, self._last_call)
         self._announced(standing)
 

@@ -17,17 +17,17 @@ import random
 from collections.abc import Callable, Collection
 from typing import Protocol
 
-from opkit._core.api.protocol import Cluster
+from opkit._core.api.protocol import ClusterApi
 from opkit._core.config.settings import LeaderElectionSettings
-from opkit._core.counters import LeaseMeter
+from opkit._core.counters import LeaseCounters
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.election_loop import Announce, Campaign, Office
+from opkit._leaderelection.election_loop import Announce, ElectionLoop, Office
 from opkit._leaderelection.elector import Elector, Request, Times
-from opkit._leaderelection.lease_lock import Keeper
+from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.lease_metadata import selector
 from opkit._leaderelection.loops import Place
 from opkit._leaderelection.permissions import NEEDED, NEEDED_TO_SHARE, review
-from opkit._leaderelection.pod_identity import Whereabouts
+from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._leaderelection.ring import Ring
 from opkit._leaderelection.shard_ownership import Shards
 from opkit.errors import ApiError, StartupError
@@ -40,7 +40,7 @@ _RELEASE = 4.0
 Action = Callable[[Elector, float], None]
 """Something that the elector is to be told, with the time."""
 
-Connect = Callable[[], contextlib.AbstractAsyncContextManager[tuple[Cluster, str | None]]]
+Connect = Callable[[], contextlib.AbstractAsyncContextManager[tuple[ClusterApi, str | None]]]
 """Opens a connection for the Leases; gives it with the namespace that its credentials name, if they do."""
 
 
@@ -50,13 +50,13 @@ class Candidate:
 
     settings: LeaderElectionSettings
     lease: str
-    whereabouts: Whereabouts
+    pod_identity: PodIdentity
     random: random.Random
     shards: Shards | None
     """How the objects are shared; `None`: they are not, and one replica has all of them."""
     announce: Announce
     last_call: Callable[[], None]
-    meter: LeaseMeter
+    stats: LeaseCounters
 
 
 class Election(Protocol):
@@ -87,7 +87,7 @@ class LeaseElection:
         self._place = place
         self._connect = connect
         self._make_clock = make_clock
-        self._campaign: Campaign | None = None
+        self._campaign: ElectionLoop | None = None
         self._actions: list[Action] = []
         """What the operator has said before there was an elector."""
         self.running = place.submit(self._run())
@@ -97,13 +97,13 @@ class LeaseElection:
     async def _run(self) -> None:
         settings, clock = self._candidate.settings, self._make_clock()
         async with self._connect() as (cluster, home):
-            namespace = settings.lease_namespace or self._candidate.whereabouts.namespace or home
+            namespace = settings.lease_namespace or self._candidate.pod_identity.namespace or home
             if namespace is None:
                 raise StartupError(
                     "the leader election needs a namespace for its Lease: set settings.leader_election.lease_namespace"
                 )
             await self._review(cluster, namespace, clock)
-            self._campaign = Campaign(
+            self._campaign = ElectionLoop(
                 self._elector(namespace),
                 self._office(cluster, namespace),
                 times=self._times,
@@ -118,16 +118,16 @@ class LeaseElection:
                 self._campaign.act(action)
             await self._campaign.run()
 
-    def _office(self, cluster: Cluster, namespace: str) -> Office:
+    def _office(self, cluster: ClusterApi, namespace: str) -> Office:
         if self._candidate.shards is not None:
             return Office(cluster, namespace, label_selector=selector(self._candidate.lease))
         return Office(cluster, namespace, field_selector=f"metadata.name={self._candidate.lease}")
 
     def _count(self, request: Request, seconds: float) -> None:
         if request.verb == "get":
-            self._candidate.meter.looks += 1
+            self._candidate.stats.looks += 1
         else:
-            self._candidate.meter.renewals.observe(seconds)
+            self._candidate.stats.renewals.observe(seconds)
 
     @property
     def _times(self) -> Times:
@@ -136,23 +136,23 @@ class LeaseElection:
 
     def _elector(self, namespace: str) -> Elector:
         candidate = self._candidate
-        lease, place, name = candidate.lease, candidate.whereabouts.place, candidate.settings.identity
-        identify = functools.partial(candidate.whereabouts.identity, candidate.random, name)
+        lease, place, name = candidate.lease, candidate.pod_identity.place, candidate.settings.identity
+        identify = functools.partial(candidate.pod_identity.identity, candidate.random, name)
         if candidate.shards is None:
-            return Keeper(lease, namespace, identify(), times=self._times, random=candidate.random, place=place)
+            return LeaseLock(lease, namespace, identify(), times=self._times, random=candidate.random, place=place)
         return Ring(
             lease,
             namespace,
-            name or candidate.whereabouts.pod,
+            name or candidate.pod_identity.pod,
             identify,
             times=self._times,
             random=candidate.random,
             layout=candidate.shards.layout,
             place=place,
-            address=candidate.whereabouts.address,
+            address=candidate.pod_identity.address,
         )
 
-    async def _review(self, cluster: Cluster, namespace: str, clock: Clock) -> None:
+    async def _review(self, cluster: ClusterApi, namespace: str, clock: Clock) -> None:
         """Find out whether there are the rights that it takes; as soon as the server answers at all."""
         while True:
             try:

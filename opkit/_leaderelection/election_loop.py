@@ -16,11 +16,11 @@ import random
 from collections.abc import Callable, Sequence
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.api.protocol import Cluster, EventType, Mark, WatchScope
+from opkit._core.api.protocol import ClusterApi, EventType, Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.elector import Elector, Request, Standing, Times
-from opkit._leaderelection.state import State
+from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError, Unreachable
 
 logger = logging.getLogger("opkit.lease")
@@ -51,7 +51,7 @@ Announce = Callable[[Standing], None]
 class Office:
     """Where the Leases are, and how they are found."""
 
-    cluster: Cluster
+    cluster: ClusterApi
     namespace: str
     label_selector: str | None = None
     field_selector: str | None = None
@@ -73,7 +73,7 @@ class Office:
         return await self.cluster.replace(LEASES, request.name, self.namespace, request.body)
 
 
-class Campaign:
+class ElectionLoop:
     """One elector at work. To be made in the loop that it works in."""
 
     def __init__(
@@ -123,7 +123,7 @@ class Campaign:
         """Until the elector has stopped."""
         watching = asyncio.create_task(self._watch(), name="watch of the Lease")
         try:
-            while self._step().state is not State.STOPPED:
+            while self._step().state is not ElectionState.STOPPED:
                 await self._wait()
         finally:
             tasks = {watching, *self._sending}
@@ -166,9 +166,9 @@ class Campaign:
 
     def _set_end(self, standing: Standing, now: float) -> None:
         """Find out by when everything has to be at rest."""
-        if standing.state is State.LEADING:
+        if standing.state is ElectionState.LEADING:
             self._ends_at = math.inf
-        elif self._announced is not None and self._announced.state is State.LEADING:
+        elif self._announced is not None and self._announced.state is ElectionState.LEADING:
             end = standing.lease_end - min(_MARGIN, (self._times.duration - self._times.deadline) / 2)
             # A process that was stopped for longer than the Lease lasts gets a moment to notice.
             self._ends_at = end if now < end else now + _MARGIN
@@ -181,7 +181,7 @@ class Campaign:
             due = max(due, now + _LOOK)
         # These two moments wait for nobody.
         due = min(due, self._ends_at, *(until for _, until in self._rejections.values()))
-        if self._announced.state is State.LEADING:
+        if self._announced.state is ElectionState.LEADING:
             due = min(due, self._announced.valid_until)
         delay = due - now
         if delay <= 0:
@@ -319,7 +319,7 @@ class Campaign:
             await self._clock.sleep(self._times.period)
 
     def _holds_one(self) -> bool:
-        return self.elector.standing(self._clock.now()).state in (State.LEADING, State.SUSPECT)
+        return self.elector.standing(self._clock.now()).state in (ElectionState.LEADING, ElectionState.SUSPECT)
 
     async def _look(self, error: ApiError) -> None:
         """Without the right to watch, ask again and again. It may be granted later."""

@@ -15,8 +15,8 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Literal, Protocol
 
 from opkit._core.api.body import Raw
-from opkit._core.sharding import Map
-from opkit._leaderelection.state import State
+from opkit._core.sharding import ShardMap
+from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError
 
 NEVER = -math.inf
@@ -58,7 +58,7 @@ class Times:
 class Standing:
     """What a process may do at a moment. Times are those of the clock that the elector is told."""
 
-    state: State = State.STANDBY
+    state: ElectionState = ElectionState.STANDBY
     valid_until: float = NEVER
     """Until then it may start runs and send writes, whatever happens to its connection."""
     lease_end: float = NEVER
@@ -75,7 +75,7 @@ class Standing:
     """The slots of a ring that this process has, by resource; `None`: everything is its own."""
     map: str | None = None
     """The version of the map that these shares follow from, to be named in `Elector.gave_up`."""
-    ring: Map | None = None
+    ring: ShardMap | None = None
     """That map: who has what."""
     problem: str | None = None
     """Why this process can't take part until a person acts, with the fix."""

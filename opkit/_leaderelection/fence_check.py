@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 
-from opkit._core.api.protocol import Cluster
+from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
 from opkit._leaderelection.fence_policy import is_refused
 from opkit._leaderelection.record import empty_lease
@@ -24,7 +24,7 @@ LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")
 _PAUSE = 0.5
 
 
-async def refusal(cluster: Cluster, lease: str, namespace: str, *, patience: float = 3.0) -> ApiError | None:
+async def refusal(cluster: ClusterApi, lease: str, namespace: str, *, patience: float = 3.0) -> ApiError | None:
     """
     What the fence says to this process, which holds the Lease or has a part in the ring; `None` if it lets it write.
 
@@ -41,7 +41,7 @@ async def refusal(cluster: Cluster, lease: str, namespace: str, *, patience: flo
     return error
 
 
-async def _refused(cluster: Cluster, lease: str, namespace: str) -> ApiError | None:
+async def _refused(cluster: ClusterApi, lease: str, namespace: str) -> ApiError | None:
     try:
         await cluster.create(LEASES, empty_lease(lease, namespace), namespace, dry_run=True)
     except ApiError as error:

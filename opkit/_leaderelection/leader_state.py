@@ -16,11 +16,11 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from opkit._core.counters import LeaseMeter
+from opkit._core.counters import LeaseCounters
 from opkit.errors import not_leading
 
 if TYPE_CHECKING:
-    from opkit._leaderelection.shard_ownership import Shares
+    from opkit._leaderelection.shard_ownership import ShardOwnership
 
 _ALWAYS = math.inf
 
@@ -28,21 +28,21 @@ _ALWAYS = math.inf
 _MOMENT = 0.1
 
 
-class Lead:
+class LeaderState:
     """
     Held from the start, unless somebody takes it away.
 
     All but `extend` and the questions belong to the loop's thread.
     """
 
-    def __init__(self, now: Callable[[], float] = lambda: 0.0, meter: LeaseMeter | None = None) -> None:
+    def __init__(self, now: Callable[[], float] = lambda: 0.0, stats: LeaseCounters | None = None) -> None:
         """`now` is the clock of `extend`."""
-        self._meter = meter or LeaseMeter()
+        self._stats = stats or LeaseCounters()
         self.is_open = True
         """Whether this process works, or may go on as soon as it is sure of that again."""
         self.is_elected = False
         """Whether it can be lost at any time: an election decides, or a shared queue."""
-        self.shares: Shares | None = None
+        self.shares: ShardOwnership | None = None
         """What this replica has, where several share the objects. Set before there is anybody to ask."""
         self.term: int | None = None
         """The number of this turn among those of all replicas, if there is an election."""
@@ -73,7 +73,7 @@ class Lead:
     def check(self, turn: int | None = None) -> None:
         """Raise `ApiError` if no write may be sent at this moment; with `turn` none of a run that began in it."""
         if not (self.is_held if turn is None else self.is_held_since(turn)):
-            self._meter.fenced += 1
+            self._stats.fenced += 1
             raise not_leading(in_doubt=self.is_open and turn in (None, self.turn))
 
     async def wait(self) -> None:
@@ -104,13 +104,13 @@ class Lead:
     def gain(self, turn: int = 0, term: int | None = None) -> None:
         """This process works (again)."""
         self.is_open, self.turn, self.term = True, turn, term
-        self._meter.transitions += 1
+        self._stats.transitions += 1
         self._works.set()
 
     def interrupt(self) -> None:
         """Nobody else works yet, but that may change: nothing is lost, and nothing is done."""
         self._works.clear()
-        self._meter.doubts += 1
+        self._stats.doubts += 1
 
     def resume(self) -> None:
         """Nobody else has worked: go on."""

@@ -9,7 +9,7 @@ import math
 from typing import TYPE_CHECKING, Any
 
 from opkit._core.config.settings import LeaderElectionMode
-from opkit._leaderelection.state import State
+from opkit._leaderelection.state import ElectionState
 
 if TYPE_CHECKING:
     from opkit._leaderelection.elector import Standing
@@ -20,7 +20,7 @@ class Leadership:
     """A snapshot of this replica's part."""
 
     mode: LeaderElectionMode
-    state: State = State.STANDBY
+    state: ElectionState = ElectionState.STANDBY
     """`leading`, `standby`, `suspect` (the Lease can't be renewed, and nothing is done) or `stopped`."""
     identity: str | None = None
     """The name of this replica in the Lease."""
@@ -49,17 +49,17 @@ class Leadership:
     def of(cls, mode: LeaderElectionMode, standing: Standing | None, now: float, since: float) -> Leadership:
         """The part that follows from a standing, at this moment of its clock."""
         if standing is None:
-            return cls(mode, State.STANDBY if mode is not LeaderElectionMode.NONE else State.LEADING)
+            return cls(mode, ElectionState.STANDBY if mode is not LeaderElectionMode.NONE else ElectionState.LEADING)
         state, left = standing.state, standing.valid_until - now
-        if state is State.LEADING and left <= 0:
-            state = State.SUSPECT
+        if state is ElectionState.LEADING and left <= 0:
+            state = ElectionState.SUSPECT
         return cls(
             mode=mode,
             state=state,
             identity=standing.identity or None,
             holder=standing.holder or None,
-            term=standing.term if state in (State.LEADING, State.SUSPECT) else None,
-            valid_for=left if state is State.LEADING and left < math.inf else None,
+            term=standing.term if state in (ElectionState.LEADING, ElectionState.SUSPECT) else None,
+            valid_for=left if state is ElectionState.LEADING and left < math.inf else None,
             since=now - since,
             problem=standing.problem,
             **_ring(standing),

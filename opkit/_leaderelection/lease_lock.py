@@ -31,9 +31,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from opkit._core.api.body import Raw, metadata
 from opkit._leaderelection.elector import NEVER, Request, Standing, Times
 from opkit._leaderelection.lease_metadata import noted
-from opkit._leaderelection.observed_lease import Witness
-from opkit._leaderelection.record import PLACE, Record, empty_lease, stamp, version_of
-from opkit._leaderelection.state import State
+from opkit._leaderelection.observed_lease import ObservedLease
+from opkit._leaderelection.record import PLACE, LeaseRecord, empty_lease, stamp, version_of
+from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError
 
 # Own writes without an answer that are kept in mind. One that turns up later than that counts as somebody else's.
@@ -44,7 +44,7 @@ class Claim:
     """Of one process on one Lease."""
 
     def __init__(self, times: Times) -> None:
-        self.record: Record | None = None
+        self.record: LeaseRecord | None = None
         """Our last write, as long as nothing else was found in its place. `None`: the Lease is not ours."""
         self.valid_until = NEVER
         """Until then we may work."""
@@ -54,15 +54,15 @@ class Claim:
         """Until when a Lease that has vanished may be created anew: nobody else does so before."""
         self.turn = 0
         self._times = times
-        self._unanswered: dict[Record, float] = {}
+        self._unanswered: dict[LeaseRecord, float] = {}
         """Writes that may have been carried out, and when they were sent: none that follows an old version."""
 
-    def send(self, record: Record, now: float) -> None:
+    def send(self, record: LeaseRecord, now: float) -> None:
         self._unanswered[record] = now
         while len(self._unanswered) > _UNANSWERED:
             del self._unanswered[next(iter(self._unanswered))]
 
-    def sent(self, record: Record) -> float | None:
+    def sent(self, record: LeaseRecord) -> float | None:
         """When we have written this; `None` if it was somebody else."""
         return self._unanswered.get(record)
 
@@ -70,7 +70,7 @@ class Claim:
         """The times of day that are taken: no two writes may look the same."""
         return {record.renewed for record in self._unanswered}
 
-    def confirm(self, record: Record) -> None:
+    def confirm(self, record: LeaseRecord) -> None:
         """This write of ours was carried out: those before it can't be any more."""
         sent = self._unanswered[record]
         self._unanswered = {other: when for other, when in self._unanswered.items() if when > sent}
@@ -108,7 +108,7 @@ Notes = Callable[[], Mapping[str, str | None]]
 """Annotations that are written with each renewal; `None` removes one."""
 
 
-class Keeper:
+class LeaseLock:
     """One process and one Lease."""
 
     def __init__(
@@ -136,7 +136,7 @@ class Keeper:
         self._place = place
         self._labels = labels or {}
         self._notes = notes
-        self._seen = Witness(times, random, place)
+        self._seen = ObservedLease(times, random, place)
         self._claim = Claim(times)
         self._term: int | None = None
         self._sending: tuple[Request, float, int | None] | None = None
@@ -227,7 +227,7 @@ class Keeper:
             self._claim.lose()
             self._next = NEVER
 
-    def _confirm(self, record: Record, body: Raw | None) -> None:
+    def _confirm(self, record: LeaseRecord, body: Raw | None) -> None:
         if self._claim.record is None:
             self.identity, self._term = record.holder, version_of(body or {})
         self._claim.confirm(record)
@@ -279,18 +279,18 @@ class Keeper:
         """Renew as soon as possible, since there is something to be told with it."""
         self._must_tell, self._next = True, NEVER
 
-    def _renewed(self, wall: datetime.datetime, now: float) -> Record:
+    def _renewed(self, wall: datetime.datetime, now: float) -> LeaseRecord:
         """Our record with a new time, or that of a new turn."""
-        before = self._claim.record or Record(
+        before = self._claim.record or LeaseRecord(
             self.identity, acquired=stamp(wall), transitions=self._seen.record.transitions + 1
         )
         record = dataclasses.replace(before, renewed=self._stamp(wall), duration=self._times.duration)
         self._claim.send(record, now)
         return record
 
-    def _freed(self, wall: datetime.datetime) -> Record:
+    def _freed(self, wall: datetime.datetime) -> LeaseRecord:
         """That nobody has it."""
-        return Record("", self._stamp(wall), self._stamp(wall), self._seen.record.transitions, duration=1.0)
+        return LeaseRecord("", self._stamp(wall), self._stamp(wall), self._seen.record.transitions, duration=1.0)
 
     def _stamp(self, wall: datetime.datetime) -> str:
         """The time of day, moved by as little as makes this write another one than all before it."""
@@ -299,7 +299,7 @@ class Keeper:
             wall += datetime.timedelta(microseconds=1)
         return stamp(wall)
 
-    def _write(self, record: Record, now: float) -> Sequence[Request]:
+    def _write(self, record: LeaseRecord, now: float) -> Sequence[Request]:
         self._must_tell = False
         known = self._seen.body or empty_lease(self.name, self._namespace)
         body = record.put_into(noted(known, {PLACE: self._place, **self._notes()}, self._labels))
@@ -330,12 +330,12 @@ class Keeper:
 
     # Looking on.
 
-    def state(self, now: float) -> State:
+    def state(self, now: float) -> ElectionState:
         if self._is_over:
-            return State.STOPPED
+            return ElectionState.STOPPED
         if self._claim.record is None:
-            return State.STANDBY
-        return State.LEADING if now < self._claim.valid_until else State.SUSPECT
+            return ElectionState.STANDBY
+        return ElectionState.LEADING if now < self._claim.valid_until else ElectionState.SUSPECT
 
     def standing(self, now: float) -> Standing:
         claim, seen = self._claim, self._seen

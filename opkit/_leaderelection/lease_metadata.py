@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Collection, Mapping
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.sharding import Layout, parse_ranges, ranges
+from opkit._core.sharding import ShardLayout, parse_ranges, ranges
 from opkit._leaderelection.record import note_of
 
 RING = "opkit/ring"
@@ -48,7 +48,7 @@ def noted(body: Raw, notes: Mapping[str, str | None], labels: Mapping[str, str])
 
 
 def of_member(
-    layout: Layout,
+    layout: ShardLayout,
     serves: Collection[str],
     seen: str | None,
     keeps: Collection[int],

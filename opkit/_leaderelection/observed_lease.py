@@ -12,20 +12,20 @@ import random
 
 from opkit._core.api.body import Raw
 from opkit._leaderelection.elector import Times
-from opkit._leaderelection.record import MAP, Record, note_of, place_of, version_of
+from opkit._leaderelection.record import MAP, LeaseRecord, note_of, place_of, version_of
 
 # Seconds over which those who may take a Lease at the same moment are spread.
 _SPREAD = 0.5
 
 
-class Witness:
+class ObservedLease:
     """Looks at one Lease."""
 
     def __init__(self, times: Times, random: random.Random, place: str | None = None) -> None:
         """`place` is where we run: a holder that was there before us has ended."""
         self.body: Raw | None = None
         """The Lease as it was seen last; `None` if there is none."""
-        self.record = Record()
+        self.record = LeaseRecord()
         self.version: int | None = None
         self.is_seen = False
         self.free_at = math.inf
@@ -49,7 +49,7 @@ class Witness:
     def see(self, body: Raw | None, now: float, version: int | None = None) -> None:
         """Take it for what there is now; `None`: nothing, since this version."""
         is_new, before = not self.is_seen, (self.record, self.body is None, self.is_shared)
-        record, self.is_shared = Record.of(body), note_of(body, MAP) is not None
+        record, self.is_shared = LeaseRecord.of(body), note_of(body, MAP) is not None
         is_first = body is not None and not self._has_met
         self._has_met = self._has_met or body is not None
         self.body, self.record, self.is_seen = body, record, True
@@ -57,7 +57,7 @@ class Witness:
         if is_new or before != (record, body is None, self.is_shared):
             self.free_at, self._is_spared = self._end_of(record, now, is_first), False
 
-    def _end_of(self, record: Record, now: float, is_first: bool) -> float:
+    def _end_of(self, record: LeaseRecord, now: float, is_first: bool) -> float:
         if self.body is None:
             return self._end_of_unseen(now)
         if self.is_shared:

@@ -12,9 +12,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.sharding import Map, Member, UnusableMap, ranges, read, slot_of, slot_of_text
+from opkit._core.sharding import InvalidShardMap, ShardMap, ShardMember, ranges, read, slot_of, slot_of_text
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.record import MAP, Record, note_of
+from opkit._leaderelection.record import MAP, LeaseRecord, note_of
 
 
 def overview(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[str, Any]:
@@ -32,7 +32,7 @@ def _is_ring(lease: Raw, members: Sequence[Raw]) -> bool:
 
 def _holding(lease: Raw, now: datetime.datetime) -> dict[str, Any]:
     """Who holds one Lease. `silent`: it was not renewed in time, so that others may take it."""
-    record = Record.of(lease)
+    record = LeaseRecord.of(lease)
     age = _age(record.renewed, now)
     return {
         "holder": record.holder or None,
@@ -56,7 +56,7 @@ def _ring(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[st
     map, problem = None, None
     try:
         map = map_of(lease)
-    except UnusableMap as error:
+    except InvalidShardMap as error:
         problem = str(error)
     bodies = {metadata(body)["name"]: body for body in members}
     return {
@@ -69,17 +69,17 @@ def _ring(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[st
     }
 
 
-def map_of(lease: Raw) -> Map | None:
-    """The map in this Lease; `None` if there is none. Raises `UnusableMap`."""
+def map_of(lease: Raw) -> ShardMap | None:
+    """The map in this Lease; `None` if there is none. Raises `InvalidShardMap`."""
     text = note_of(lease, MAP)
     return read(text) if text is not None else None
 
 
 def _members(
-    lease: Raw, known: Mapping[str, Member], bodies: Mapping[str, Raw], now: datetime.datetime
+    lease: Raw, known: Mapping[str, ShardMember], bodies: Mapping[str, Raw], now: datetime.datetime
 ) -> Iterator[dict[str, Any]]:
     """Those who are in the map, and those who want to be."""
-    for name in sorted(known.keys() | {name for name, body in bodies.items() if Record.of(body).holder}):
+    for name in sorted(known.keys() | {name for name, body in bodies.items() if LeaseRecord.of(body).holder}):
         body = bodies.get(name, {})
         slots = known[name].slots if name in known else frozenset()
         yield {
@@ -95,7 +95,7 @@ def _members(
         }
 
 
-def _handovers(lease: Raw, map: Map, bodies: Mapping[str, Raw]) -> Iterator[dict[str, str]]:
+def _handovers(lease: Raw, map: ShardMap, bodies: Mapping[str, Raw]) -> Iterator[dict[str, str]]:
     """Slots that wait for what still runs in them at their former owner."""
     for name, body in sorted(bodies.items()):
         for other, member in map.members.items():
@@ -111,12 +111,13 @@ def owner(lease: Raw, members: Sequence[Raw], resource: str, body: Raw) -> dict[
     """
     Which replica has this object, in which slot, and who has to finish something there before.
 
-    `resource` is named as in `webapps.example.com`. Raises `UnusableMap`, also if the objects are divided by a function
+    `resource` is named as in `webapps.example.com`. Raises `InvalidShardMap`, also if the objects are divided by a
+    function
     of the operator's own.
     """
     map = map_of(lease)
     if map is None:
-        holder = "" if _is_ring(lease, members) else Record.of(lease).holder
+        holder = "" if _is_ring(lease, members) else LeaseRecord.of(lease).holder
         return {"owner": holder.rpartition("_")[0] or None, "slot": None, "waits_for": None}
     slot = _slot(map, body)
     found = map.owner(slot, resource)
@@ -128,11 +129,11 @@ def owner(lease: Raw, members: Sequence[Raw], resource: str, body: Raw) -> dict[
     }
 
 
-def _slot(map: Map, body: Raw) -> int:
+def _slot(map: ShardMap, body: Raw) -> int:
     meta = metadata(body)
     match map.layout.key:
         case "uid":
             return slot_of(meta["uid"], map.layout.slots)
         case "namespace":
             return slot_of_text(meta.get("namespace") or "", map.layout.slots)
-    raise UnusableMap(f"the objects are divided by {map.layout.key}, which the operator alone can tell")
+    raise InvalidShardMap(f"the objects are divided by {map.layout.key}, which the operator alone can tell")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from opkit._client.access_review import is_allowed
-from opkit._core.api.protocol import Cluster
+from opkit._core.api.protocol import ClusterApi
 from opkit._leaderelection.election_loop import LEASES
 from opkit.errors import ApiError, StartupError
 
@@ -23,7 +23,7 @@ WANTED = ("list", "watch")
 """Beside those that are needed: without a watch the Lease has to be read again and again."""
 
 
-async def review(cluster: Cluster, name: str | None, namespace: str, needed: Sequence[str]) -> None:
+async def review(cluster: ClusterApi, name: str | None, namespace: str, needed: Sequence[str]) -> None:
     """
     Check that the Lease can be used; without a name, all of the namespace.
 
@@ -39,7 +39,7 @@ async def review(cluster: Cluster, name: str | None, namespace: str, needed: Seq
         )
 
 
-async def _may(cluster: Cluster, verb: str, name: str | None, namespace: str) -> bool:
+async def _may(cluster: ClusterApi, verb: str, name: str | None, namespace: str) -> bool:
     # No rule can allow a creation for one name only.
     named = name if verb != "create" else None
     try:

@@ -18,7 +18,7 @@ _SUFFIX_BITS = 40
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Whereabouts:
+class PodIdentity:
     """The place of a process."""
 
     pod: str
@@ -30,7 +30,7 @@ class Whereabouts:
     """Where it takes triggers over HTTP, for replicas that are asked for an object of this one."""
 
     @classmethod
-    def here(cls, environment: Mapping[str, str] = os.environ, port: int | None = None) -> Whereabouts:
+    def here(cls, environment: Mapping[str, str] = os.environ, port: int | None = None) -> PodIdentity:
         """
         Those of this process.
 

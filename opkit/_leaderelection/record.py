@@ -20,7 +20,7 @@ MAP = "opkit/map"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Record:
+class LeaseRecord:
     """Who holds a Lease, and since when. Two that are equal are one and the same write."""
 
     holder: str = ""
@@ -32,7 +32,7 @@ class Record:
     """Seconds after which a holder that does not renew may be succeeded."""
 
     @classmethod
-    def of(cls, body: Raw | None) -> Record:
+    def of(cls, body: Raw | None) -> LeaseRecord:
         """What this Lease says; that nobody holds it, if there is none."""
         spec = (body or {}).get("spec") or {}
         return cls(

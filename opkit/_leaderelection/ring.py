@@ -44,26 +44,35 @@ import random
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from opkit._core.api.body import Raw, metadata
-from opkit._core.sharding import Layout, Map, Member, UnknownFormat, UnusableMap, balanced, read, written
+from opkit._core.sharding import (
+    InvalidShardMap,
+    ShardLayout,
+    ShardMap,
+    ShardMember,
+    UnknownFormat,
+    balanced,
+    read,
+    written,
+)
 from opkit._leaderelection import lease_metadata
 from opkit._leaderelection.elector import NEVER, Request, Shares, Standing, Times
-from opkit._leaderelection.lease_lock import Keeper
-from opkit._leaderelection.observed_lease import Witness
-from opkit._leaderelection.record import MAP, Record, empty_lease, note_of, stamp
-from opkit._leaderelection.state import State
+from opkit._leaderelection.lease_lock import LeaseLock
+from opkit._leaderelection.observed_lease import ObservedLease
+from opkit._leaderelection.record import MAP, LeaseRecord, empty_lease, note_of, stamp
+from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError
 
 
-class Roster:
+class Membership:
     """All Leases of one ring."""
 
-    def __init__(self, name: str, layout: Layout, times: Times, random: random.Random) -> None:
+    def __init__(self, name: str, layout: ShardLayout, times: Times, random: random.Random) -> None:
         self.name = name
-        self.members: dict[str, Witness] = {}
+        self.members: dict[str, ObservedLease] = {}
         """By the names of their Leases: all that there are, and all that are in the map."""
-        self.lease = Witness(times, random)
+        self.lease = ObservedLease(times, random)
         """The one with the map."""
-        self.map: Map | None = None
+        self.map: ShardMap | None = None
         """The last one that could be used."""
         self.version: str | None = None
         """The version of the Lease with the map. Two maps that say the same are two all the same."""
@@ -103,8 +112,8 @@ class Roster:
     def _is_mapped(self, name: str) -> bool:
         return self.map is not None and name in self.map.members
 
-    def _meet(self, name: str) -> Witness:
-        self.members[name] = Witness(self._times, self._random)
+    def _meet(self, name: str) -> ObservedLease:
+        self.members[name] = ObservedLease(self._times, self._random)
         return self.members[name]
 
     def _see_map(self, body: Raw | None, now: float) -> None:
@@ -118,7 +127,7 @@ class Roster:
             return
         try:
             self.map = read(text)
-        except UnusableMap as error:
+        except InvalidShardMap as error:
             self.unknown_format = str(error) if isinstance(error, UnknownFormat) else None
             return  # the next one is made from what was known before
         self.is_usable = True
@@ -133,7 +142,7 @@ class Roster:
         """The place of a member among those who would all do the same: so mostly one does it, and first."""
         return sum(other < name for other, seen in self.members.items() if seen.record.holder)
 
-    def others(self, besides: str) -> list[Witness]:
+    def others(self, besides: str) -> list[ObservedLease]:
         """Those beside this member who hold a Lease, or may live without one."""
         return [
             seen
@@ -141,7 +150,7 @@ class Roster:
             if other != besides and (seen.record.holder or seen.body is None)
         ]
 
-    def has_acknowledged(self, name: str, member: Member) -> bool:
+    def has_acknowledged(self, name: str, member: ShardMember) -> bool:
         """Whether this member of the map has acted on it: it holds nothing more that the map gives to others."""
         seen = self.members[name]
         return seen.record.holder == member.process and lease_metadata.seen_map_of(seen.body) == self.version
@@ -153,9 +162,9 @@ class Roster:
             *(lease_metadata.keeps_of(self.members[name].body) for name in known if name != besides)
         )
 
-    def wanted(self) -> tuple[dict[str, Member], set[str]]:
+    def wanted(self) -> tuple[dict[str, ShardMember], set[str]]:
         """Who belongs into the map, with the slots that they have in it; and who of them is about to leave."""
-        known: Mapping[str, Member] = self.map.members if self.map is not None else {}
+        known: Mapping[str, ShardMember] = self.map.members if self.map is not None else {}
         members, leaving = {}, set()
         for name, seen in self.members.items():
             before = known.get(name)
@@ -165,7 +174,7 @@ class Roster:
             elif seen.record.holder and lease_metadata.layout_of(seen.body) == str(self._layout):
                 slots = before.slots if before is not None else frozenset()
                 serves, address = lease_metadata.serves_of(seen.body), lease_metadata.address_of(seen.body)
-                members[name] = Member(seen.record.holder, serves, slots, address)
+                members[name] = ShardMember(seen.record.holder, serves, slots, address)
                 if lease_metadata.is_leaving(seen.body):
                     leaving.add(name)
         return members, leaving
@@ -176,7 +185,7 @@ class Roster:
             layout: str | None = str(read(note_of(self.lease.body, MAP) or "").layout)
         except UnknownFormat:
             layout = None
-        except UnusableMap:
+        except InvalidShardMap:
             return False
         if layout == str(self._layout):
             return False
@@ -191,11 +200,11 @@ RANK = 0.5
 _JOINS, _ALL_JOINS = 1.0, 5.0
 
 
-class Scribe:
+class ShardMapWriter:
     """Writes maps for one member."""
 
     def __init__(
-        self, member: str, namespace: str, roster: Roster, layout: Layout, times: Times, random: random.Random
+        self, member: str, namespace: str, roster: Membership, layout: ShardLayout, times: Times, random: random.Random
     ) -> None:
         self.due = math.inf
         """When it has something to send."""
@@ -227,7 +236,7 @@ class Scribe:
         at = now if self._loses_somebody(wanted, leaving) else min(now + _JOINS, self._misfit_since + _ALL_JOINS)
         self.due = at + RANK * self._roster.rank(self._member)
 
-    def _fits(self, wanted: Mapping[str, Member], leaving: Collection[str]) -> bool:
+    def _fits(self, wanted: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
         if not wanted:
             return True
         map = self._roster.map
@@ -235,7 +244,7 @@ class Scribe:
             return False
         return wanted == map.members and not any(wanted[name].slots for name in leaving)
 
-    def _loses_somebody(self, wanted: Mapping[str, Member], leaving: Collection[str]) -> bool:
+    def _loses_somebody(self, wanted: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
         """Whether objects are served by nobody until there is another map."""
         map = self._roster.map
         before = map.members if map is not None and self._roster.is_usable else {}
@@ -300,10 +309,10 @@ class Scribe:
 _TOMBSTONE = 3600.0
 
 
-class Burials:
+class LeaseReaper:
     """Done by one member for all others."""
 
-    def __init__(self, member: str, namespace: str, roster: Roster, times: Times, random: random.Random) -> None:
+    def __init__(self, member: str, namespace: str, roster: Membership, times: Times, random: random.Random) -> None:
         self.due = math.inf
         """When to look again. Renewals only put off what is to be done, so it is never too late."""
         self._member = member
@@ -347,7 +356,7 @@ class Burials:
         if seen.body is not None and not seen.record.holder:
             return Request("delete", name, timeout=self._times.timeout)
         # A Lease that has vanished is created, so that whoever has held it finds another one in its place.
-        empty = Record("", stamp(wall), stamp(wall), seen.record.transitions, duration=1.0)
+        empty = LeaseRecord("", stamp(wall), stamp(wall), seen.record.transitions, duration=1.0)
         body = lease_metadata.noted(
             seen.body or empty_lease(name, self._namespace), {}, lease_metadata.labels(self._roster.name)
         )
@@ -370,7 +379,7 @@ class Ring:
         *,
         times: Times,
         random: random.Random,
-        layout: Layout,
+        layout: ShardLayout,
         serves: Collection[str] = (),
         place: str | None = None,
         address: str | None = None,
@@ -382,7 +391,7 @@ class Ring:
         self._layout = layout
         self._serves = frozenset(serves)
         self._address = address
-        self._keeper = Keeper(
+        self._keeper = LeaseLock(
             self.member,
             namespace,
             identify(),
@@ -393,9 +402,9 @@ class Ring:
             notes=self._told,
         )
         self._keeper.may_take = False
-        self._roster = Roster(name, layout, times, random)
-        self._scribe = Scribe(self.member, namespace, self._roster, layout, times, random)
-        self._burials = Burials(self.member, namespace, self._roster, times, random)
+        self._roster = Membership(name, layout, times, random)
+        self._scribe = ShardMapWriter(self.member, namespace, self._roster, layout, times, random)
+        self._burials = LeaseReaper(self.member, namespace, self._roster, times, random)
         self._version: str | None = None
         """The version of the map that `_given` follows from."""
         self._given: Shares = {}
@@ -405,7 +414,7 @@ class Ring:
         self._acted_on: str | None = None
         """The version of the map that the operator has acted on."""
         self._keeps: frozenset[int] = frozenset()
-        self._state = State.STANDBY
+        self._state = ElectionState.STANDBY
         self._known_as = self._keeper.identity
         self._is_leaving = self._is_ready = self._is_sighted = False
         self._stops_at: float | None = None
@@ -453,7 +462,7 @@ class Ring:
     def _follow(self, now: float) -> None:
         """Draw the consequences of what was seen."""
         state, identity = self._keeper.state(now), self._keeper.identity
-        if identity != self._known_as or (state is State.STANDBY and self._state is not State.STANDBY):
+        if identity != self._known_as or (state is ElectionState.STANDBY and self._state is not ElectionState.STANDBY):
             # Whoever we were has nothing any more, though the map may have us in it still.
             self._known_as, self._held, self._acted_on = identity, {}, None
             self._version, self._is_news = None, True
@@ -482,7 +491,7 @@ class Ring:
         map = self._roster.map
         if not self._roster.is_usable or map is None or self._acted_on != self._version:
             return False
-        if self._is_leaving or self._state is not State.LEADING:
+        if self._is_leaving or self._state is not ElectionState.LEADING:
             return False
         others = ((name, member) for name, member in map.members.items() if name != self.member)
         return all(self._roster.has_acknowledged(name, member) for name, member in others)
@@ -501,15 +510,15 @@ class Ring:
 
     def _may_judge(self) -> bool:
         """Whether we see the others: who can't renew its own Lease, or has no watch, can't tell whether they do."""
-        return self._state is State.LEADING and self._is_sighted
+        return self._state is ElectionState.LEADING and self._is_sighted
 
     def tick(self, now: float, wall: datetime.datetime) -> Sequence[Request]:
-        if self._state is State.STANDBY and self._keeper.due() <= now:
+        if self._state is ElectionState.STANDBY and self._keeper.due() <= now:
             # Others may have put into the map, and buried since, whoever has tried to take our Lease before.
             self._keeper.identity = self._identify()
         requests = [*self._keeper.tick(now, wall)]
         self._follow(now)
-        if self._state is State.STOPPED:
+        if self._state is ElectionState.STOPPED:
             return self._end(now)
         if self._may_judge():
             others = self._burials.hold(now, wall) if self._burials.due <= now else []
@@ -588,10 +597,10 @@ class Ring:
 
     def standing(self, now: float) -> Standing:
         mine, is_usable = self._keeper.standing(now), self._roster.is_usable
-        is_ending = mine.state is State.STOPPED and not self._is_over
+        is_ending = mine.state is ElectionState.STOPPED and not self._is_over
         # All by hand, since `dataclasses.replace` takes longer than everything else that a renewal costs.
         return Standing(
-            State.SUSPECT if is_ending else mine.state,
+            ElectionState.SUSPECT if is_ending else mine.state,
             mine.valid_until,
             mine.lease_end,
             mine.turn,

@@ -13,9 +13,9 @@ from collections.abc import Callable, Mapping
 from typing import Protocol
 
 from opkit._core.api.body import Body, Raw, identity, metadata
-from opkit._core.sharding import MOST_SLOTS, Layout, slot_of, slot_of_text
+from opkit._core.sharding import MOST_SLOTS, ShardLayout, slot_of, slot_of_text
 from opkit._leaderelection.elector import Standing
-from opkit._leaderelection.state import State
+from opkit._leaderelection.state import ElectionState
 
 Key = Callable[[str | None, str, str], str]
 """Tells from the namespace, the name and the UID of an object, which never change, with which others it stays."""
@@ -47,10 +47,10 @@ class Shards:
             raise ValueError(f"Shards(slots=...) must be a power of two from 16 to {MOST_SLOTS}, not {self.slots!r}")
 
     @property
-    def layout(self) -> Layout:
+    def layout(self) -> ShardLayout:
         """What all replicas have to agree on."""
         key = f"{self.by.__module__}.{self.by.__qualname__}" if callable(self.by) else self.by
-        return Layout(key, self.slots)
+        return ShardLayout(key, self.slots)
 
 
 class Scope(Protocol):
@@ -76,7 +76,7 @@ class Change:
     """Tells those that have become ours; `None`: there are none."""
 
 
-class Shares(Protocol):
+class ShardOwnership(Protocol):
     """What this replica has of the objects."""
 
     def has(self, kind: str, raw: Raw) -> bool:
@@ -167,7 +167,7 @@ class Agreed:
         return int(self._is_held)
 
     def follow(self, standing: Standing) -> Callable[[str], Change]:
-        self._is_held = standing.state in (State.LEADING, State.SUSPECT)
+        self._is_held = standing.state in (ElectionState.LEADING, ElectionState.SUSPECT)
         before, self._known = self._known, {}
         return lambda kind: Change(True, lambda raw: self.has(kind, raw) and not before.get(identity(raw), False))
 

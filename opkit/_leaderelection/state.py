@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 
 
-class State(enum.StrEnum):
+class ElectionState(enum.StrEnum):
     """What a process may do, and what becomes of what it has."""
 
     STANDBY = "standby"

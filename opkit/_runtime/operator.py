@@ -22,67 +22,67 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._core.api import namespace_patterns
-from opkit._core.api.protocol import Cluster
-from opkit._core.api.resource import Resource, ResourceSelector
+from opkit._core.api.protocol import ClusterApi
+from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import lease_name
 from opkit._core.config.settings import LeaderElectionMode, Settings
-from opkit._core.counters import Meters
-from opkit._core.crd.objects import words_of
+from opkit._core.counters import Counters
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import Clock, LoopClock, WakefulClock, moment, time_of
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._leaderelection.leadership import Leadership
 from opkit._registry.declarations.binding import protect_bound
 from opkit._registry.plan.plan import Plan
 from opkit._registry.registry import Registry, default_registry
-from opkit._runtime.cache.reflector import StreamStatistics
+from opkit._runtime.cache.reflector import WatchStatistics
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.manager.leadership import GiveUp, Leading
-from opkit._runtime.manager.manager import Assembly, MakeInvoker
+from opkit._runtime.internals import Internals, ResourceName, selector_of
+from opkit._runtime.manager.leadership import GiveUp, LeadershipManager
+from opkit._runtime.manager.manager import MakeInvoker, Manager
 from opkit._runtime.manager.watches import Watches
-from opkit._runtime.observers.observer import Guarded, Observer, Observers
+from opkit._runtime.observers.observer import GuardedObserver, Observer, Observers
 from opkit._workqueue.requests import Request
 
 if TYPE_CHECKING:
     from opkit._client.injected.clients import OnWrite
     from opkit._client.injected.writes import ClientWrite
     from opkit._client.remote import RemoteCluster
-    from opkit._core.sharding import Member
+    from opkit._core.sharding import ShardMember
     from opkit._leaderelection.election import Election
-    from opkit._leaderelection.pod_identity import Whereabouts
-    from opkit._workqueue.queue_client import Exchange
+    from opkit._leaderelection.pod_identity import PodIdentity
+    from opkit._workqueue.queue_client import QueueClient
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Given:
     """What an operator is to use instead of what it would find."""
 
-    cluster: Cluster | None = None
+    cluster: ClusterApi | None = None
     clock: Clock | None = None
     clients: Mapping[str, Any] | None = None
     """Clients of other libraries, by their names."""
     kubeconfig: str | Path | None = None
     context: str | None = None
-    whereabouts: Whereabouts | None = None
+    pod_identity: PodIdentity | None = None
 
 
 class Connections:
     """The connections of one operator."""
 
-    def __init__(self, plan: Plan, given: Given, random: random.Random, meters: Meters, on_write: OnWrite) -> None:
+    def __init__(self, plan: Plan, given: Given, random: random.Random, counters: Counters, on_write: OnWrite) -> None:
         """`on_write` receives the writes of injected clients."""
         self._on_write = on_write
         self._plan = plan
         self._given = given
         self._random = random
-        self._meters = meters
+        self._counters = counters
         self._clients = dict(given.clients or {})
 
     @contextlib.asynccontextmanager
-    async def open(self, settings: Settings, lead: Lead) -> AsyncIterator[Cluster]:
+    async def open(self, settings: Settings, lead: LeaderState) -> AsyncIterator[ClusterApi]:
         """The operator's own connection, which sends no write without the lead."""
         if self._given.cluster is not None:
             yield self._given.cluster
@@ -90,7 +90,7 @@ class Connections:
         from opkit._client.injected.clients import make_client
 
         fence = lead.check if lead.is_elected else None
-        async with self._opened(settings, on_attempt=self._meters.requests.count, fence=fence) as cluster:
+        async with self._opened(settings, on_attempt=self._counters.requests.count, fence=fence) as cluster:
             # Only what a handler asks for is imported: these clients are large.
             libraries = {library for handler in self._plan.handlers() for _, library in handler.clients}
             if libraries:
@@ -132,13 +132,13 @@ class Connections:
 
     # The election.
 
-    def elect(self, settings: Settings, leading: Leading) -> Election:
+    def elect(self, settings: Settings, leading: LeadershipManager) -> Election:
         """Take part in the election that the settings want. To be called in the operator's loop."""
         # Most operators take part in none.
         from opkit._leaderelection.custom import CustomElection, ScopeElector
         from opkit._leaderelection.election import Candidate, LeaseElection
         from opkit._leaderelection.loops import OwnThread, SameLoop
-        from opkit._leaderelection.pod_identity import Whereabouts
+        from opkit._leaderelection.pod_identity import PodIdentity
         from opkit._leaderelection.shard_ownership import Shards
 
         election = settings.leader_election
@@ -150,12 +150,12 @@ class Connections:
         candidate = Candidate(
             settings=election,
             lease=election.lease_name or lease_name(settings.name),
-            whereabouts=self._given.whereabouts or Whereabouts.here(),
+            pod_identity=self._given.pod_identity or PodIdentity.here(),
             random=self._random,
             shards=(election.scope or Shards()) if election.mode is LeaderElectionMode.SCOPED else None,
             announce=leading.hear,
             last_call=leading.call_last,
-            meter=self._meters.lease,
+            stats=self._counters.lease,
         )
         # With a cluster of its own making comes a time of its own, which no other thread could share.
         place = OwnThread("opkit-lease") if self._given.cluster is None else SameLoop()
@@ -165,7 +165,7 @@ class Connections:
         return self._given.clock or WakefulClock()
 
     @contextlib.asynccontextmanager
-    async def _open_for_leases(self, settings: Settings) -> AsyncIterator[tuple[Cluster, str | None]]:
+    async def _open_for_leases(self, settings: Settings) -> AsyncIterator[tuple[ClusterApi, str | None]]:
         """A connection that shares nothing with the operator's own, and tries nothing twice: the election does."""
         if self._given.cluster is not None:
             yield self._given.cluster, "default"
@@ -175,9 +175,6 @@ class Connections:
 
 
 T = TypeVar("T")
-
-ResourceName = str | Collection[str] | type
-"""A resource as decorators name it: a string, a tuple such as `("apps", "v1", "deployments")`, or a typed class."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -191,7 +188,7 @@ class OperatorStatistics:
     objects: int
     failing: dict[str, str]
     """Objects (UID) whose last run failed, with the message."""
-    streams: tuple[StreamStatistics, ...]
+    streams: tuple[WatchStatistics, ...]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -223,7 +220,7 @@ class Operator:
         settings: Settings | None = None,
         namespaces: Collection[str] = (),
         clusterwide: bool = False,
-        cluster: Cluster | None = None,
+        cluster: ClusterApi | None = None,
         clock: Clock | None = None,
         random_source: random.Random | None = None,
         observers: Collection[Observer] = (),
@@ -231,7 +228,7 @@ class Operator:
         clients: Mapping[str, Any] | None = None,
         kubeconfig: str | Path | None = None,
         context: str | None = None,
-        whereabouts: Whereabouts | None = None,
+        whereabouts: PodIdentity | None = None,
         give_up: GiveUp | None = None,
     ) -> None:
         """
@@ -256,13 +253,12 @@ class Operator:
         self._clusterwide = clusterwide or not namespaces
         self._clock = clock
         self._random = random_source or random.Random()
-        self._observer = Observers(*map(Guarded, observers))
-        self.meters = Meters(
+        self._observer = Observers(*map(GuardedObserver, observers))
+        counters = Counters(
             (one.metrics_name, one.reconcile.name) for resource in self.plan.resources for one in resource.controllers
         )
-        """What has been counted since this operator was made. To be read in the loop's thread."""
+        self._internals = Internals(counters)
         self._make_invoker = make_invoker
-        self._assembly: Assembly | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stop_called = False
         given = Given(
@@ -271,14 +267,14 @@ class Operator:
             clients=clients,
             kubeconfig=kubeconfig,
             context=context,
-            whereabouts=whereabouts,
+            pod_identity=whereabouts,
         )
-        self._connections = Connections(self.plan, given, self._random, self.meters, self._on_client_write)
+        self._connections = Connections(self.plan, given, self._random, self._internals.counters, self._on_client_write)
         self._give_up = give_up
 
     def _on_client_write(self, write: ClientWrite) -> None:
-        if self._assembly is not None and self._assembly.runtime is not None:
-            self._assembly.runtime.record(write)
+        if self._manager is not None and self._manager.runtime is not None:
+            self._manager.runtime.record(write)
 
     async def run(self) -> None:
         """
@@ -289,7 +285,7 @@ class Operator:
         replica is about to work, and a handler does not end.
         """
         self._loop = asyncio.get_running_loop()
-        self._assembly = Assembly(
+        self._internals.manager = manager = Manager(
             self.plan,
             settings=self.settings,
             connect=self._connections.open,
@@ -298,7 +294,7 @@ class Operator:
             clock=self._clock or LoopClock(),
             random=self._random,
             observer=self._observer,
-            meters=self.meters,
+            counters=self._internals.counters,
             clients=self._connections.client,
             make_invoker=self._make_invoker,
             elect=self._connections.elect,
@@ -308,21 +304,21 @@ class Operator:
         )
         # Between the making and the running, from another thread or a signal.
         if self._stop_called:
-            self._assembly.stop()
+            manager.stop()
         try:
-            await self._assembly.run()
+            await manager.run()
         finally:
             self._loop = None
 
     def stop(self) -> None:
         """Start the graceful stop. Can be called from any thread, and more than once."""
         self._stop_called = True
-        loop, assembly = self._loop, self._assembly
-        if loop is not None and assembly is not None:
+        loop, manager = self._loop, self._manager
+        if loop is not None and manager is not None:
             # At once, and not when the loop comes to it: until then it could begin hundreds of runs.
-            assembly.hold_back()
+            manager.hold_back()
             # From whatever thread: a signal handler and a web framework stop it in the same way.
-            loop.call_soon_threadsafe(assembly.stop)
+            loop.call_soon_threadsafe(manager.stop)
 
     @property
     def is_stopping(self) -> bool:
@@ -343,7 +339,7 @@ class Operator:
         `after` is in seconds. Returns `False` if the object is unknown or the operator accepts no requests.
         """
         wait = seconds(after, "trigger(after=...)") or 0.0
-        selector = _selector(resource)
+        selector = selector_of(resource)
         if self._loop is None or (runtime := self._runtime) is None:
             return False
 
@@ -359,12 +355,7 @@ class Operator:
         return function(*args) if runtime is None else runtime.in_loop(function, *args)
 
     @property
-    def exchange(self) -> Exchange | None:
-        """The dealings with the queue that several processes share, if they do. To be looked at in the loop."""
-        return self._runtime.exchange if self._runtime is not None else None
-
-    @property
-    def cluster(self) -> Cluster | None:
+    def cluster(self) -> ClusterApi | None:
         """The connection to the API server, once there is one. For questions: handlers write by their own arguments."""
         return self._runtime.cluster if self._runtime is not None else None
 
@@ -375,7 +366,7 @@ class Operator:
 
     def knows(self, resource: ResourceName, name: str, namespace: str | None = None) -> bool:
         """Whether an object of this name is known, or may be another replica's. To be called in the loop's thread."""
-        served = self.room_of(resource)
+        served = self._internals.resource(resource)
         if served is None or not served.controllers:
             return False
         is_kept = served.find(name, namespace if served.resource.namespaced else None) is not None
@@ -386,7 +377,7 @@ class Operator:
         The last 50 decisions about an object, oldest first: events and the filters that accepted or refused them, runs,
         writes, and what is due next. `at` is in seconds of the operator's monotonic clock, `at_wall` the time of day.
         """
-        served = self.room_of(resource)
+        served = self._internals.resource(resource)
         decisions = served.explain(name, namespace) if served is not None else []
         return [{"at": one["at"], "at_wall": time_of(self.clock, one["at"]), **one} for one in decisions]
 
@@ -410,9 +401,9 @@ class Operator:
 
     def pending(self) -> list[Pending]:
         """All waiting and running runs. Call it in the event loop's thread."""
-        if self._assembly is None or self._watches is None:
+        if self._manager is None or self._watches is None:
             return []
-        found, now = [], self._assembly.clock.now()
+        found, now = [], self._manager.clock.now()
         for served in self._kinds():
             for lane, key in served.coordinator.running():
                 found.append(Pending(lane, key, served.name_of(key), 0.0, 0, frozenset(), running=True))
@@ -430,21 +421,12 @@ class Operator:
     @property
     def clock(self) -> Clock:
         """The clock of all times that are shown. To be asked for in the loop."""
-        return self._assembly.clock if self._assembly is not None else self._clock or LoopClock()
-
-    def rooms(self) -> list[ServedResource]:
-        """The rooms of what is served at this moment, for those who show them. Nothing in them is to be changed."""
-        return list(self._watches or ())
-
-    def room_of(self, resource: ResourceName) -> ServedResource | None:
-        """The rooms of the resource that is named, as in decorators. Raises `TypeError` for what can't be a name."""
-        selector = _selector(resource)
-        return self._watches.find(selector) if self._watches is not None else None
+        return self._manager.clock if self._manager is not None else self._clock or LoopClock()
 
     def leadership(self) -> Leadership:
         """This replica's part among all of them. Call it in the event loop's thread."""
         mode = self.settings.leader_election.mode
-        return Leadership(mode) if self._assembly is None else self._assembly.leading.leadership(mode)
+        return Leadership(mode) if self._manager is None else self._manager.leading.leadership(mode)
 
     def owner(self, resource: ResourceName, name: str, namespace: str | None = None) -> str | None:
         """The name of the replica that works on an object; `None` if nobody does, or the object is not known."""
@@ -453,17 +435,17 @@ class Operator:
 
     async def address(self, resource: ResourceName, name: str, namespace: str | None = None) -> str | None:
         """Where the replica that works on an object takes triggers over HTTP, if it is another. Raises `ApiError`."""
-        if self._assembly is None or (served := self.room_of(resource)) is None:
+        if self._manager is None or (served := self._internals.resource(resource)) is None:
             return None
-        found = await self._assembly.leading.seek(served, name, namespace if served.resource.namespaced else None)
+        found = await self._manager.leading.seek(served, name, namespace if served.resource.namespaced else None)
         return found.address if found is not None and found.process != self.leadership().identity else None
 
-    def _member(self, resource: ResourceName, name: str, namespace: str | None) -> Member | None:
-        served = self.room_of(resource)
+    def _member(self, resource: ResourceName, name: str, namespace: str | None) -> ShardMember | None:
+        served = self._internals.resource(resource)
         raw = served.find(name, namespace if served.resource.namespaced else None) if served is not None else None
-        if served is None or raw is None or self._assembly is None:
+        if served is None or raw is None or self._manager is None:
             return None
-        return self._assembly.leading.owner(served.resource.kind_name, raw)
+        return self._manager.leading.owner(served.resource.kind_name, raw)
 
     @property
     def leads(self) -> bool:
@@ -477,7 +459,7 @@ class Operator:
             return None
         return {kind: shares.count(kind) for kind in watches.kinds()}
 
-    def streams(self) -> tuple[StreamStatistics, ...]:
+    def streams(self) -> tuple[WatchStatistics, ...]:
         """A snapshot of all streams. Call it in the event loop's thread."""
         return tuple(stream.statistics() for stream in self._watches.streams()) if self._watches is not None else ()
 
@@ -489,14 +471,14 @@ class Operator:
 
     def next_due(self, *, ignoring: frozenset[Trigger]) -> float | None:
         """Seconds until the next waiting request is due that is not only there for one of these triggers."""
-        if self._assembly is None or self._watches is None:
+        if self._manager is None or self._watches is None:
             return None
 
         def ignore(request: Request) -> bool:
             return request.triggers <= ignoring
 
         dues = [due for served in self._watches if (due := served.coordinator.next_due(ignore)) is not None]
-        return max(0.0, min(dues) - self._assembly.clock.now()) if dues else None
+        return max(0.0, min(dues) - self._manager.clock.now()) if dues else None
 
     def lose_lead(self) -> None:
         """
@@ -504,17 +486,17 @@ class Operator:
 
         To be called in the loop's thread by whoever takes part in the election.
         """
-        if self._assembly is not None:
-            self._assembly.leading.lose()
+        if self._manager is not None:
+            self._manager.leading.lose()
 
     def gain_lead(self) -> None:
         """Start working (again): every known object is reconciled. To be called in the loop's thread."""
-        if self._assembly is not None:
-            self._assembly.leading.gain()
+        if self._manager is not None:
+            self._manager.leading.gain()
 
     def stuck(self) -> list[str]:
         """Handlers whose threads still run after the stop: nothing can end them but the end of the process."""
-        return self._assembly.stuck() if self._assembly is not None else []
+        return self._manager.stuck() if self._manager is not None else []
 
     def dead(self) -> list[str]:
         """Streams whose task has ended though nobody asked for it. There is no way to get there but a bug."""
@@ -526,23 +508,39 @@ class Operator:
 
     async def probe(self) -> dict[str, Any]:
         """The results of the probes by name; for a probe that raised an error, its text."""
-        return await self._assembly.probe() if self._assembly is not None else {}
+        return await self._manager.probe() if self._manager is not None else {}
+
+    @property
+    def _manager(self) -> Manager | None:
+        return self._internals.manager
 
     @property
     def _runtime(self) -> Runtime | None:
-        return self._assembly.runtime if self._assembly is not None else None
+        return self._manager.runtime if self._manager is not None else None
 
     @property
     def _watches(self) -> Watches | None:
-        return self._assembly.watches if self._assembly is not None else None
+        return self._manager.watches if self._manager is not None else None
 
     @property
     def served(self) -> list[Resource]:
         """The resources that are served at this moment."""
         return [served.resource for served in self._watches] if self._watches is not None else []
 
+    @property
+    def meters(self) -> Counters:
+        """Return the internal counters. Deprecated: use `opkit.metrics.Collector` or `statistics`."""
+        return self._internals.counters
 
-def _selector(resource: ResourceName) -> ResourceSelector:
-    if isinstance(resource, type):
-        return ResourceSelector.parse(*words_of(resource))
-    return ResourceSelector.parse(*((resource,) if isinstance(resource, str) else resource))
+    @property
+    def exchange(self) -> QueueClient | None:
+        """Return the internal client of the shared queue. Deprecated: use the backend's `counts`."""
+        return self._internals.queue_client
+
+    def rooms(self) -> list[ServedResource]:
+        """Return the internal state of all watched resources. Deprecated: use `served` and `statistics`."""
+        return self._internals.resources()
+
+    def room_of(self, resource: ResourceName) -> ServedResource | None:
+        """Return the internal state of one watched resource. Deprecated: use `knows` and `explain`."""
+        return self._internals.resource(resource)

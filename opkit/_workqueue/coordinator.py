@@ -16,10 +16,10 @@ from collections.abc import Awaitable, Callable, Iterable
 
 from opkit._core.api.body import metadata
 from opkit._core.config.settings import ConflictStrategy
-from opkit._core.counters import QueueMeter
+from opkit._core.counters import QueueCounters
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._workqueue.queue import Added, Queue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 
@@ -38,7 +38,7 @@ _DELAYED = frozenset({Trigger.RETRY, Trigger.REQUEUE})
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class Lane:
+class ControllerQueue:
     """One controller's way through the coordinator: its queue, and who serves what comes out of it."""
 
     name: str
@@ -46,7 +46,7 @@ class Lane:
     serve: Serve
     urgent: bool = False
     """Served before all lanes that are not."""
-    meter: QueueMeter = dataclasses.field(default_factory=QueueMeter)
+    stats: QueueCounters = dataclasses.field(default_factory=QueueCounters)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -72,21 +72,21 @@ class Coordinator:
         limit: int,
         conflict: ConflictStrategy = ConflictStrategy.WAIT,
         requeue_delay: float = 5.0,
-        lead: Lead | None = None,
+        lead: LeaderState | None = None,
         on_bug: Callable[[BaseException], None] = lambda error: None,
     ) -> None:
         self._clock = clock
         self._limit = limit
         self._conflict = conflict
         self._requeue_delay = requeue_delay
-        self._lead = lead or Lead()
+        self._lead = lead or LeaderState()
         self._on_bug = on_bug
         self._loop = asyncio.get_running_loop()
-        self._lanes: list[Lane] = []
-        self._urgent: list[Lane] = []
-        self._ordinary: list[Lane] = []
+        self._lanes: list[ControllerQueue] = []
+        self._urgent: list[ControllerQueue] = []
+        self._ordinary: list[ControllerQueue] = []
         self._turn = 0
-        self._running: dict[str, tuple[Lane, asyncio.Task[None], Request]] = {}
+        self._running: dict[str, tuple[ControllerQueue, asyncio.Task[None], Request]] = {}
         self._cancelled: set[str] = set()
         self._most_running = 0
         self._discarded = 0
@@ -99,7 +99,7 @@ class Coordinator:
         self._idle = asyncio.Event()
         self._idle.set()
 
-    def join(self, lane: Lane) -> None:
+    def join(self, lane: ControllerQueue) -> None:
         """Serve one more lane."""
         lane.queue.bind(self.wake)
         # A lane that comes later must not run what the others are not allowed to.
@@ -110,7 +110,7 @@ class Coordinator:
 
     # Requests come in.
 
-    def add(self, lane: Lane, request: Request) -> Added | None:
+    def add(self, lane: ControllerQueue, request: Request) -> Added | None:
         """
         Take a request; what became of it. `None`: dropped by `ConflictStrategy.DISCARD`.
 
@@ -122,7 +122,7 @@ class Coordinator:
         if self._conflict is not ConflictStrategy.WAIT and not lane.urgent and self._conflicts(request):
             if self._conflict is ConflictStrategy.DISCARD:
                 self._discarded += 1
-                lane.meter.discarded += 1
+                lane.stats.discarded += 1
                 return None
             request.due += self._requeue_delay
         if self._closed and request.body is not None:
@@ -162,7 +162,7 @@ class Coordinator:
             self._start(*found, now)
         self._set_timer()
 
-    def _next(self, now: float) -> tuple[Lane, Request] | None:
+    def _next(self, now: float) -> tuple[ControllerQueue, Request] | None:
         """The request whose turn it is: urgent lanes first, the others one after another."""
         for lane in self._urgent:
             if (request := lane.queue.take(now)) is not None:
@@ -194,20 +194,20 @@ class Coordinator:
         self._timer = self._timer_due = None
         self.wake()
 
-    def _start(self, lane: Lane, request: Request, now: float) -> None:
+    def _start(self, lane: ControllerQueue, request: Request, now: float) -> None:
         for other in self._lanes:
             other.queue.hold(request.key)
         if not self._running:
             self._idle.clear()
         if request.triggers == RESYNC_ONLY:  # it had been waiting for nothing: each object always has one of these
-            lane.meter.adds += 1
+            lane.stats.adds += 1
         request.started = now
         task = self._loop.create_task(self._run(lane, request), name=f"{lane.name} {request.key}")
         self._running[request.key] = (lane, task, request)
         if len(self._running) > self._most_running:
             self._most_running = len(self._running)
 
-    async def _run(self, lane: Lane, request: Request) -> None:
+    async def _run(self, lane: ControllerQueue, request: Request) -> None:
         again: Request | None = request
         try:
             # A stop may come between the start of the task and its first line: nothing has begun then.
@@ -234,14 +234,14 @@ class Coordinator:
         request.due = self._clock.now()
         return request
 
-    def _after_a_bug(self, lane: Lane, request: Request, error: BaseException) -> Request:
+    def _after_a_bug(self, lane: ControllerQueue, request: Request, error: BaseException) -> Request:
         logger.error("opkit itself failed while processing %s; this is a bug in opkit", request.key, exc_info=error)
         self._on_bug(error)
-        lane.meter.count_panic(self._clock.now() - request.started)
+        lane.stats.count_panic(self._clock.now() - request.started)
         request.due = self._clock.now() + _AFTER_A_BUG
         return request
 
-    def _finish(self, lane: Lane, key: str, again: Request | None) -> None:
+    def _finish(self, lane: ControllerQueue, key: str, again: Request | None) -> None:
         """The one place where the outcome of a run becomes queue operations."""
         del self._running[key]
         self._cancelled.discard(key)
@@ -276,7 +276,7 @@ class Coordinator:
         """What runs now, as (lane's name, key)."""
         return [(lane.name, key) for key, (lane, _, _) in self._running.items()]
 
-    def running_requests(self) -> Iterable[tuple[Lane, Request]]:
+    def running_requests(self) -> Iterable[tuple[ControllerQueue, Request]]:
         """What runs now, with the request that it began with."""
         return [(lane, request) for lane, _, request in self._running.values()]
 
@@ -293,7 +293,7 @@ class Coordinator:
         dues = (request.due for lane in self._lanes for request in lane.queue.waiting() if not ignore(request))
         return min(dues, default=None)
 
-    def lanes(self) -> Iterable[Lane]:
+    def lanes(self) -> Iterable[ControllerQueue]:
         """All lanes, in the order in which they have joined."""
         return list(self._lanes)
 
@@ -377,16 +377,16 @@ class Coordinator:
         )
 
 
-def _hand_over(lane: Lane, request: Request) -> Added:
+def _hand_over(lane: ControllerQueue, request: Request) -> Added:
     """Add a request for more than a resync to its queue, and count it."""
-    waiting, meter = lane.queue.get(request.key), lane.meter
+    waiting, stats = lane.queue.get(request.key), lane.stats
     added = lane.queue.add(request)
     if added is Added.REFUSED:
         return added
     # Each object has its resync waiting, which nobody takes for work before its time.
     if waiting is None or waiting.triggers == RESYNC_ONLY:
-        meter.adds += 1
+        stats.adds += 1
     else:
-        meter.merged += 1
-    meter.retries += not request.triggers.isdisjoint(_DELAYED)
+        stats.merged += 1
+    stats.retries += not request.triggers.isdisjoint(_DELAYED)
     return added

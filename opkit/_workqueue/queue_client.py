@@ -16,9 +16,9 @@ import math
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Protocol, TypeVar
 
-from opkit._core.counters import BacklogMeter
+from opkit._core.counters import BacklogCounters
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._workqueue.backlog import PATIENCE, Backlog, End, Entry, Hold, Taken, WritesRejectedError, moved
 from opkit._workqueue.outbox import Ends, Outbox
 from opkit.errors import BacklogError, BacklogUnavailable
@@ -68,7 +68,7 @@ class Listener(Protocol):
         """Somebody else may have this object: cancel its run."""
 
 
-class Exchange:
+class QueueClient:
     """A client of a backlog, for all queues of a process. To be made in the operator's loop."""
 
     def __init__(
@@ -76,13 +76,13 @@ class Exchange:
         backlog: Backlog,
         *,
         clock: Clock,
-        lead: Lead,
+        lead: LeaderState,
         hold: float,
         limit: int,
         holder: str,
         delay: Callable[[int], float],
         listener: Listener,
-        meter: BacklogMeter,
+        stats: BacklogCounters,
         watches: bool = True,
     ) -> None:
         """
@@ -97,7 +97,7 @@ class Exchange:
         self._holder = holder
         self._delay = delay
         self._listener = listener
-        self._meter = meter
+        self._stats = stats
         self._watches = watches
         self._loop = asyncio.get_running_loop()
         self.outbox = Outbox(backlog, clock, limit)
@@ -222,7 +222,7 @@ class Exchange:
             return Taken(())
         sent, started = self._lead.now(), self._clock.now()
         taken = await self._backlog.take(resource, controller, limit, holder=self._holder, hold=self._hold)
-        self._meter.takes.observe(self._clock.now() - started)
+        self._stats.takes.observe(self._clock.now() - started)
         if self._lead.now() - sent > (1 - _SURE) * self._hold:
             # Their time would be over before that of others, which were extended while this answer was on its way.
             for hold in taken.holds:
@@ -310,7 +310,7 @@ class Exchange:
         begun = self._clock.now()
         with contextlib.suppress(BacklogUnavailable):  # others find out, and say so
             counts = await self._backlog.counts()
-            self._meter.counts = {place: (one.due, one.scheduled, one.held) for place, one in counts.items()}
+            self._stats.counts = {place: (one.due, one.scheduled, one.held) for place, one in counts.items()}
         await self._clock.sleep(max(_COUNTS, 100 * (self._clock.now() - begun)))
 
     async def _extend(self) -> None:
@@ -320,7 +320,7 @@ class Exchange:
             if self.has(hold):
                 key = (hold.entry.resource, hold.entry.request.key)
                 del self._holds[key]
-                self._meter.lost += 1
+                self._stats.lost += 1
                 self._listener.cancel(*key)
         self._sure_since(sent)
 
@@ -360,7 +360,7 @@ class Exchange:
         return self._delay(entry.returns - PATIENCE + 1)
 
     def _tell_return(self, entry: Entry) -> None:
-        self._meter.expired += 1
+        self._stats.expired += 1
         where = f"{entry.namespace}/{entry.name}" if entry.namespace else entry.name
         if entry.returns < PATIENCE:
             logger.info("The worker of %s %s did not come back: another one takes it.", entry.resource, where)

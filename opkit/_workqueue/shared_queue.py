@@ -14,7 +14,7 @@ from opkit._core.api.body import metadata
 from opkit._core.timing.clock import Clock
 from opkit._workqueue.backlog import Entry, Hold, Place, moved
 from opkit._workqueue.queue import Added
-from opkit._workqueue.queue_client import Exchange
+from opkit._workqueue.queue_client import QueueClient
 from opkit._workqueue.requests import Request, merge
 
 # Entries that are fetched at once, at most.
@@ -27,12 +27,12 @@ _QUICK, _SLOW = 0.05, 0.25
 _STALE = 0.5
 
 
-class BackedQueue:
+class SharedQueue:
     """Implements `opkit.queue.Queue` on an exchange. It knows of the backlog what passes through this process."""
 
-    def __init__(self, exchange: Exchange, clock: Clock, resource: str, controller: str, *, takes: bool) -> None:
+    def __init__(self, queue_client: QueueClient, clock: Clock, resource: str, controller: str, *, takes: bool) -> None:
         """`takes` tells whether this process runs what is in it, or only adds to it."""
-        self._exchange = exchange
+        self._queue_client = queue_client
         self._clock = clock
         self._resource = resource
         self._controller = controller
@@ -48,7 +48,7 @@ class BackedQueue:
         self._is_closed = False
         self._wake: Callable[[], None] = lambda: None
         if takes:
-            exchange.serve(self._fill)
+            queue_client.serve(self._fill)
 
     # What the coordinator asks for.
 
@@ -62,7 +62,7 @@ class BackedQueue:
         if self._is_closed or request.body is None:
             return Added.REFUSED
         meta, request.body = metadata(request.body), None  # whoever runs it has a newer one
-        return self._exchange.outbox.put(self._entry(meta.get("namespace"), meta["name"], request))
+        return self._queue_client.outbox.put(self._entry(meta.get("namespace"), meta["name"], request))
 
     def _entry(self, namespace: str | None, name: str, request: Request) -> Entry:
         return Entry(self._resource, self._controller, namespace, name, request)
@@ -90,7 +90,7 @@ class BackedQueue:
     def _next_free(self) -> str | None:
         """The first that nothing holds back here. Those that were lost meanwhile are others' by now."""
         while (uid := next((uid for uid in self._stock if uid not in self._held), None)) is not None:
-            if self._exchange.has(self._stock[uid][0]):
+            if self._queue_client.has(self._stock[uid][0]):
                 return uid
             del self._stock[uid]
         return None
@@ -105,22 +105,22 @@ class BackedQueue:
         self._held.discard(key)
         if (hold := self._running.pop(key, None)) is not None:
             again, known = self._again.pop(key, None), hold.entry
-            self._exchange.end(hold, None if again is None else self._entry(known.namespace, known.name, again))
+            self._queue_client.end(hold, None if again is None else self._entry(known.namespace, known.name, again))
 
     def get(self, key: str) -> Request | None:
         if (again := self._again.get(key)) is not None:
             return again
         if key in self._stock:
             return self._stock[key][1].request
-        unsent = self._exchange.outbox.get(self._place(key))
+        unsent = self._queue_client.outbox.get(self._place(key))
         return unsent.request if unsent is not None else None
 
     def cancel(self, key: str) -> Request | None:
         again, stocked = self._again.pop(key, None), self._stock.pop(key, None)
         # Who does not put it back when the object comes back must not take out what others have put.
-        unsent = self._exchange.outbox.cancel(self._place(key), everywhere=self._exchange.puts)
+        unsent = self._queue_client.outbox.cancel(self._place(key), everywhere=self._queue_client.puts)
         if stocked is not None:
-            self._exchange.end(stocked[0], None)
+            self._queue_client.end(stocked[0], None)
             return stocked[1].request
         return again or (unsent.request if unsent is not None else None)
 
@@ -140,7 +140,7 @@ class BackedQueue:
 
     def close(self) -> None:
         self._is_closed = True
-        self._exchange.leave()
+        self._queue_client.leave()
         self._wanted.set()  # who waits for that has to end
         self._give_back()
 
@@ -168,11 +168,11 @@ class BackedQueue:
     async def _fill(self) -> None:
         await self._wanted.wait()
         number = self._ahead
-        taken = await self._exchange.take(self._resource, self._controller, number)
+        taken = await self._queue_client.take(self._resource, self._controller, number)
         if taken.holds:
             self._put_down(taken.holds)
         if len(taken.holds) < number:
-            await self._exchange.news(self._resource, self._controller, taken)
+            await self._queue_client.news(self._resource, self._controller, taken)
 
     def _put_down(self, holds: Sequence[Hold]) -> None:
         now = self._filled = self._clock.now()
@@ -193,5 +193,5 @@ class BackedQueue:
 
     def _give_back(self) -> None:
         for hold, entry in self._stock.values():
-            self._exchange.end(hold, entry)
+            self._queue_client.end(hold, entry)
         self._stock.clear()

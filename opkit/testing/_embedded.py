@@ -15,7 +15,7 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from opkit._apiserver.faults import FaultPlan
-from opkit._apiserver.http.embedded import Embedded, embedded_server
+from opkit._apiserver.http.embedded import EmbeddedServer, embedded_server
 from opkit._apiserver.http.manifests import apply, load
 from opkit._apiserver.store import Store
 
@@ -35,7 +35,7 @@ class EmbeddedCluster:
         self._stack = contextlib.AsyncExitStack()
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="embedded API server", daemon=True)
-        self._running: Embedded | None = None
+        self._running: EmbeddedServer | None = None
 
     @property
     def store(self) -> Store:
@@ -54,7 +54,7 @@ class EmbeddedCluster:
         return self._embedded.kubeconfig
 
     @property
-    def _embedded(self) -> Embedded:
+    def _embedded(self) -> EmbeddedServer:
         assert self._running is not None, "the server only runs inside the `with` block"
         return self._running
 

@@ -20,7 +20,7 @@ from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.report import Call
 from opkit._core.timing.clock import LoopClock
-from opkit._leaderelection.pod_identity import Whereabouts
+from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._registry.registry import Registry
 from opkit._runtime.manager.leadership import GiveUp
 from opkit._runtime.observers.observer import Observer
@@ -115,7 +115,7 @@ class Process:
         start: datetime.datetime,
         namespaces: tuple[str, ...] = (),
         clients: Mapping[str, Any] | None = None,
-        whereabouts: Whereabouts | None = None,
+        pod_identity: PodIdentity | None = None,
         give_up: GiveUp | None = None,
     ) -> None:
         self._loop = loop
@@ -133,7 +133,7 @@ class Process:
             observers=[*observers, _LoopGuard(loop)],
             make_invoker=gates.invoker,
             clients=clients,
-            whereabouts=whereabouts or Whereabouts("pod"),
+            whereabouts=pod_identity or PodIdentity("pod"),
             give_up=give_up,
         )
         self._before = asyncio.all_tasks(loop)
@@ -157,9 +157,9 @@ class Process:
 
     def count_events(self) -> None:
         """Let it bring the counts of its Events up to date, which else takes it a minute."""
-        assembly = self.operator._assembly
-        if assembly is not None and assembly.runtime is not None:
-            self._loop.call_soon(assembly.runtime.events.hurry)
+        manager = self.operator._internals.manager
+        if manager is not None and manager.runtime is not None:
+            self._loop.call_soon(manager.runtime.events.hurry)
             self._loop.run_now()
 
     def kill(self) -> None:

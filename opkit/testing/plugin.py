@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from opkit.testing._embedded import EmbeddedCluster
     from opkit.testing._injector import FakeEventInjector
     from opkit.testing._kube import KubeServer
-    from opkit.testing._replicas.group import Town
+    from opkit.testing._replicas.group import ReplicaGroup
 
 T = TypeVar("T")
 
@@ -129,11 +129,11 @@ def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., Fak
 
 
 @pytest.fixture
-def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., Town]]:
+def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., ReplicaGroup]]:
     """Makes towns of several replicas, and ends them with the test. Prints their timelines when it fails."""
-    from opkit.testing._replicas.group import Town
+    from opkit.testing._replicas.group import ReplicaGroup
 
-    with _maker(request, Town) as make:
+    with _maker(request, ReplicaGroup) as make:
         yield make
 
 

@@ -7,7 +7,7 @@ from unittest import mock
 
 import opkit
 from opkit.testing import FakeEventInjector, Town
-from opkit.testing._replicas import group as town
+from opkit.testing._replicas import group
 
 WIDGETS = ("example.com", "v1", "widgets")
 
@@ -90,7 +90,7 @@ class Replicas:
 
     def join(self):
         # Simulated replicas have no trigger address, but it is a part of the format.
-        with mock.patch.object(town, "Whereabouts", functools.partial(town.Whereabouts, address="192.0.2.1:8090")):
+        with mock.patch.object(group, "PodIdentity", functools.partial(group.PodIdentity, address="192.0.2.1:8090")):
             self.group.join()
             self.group.drain()
 

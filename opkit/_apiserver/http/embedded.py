@@ -27,7 +27,7 @@ from opkit._core.timing.clock import time_of_day
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Embedded:
+class EmbeddedServer:
     """A server that runs, and the file by which clients find it."""
 
     server: ApiServer
@@ -64,7 +64,7 @@ async def embedded_server(
     reservation: Reservation | None = None,
     collect_garbage: bool = True,
     faults: FaultPlan | None = None,
-) -> AsyncIterator[Embedded]:
+) -> AsyncIterator[EmbeddedServer]:
     """
     A server with these manifests applied, after the definitions of typed classes.
 
@@ -92,7 +92,7 @@ async def embedded_server(
         if kubeconfig is None:
             folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="opkit-"))
             kubeconfig = Path(folder) / "kubeconfig"
-        yield Embedded(server, server.kubeconfig(kubeconfig))
+        yield EmbeddedServer(server, server.kubeconfig(kubeconfig))
 
 
 def _new_store(is_empty: bool, collect_garbage: bool) -> Store:

@@ -23,9 +23,9 @@ from opkit._cli.supervisor.child import Answer, Child
 from opkit._endpoints import trigger_server
 from opkit._endpoints.dashboard.routes import face as page_face
 from opkit._endpoints.server.certificates import reads
-from opkit._endpoints.server.routes import Face
+from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status import token_review
-from opkit._endpoints.status.authentication import Guard, Judge, Refusal
+from opkit._endpoints.status.authentication import Authenticator, Judge, Refusal
 from opkit._endpoints.status.explain import Unknown
 from opkit._endpoints.status.objects import NUMBER, Query
 from opkit._endpoints.trigger_server import BUSY, Verdict
@@ -37,7 +37,7 @@ class Shown:
     def __init__(self, children: Sequence[Child]) -> None:
         self._children = children
 
-    def health(self, path: str) -> Face:
+    def health(self, path: str) -> RouteGroup:
         """The health at this path, and beside it at `/readyz` whether all are ready."""
 
         async def answer_health(request: aiohttp.web.Request) -> aiohttp.web.Response:
@@ -51,9 +51,9 @@ class Shown:
             return aiohttp.web.json_response(body, status=200 if body["ready"] else 503)
 
         routes = (aiohttp.web.get(path, answer_health), aiohttp.web.get("/readyz", answer_readiness))
-        return Face("the health", routes)
+        return RouteGroup("the health", routes)
 
-    def metrics(self) -> Face:
+    def metrics(self) -> RouteGroup:
         """The metrics of all, with the label `process`."""
 
         async def answer(request: aiohttp.web.Request) -> aiohttp.web.Response:
@@ -67,9 +67,9 @@ class Shown:
                 text += series.counted("certwatcher_read_certificate_errors_total", {0: reads.errors})
             return aiohttp.web.Response(text=text, headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"})
 
-        return Face("metrics", (aiohttp.web.get("/metrics", answer),))
+        return RouteGroup("metrics", (aiohttp.web.get("/metrics", answer),))
 
-    def triggers(self, token: str) -> Face:
+    def triggers(self, token: str) -> RouteGroup:
         """Triggers for those who send this token. The process that has the object takes them."""
         return trigger_server.face_of(self._trigger, token)
 
@@ -91,7 +91,7 @@ class Shown:
                 return (found[0], found[1]) if found is not None else None
         return 500, "none of its processes answers yet"
 
-    def state(self, guard: Guard) -> Face:
+    def state(self, guard: Authenticator) -> RouteGroup:
         """The state, for those whom the guard lets pass."""
         return page_face(State(self._children), guard)
 

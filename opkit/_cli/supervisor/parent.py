@@ -14,7 +14,7 @@ from opkit._endpoints.status.local_socket import offered_by
 
 if TYPE_CHECKING:
     from opkit._cli.supervisor.endpoints import Shown
-    from opkit._endpoints.server.routes import Face
+    from opkit._endpoints.server.routes import RouteGroup
 
 
 def shown(supervisor: Supervisor) -> Shown:
@@ -32,10 +32,10 @@ async def run(
 ) -> int:
     """Run all processes, beside a server for them and behind these doors; the exit status."""
 
-    def load() -> Face:
-        from opkit._endpoints.status.authentication import Guard
+    def load() -> RouteGroup:
+        from opkit._endpoints.status.authentication import Authenticator
 
-        return shown(supervisor).state(Guard())
+        return shown(supervisor).state(Authenticator())
 
     async with server, doors, offered_by(load):
         return await supervisor.run()

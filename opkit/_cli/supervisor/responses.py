@@ -23,7 +23,7 @@ from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.status.recent import Recent
 
 if TYPE_CHECKING:
-    from opkit._endpoints.server.routes import Face
+    from opkit._endpoints.server.routes import RouteGroup
     from opkit._runtime.operator import Operator
 
 logger = logging.getLogger("opkit.run")
@@ -35,7 +35,7 @@ _LOOK = 0.05
 @contextlib.asynccontextmanager
 async def answering(link: socket.socket, operator: Operator) -> AsyncIterator[None]:
     """Answer the parent until the block ends."""
-    loop, recent = asyncio.get_running_loop(), Recent(operator.meters)
+    loop, recent = asyncio.get_running_loop(), Recent(operator._internals.counters)
     calls: asyncio.Queue[socket.socket] = asyncio.Queue()
     # Not in the loop: that may be blocked when the parent ends, and would not stop then.
     listening = threading.Thread(target=_listen, args=(link, loop, calls, operator), name="opkit-link", daemon=True)
@@ -97,17 +97,17 @@ async def _serve(calls: asyncio.Queue[socket.socket], operator: Operator, recent
             await loop.connect_accepted_socket(runner.server, await calls.get())
 
 
-def _faces(operator: Operator, recent: Recent) -> Iterator[Face]:
+def _faces(operator: Operator, recent: Recent) -> Iterator[RouteGroup]:
     """All that the parent may ask for. Nobody else gets here, so there are no tokens."""
     from opkit._endpoints import health, trigger_server
     from opkit._endpoints.status import routes as state
     from opkit._endpoints.status import token_review
-    from opkit._endpoints.status.authentication import Guard
+    from opkit._endpoints.status.authentication import Authenticator
     from opkit._endpoints.status.state import State
 
     yield health.face(operator)
     yield trigger_server.open_face(operator)
-    yield state.face(State(operator, recent), Guard())
+    yield state.face(State(operator, recent), Authenticator())
     yield token_review.open_face(operator)
     with contextlib.suppress(ImportError):  # without the extra, the parent does not offer them
         yield importlib.import_module("opkit._endpoints.metrics.routes").face(operator)

@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from opkit._cli.supervisor.child import Child
 from opkit._cli.supervisor.link import Progress
 from opkit._cli.supervisor.worker import Member
-from opkit._leaderelection.pod_identity import Whereabouts
+from opkit._leaderelection.pod_identity import PodIdentity
 
 logger = logging.getLogger("opkit.run")
 
@@ -136,7 +136,7 @@ def _place() -> str:
     """What no other living parent can have. Each of its processes has a number, and ends before the next one begins."""
     # All others in a container end with its first process, and before there is the next container. If that is not us,
     # our processes may outlive us for a while, and whoever starts us again has to wait for their Leases.
-    container = Whereabouts.here().place if os.getpid() == 1 else None
+    container = PodIdentity.here().place if os.getpid() == 1 else None
     return container or secrets.token_hex(8)
 
 

@@ -20,7 +20,7 @@ from types import TracebackType
 
 from opkit._cli.supervisor.link import GO
 from opkit._core.config.settings import LeaderElectionMode, Settings
-from opkit._leaderelection.pod_identity import Whereabouts
+from opkit._leaderelection.pod_identity import PodIdentity
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -42,9 +42,9 @@ class Member:
         return json.dumps(dataclasses.asdict(self))
 
     @property
-    def whereabouts(self) -> Whereabouts:
+    def pod_identity(self) -> PodIdentity:
         """Where others find it in the election."""
-        here = Whereabouts.here(port=self.port)
+        here = PodIdentity.here(port=self.port)
         return dataclasses.replace(here, pod=f"{here.pod}-{self.number}", place=self.place)
 
     @property

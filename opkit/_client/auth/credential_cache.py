@@ -56,7 +56,7 @@ class Reading(Generic[T]):
         return (*self.files, *self.slow_files)
 
 
-class Keeper(Generic[T]):
+class CredentialCache(Generic[T]):
     """The newest credentials. What did not change stays the same object: its identity is its version."""
 
     def __init__(

@@ -15,7 +15,7 @@ import ssl
 import urllib.parse
 
 from opkit._client.auth.connection_info import ConnectionInfo, Infos, tls_context
-from opkit._client.auth.credential_cache import Keeper
+from opkit._client.auth.credential_cache import CredentialCache
 from opkit._client.auth.proxies import checked_proxy
 from opkit._client.transport.fence import Fence
 from opkit._client.transport.http import Transport
@@ -133,7 +133,7 @@ class LiveCredentials:
     `loop` is the one that the login handlers need, if they do: in its own thread nobody can wait for them.
     """
 
-    def __init__(self, keeper: Keeper[Infos], loop: asyncio.AbstractEventLoop | None) -> None:
+    def __init__(self, keeper: CredentialCache[Infos], loop: asyncio.AbstractEventLoop | None) -> None:
         self._keeper, self._loop = keeper, loop
 
     def current(self) -> ConnectionInfo:

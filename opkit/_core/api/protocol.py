@@ -109,7 +109,7 @@ class Topology:
         return frozenset(resource.shape for resource in self.resources), self.namespaces, claims, self.unresolved
 
 
-class Cluster(Protocol):
+class ClusterApi(Protocol):
     """An API server."""
 
     async def resolve(self, selector: ResourceSelector) -> Resource:

@@ -24,7 +24,7 @@ def backoff(failures: int, base: float, spread: float) -> float:
     return float(longest * (0.5 + 0.5 * spread))
 
 
-class Pacing:
+class Backoff:
     """The pauses of one thing that is asked for again and again."""
 
     def __init__(self, base: float, spread: Callable[[], float]) -> None:
@@ -47,7 +47,7 @@ class Pacing:
         return max(backoff(self.failures, self._base, self._spread()), at_least or 0.0)
 
 
-class Spacing:
+class RateLimit:
     """Lets something through at growing intervals, and at once again when it was not asked for a while."""
 
     def __init__(self, shortest: float, longest: float) -> None:

@@ -18,9 +18,9 @@ from importlib.resources import files
 
 import aiohttp.web
 
-from opkit._endpoints.server.routes import Face
+from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status import routes as state
-from opkit._endpoints.status.authentication import Guard
+from opkit._endpoints.status.authentication import Authenticator
 from opkit._endpoints.status.state import Source
 
 # In the order in which they build on each other.
@@ -46,7 +46,7 @@ _POLICY = (
 )
 
 
-def face(source: Source, guard: Guard) -> Face:
+def face(source: Source, guard: Authenticator) -> RouteGroup:
     """The page and its API, for those whom the guard lets pass."""
 
     async def page(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:

@@ -20,7 +20,7 @@ from prometheus_client.registry import Collector
 from opkit._endpoints.metrics.collector import metrics_of
 from opkit._endpoints.metrics.families import Family
 from opkit._endpoints.metrics.samples import Sample, read, versions
-from opkit._endpoints.server.routes import Face
+from opkit._endpoints.server.routes import RouteGroup
 
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
@@ -31,9 +31,9 @@ logger = logging.getLogger("opkit.metrics")
 _TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
-def face(operator: Operator) -> Face:
+def face(operator: Operator) -> RouteGroup:
     """The metrics of an operator, at `/metrics`."""
-    return Face("metrics", (aiohttp.web.get("/metrics", Page(operator).answer),))
+    return RouteGroup("metrics", (aiohttp.web.get("/metrics", Page(operator).answer),))
 
 
 class Page:

@@ -19,11 +19,11 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from opkit._core.config.settings import LeaderElectionMode
-from opkit._core.counters import ControllerMeter, Histogram
+from opkit._core.counters import ControllerCounters, Histogram
 from opkit._core.reconcile.triggers import Trigger
 from opkit._endpoints.metrics.families import ALL, Family
 from opkit._endpoints.server.certificates import reads
-from opkit._endpoints.server.lag import meter as lag_meter
+from opkit._endpoints.server.lag import stats as lag_meter
 from opkit._endpoints.status.controllers import AtWork, at_work
 
 if TYPE_CHECKING:
@@ -71,41 +71,41 @@ def read(operator: Operator) -> dict[Family, list[Sample]]:
 
 def _counted(operator: Operator) -> Iterator[_Reading]:
     """What controllers have counted. All of them are there from the start, so that a first failure is an increase."""
-    for meter in operator.meters.controllers.values():
-        one, queue = (meter.name,), (meter.name, meter.name)
-        for result, count in meter.results.items():
-            yield "controller_runtime_reconcile_total", (meter.name, result), count
-        yield "controller_runtime_reconcile_errors_total", one, meter.errors
-        yield "controller_runtime_terminal_reconcile_errors_total", one, meter.terminal_errors
-        yield "controller_runtime_reconcile_panics_total", one, meter.panics
-        yield "controller_runtime_reconcile_timeouts_total", one, meter.timeouts
-        yield "controller_runtime_reconcile_time_seconds", one, _buckets(meter.took)
-        yield "workqueue_adds_total", queue, meter.adds
-        yield "workqueue_retries_total", queue, meter.retries
-        yield "workqueue_queue_duration_seconds", queue, _buckets(meter.waited)
-        yield "workqueue_work_duration_seconds", queue, _buckets(meter.worked)
-        yield "opkit_requests_merged_total", one, meter.merged
-        yield "opkit_requests_discarded_total", one, meter.discarded
-        yield "opkit_self_triggered_total", one, meter.self_triggered
-        yield from _words(meter)
+    for stats in operator._internals.counters.controllers.values():
+        one, queue = (stats.name,), (stats.name, stats.name)
+        for result, count in stats.results.items():
+            yield "controller_runtime_reconcile_total", (stats.name, result), count
+        yield "controller_runtime_reconcile_errors_total", one, stats.errors
+        yield "controller_runtime_terminal_reconcile_errors_total", one, stats.terminal_errors
+        yield "controller_runtime_reconcile_panics_total", one, stats.panics
+        yield "controller_runtime_reconcile_timeouts_total", one, stats.timeouts
+        yield "controller_runtime_reconcile_time_seconds", one, _buckets(stats.took)
+        yield "workqueue_adds_total", queue, stats.adds
+        yield "workqueue_retries_total", queue, stats.retries
+        yield "workqueue_queue_duration_seconds", queue, _buckets(stats.waited)
+        yield "workqueue_work_duration_seconds", queue, _buckets(stats.worked)
+        yield "opkit_requests_merged_total", one, stats.merged
+        yield "opkit_requests_discarded_total", one, stats.discarded
+        yield "opkit_self_triggered_total", one, stats.self_triggered
+        yield from _words(stats)
 
 
-def _words(meter: ControllerMeter) -> Iterator[_Reading]:
+def _words(stats: ControllerCounters) -> Iterator[_Reading]:
     """What a controller has counted by words."""
-    for (type_, by), count in meter.events.items():
-        yield "opkit_events_total", (meter.name, _TYPES[type_], "refused" if by else "accepted", by), count
-    for (handler, outcome), (calls, seconds) in meter.calls.items():
-        yield "opkit_runs_total", (meter.name, handler, str(outcome)), calls
-        yield "opkit_run_seconds_total", (meter.name, handler, str(outcome)), seconds
-    for filter_, count in meter.filter_errors.items():
-        yield "opkit_filter_errors_total", (meter.name, filter_), count
+    for (type_, by), count in stats.events.items():
+        yield "opkit_events_total", (stats.name, _TYPES[type_], "refused" if by else "accepted", by), count
+    for (handler, outcome), (calls, seconds) in stats.calls.items():
+        yield "opkit_runs_total", (stats.name, handler, str(outcome)), calls
+        yield "opkit_run_seconds_total", (stats.name, handler, str(outcome)), seconds
+    for filter_, count in stats.filter_errors.items():
+        yield "opkit_filter_errors_total", (stats.name, filter_), count
 
 
 def _at_work(operator: Operator) -> Iterator[_Reading]:
     """What controllers do at this moment; nothing, where their resource is not served."""
     served = {one.name: one for one in at_work(operator)}
     limit = operator.settings.parallel.limit
-    for name in operator.meters.controllers:
+    for name in operator._internals.counters.controllers:
         one, queue = served.get(name), (name, name)
         running = [one.now - request.started for request in one.running.values()] if one is not None else []
         yield "controller_runtime_max_concurrent_reconciles", (name,), limit
@@ -129,7 +129,7 @@ def _scheduled(one: AtWork | None) -> dict[str, int]:
 def _resources(operator: Operator) -> Iterator[_Reading]:
     """What is known of the objects, and how the watches are. Versions of one kind show the same objects."""
     kinds: dict[str, list[ServedResource]] = collections.defaultdict(list)
-    for room in operator.rooms():
+    for room in operator._internals.resources():
         kinds[room.resource.kind_name].append(room)
     for name, rooms in kinds.items():
         uids = (uid for room in rooms for store in room.stores.values() for uid in store)
@@ -153,7 +153,7 @@ def _streams(operator: Operator) -> Iterator[_Reading]:
     by_resource = collections.defaultdict(list)
     for stream in operator.streams():
         by_resource[stream.scope.resource.kind_name].append(stream)
-    for name, meter in operator.meters.resources.items():
+    for name, stats in operator._internals.counters.resources.items():
         streams = by_resource[name]
         # Without any, as after the definition is gone, nobody is silent.
         silence = max((operator.clock.now() - stream.last_sign for stream in streams), default=0.0)
@@ -161,37 +161,37 @@ def _streams(operator: Operator) -> Iterator[_Reading]:
         # The count of failures is reset only when a healthy watch ends.
         down = [one for one in streams if one.failures and (one.pausing or one.problem is not None)]
         yield "opkit_streams_failing", (name,), len(down)
-        yield "opkit_stream_lists_total", (name,), meter.lists
-        for reason, count in meter.failures.items():
+        yield "opkit_stream_lists_total", (name,), stats.lists
+        for reason, count in stats.failures.items():
             yield "opkit_stream_failures_total", (name, reason), count
 
 
 def _requests(operator: Operator) -> Iterator[_Reading]:
     """What has been asked of the API server."""
-    requests = operator.meters.requests
+    requests = operator._internals.counters.requests
     for (method, code), count in requests.counts.items():
         yield "rest_client_requests_total", (code, method, requests.host), count
     if operator.settings.metrics.client_durations:
         for method, took in requests.took.items():
             yield "rest_client_request_duration_seconds", (method, requests.host), _buckets(took)
-    for labels, count in operator.meters.writes.items():
+    for labels, count in operator._internals.counters.writes.items():
         yield "opkit_writes_total", labels, count
     for result in _EVENTS:
-        yield "opkit_kubernetes_events_total", (result,), operator.meters.kubernetes_events[result]
+        yield "opkit_kubernetes_events_total", (result,), operator._internals.counters.kubernetes_events[result]
 
 
 def _election(operator: Operator) -> Iterator[_Reading]:
     """The part in an election, if there is one."""
-    settings, meter = operator.settings, operator.meters.lease
+    settings, stats = operator.settings, operator._internals.counters.lease
     if settings.leader_election.mode is LeaderElectionMode.NONE:
         return
     name = (settings.leader_election.lease_name or settings.name,)
     yield "leader_election_master_status", name, int(operator.leads)
-    yield "leader_election_slowpath_total", name, meter.looks
-    yield "opkit_lease_renew_seconds", (), _buckets(meter.renewals)
-    yield "opkit_lease_transitions_total", (), meter.transitions
-    yield "opkit_lease_suspect_total", (), meter.doubts
-    yield "opkit_writes_fenced_total", (), meter.fenced
+    yield "leader_election_slowpath_total", name, stats.looks
+    yield "opkit_lease_renew_seconds", (), _buckets(stats.renewals)
+    yield "opkit_lease_transitions_total", (), stats.transitions
+    yield "opkit_lease_suspect_total", (), stats.doubts
+    yield "opkit_writes_fenced_total", (), stats.fenced
     if not settings.leader_election.warm:
         sharing = collections.Counter(stream.shards for stream in operator.streams())
         for by in ("server", "client"):
@@ -200,25 +200,25 @@ def _election(operator: Operator) -> Iterator[_Reading]:
     if part.epoch is not None:
         yield "opkit_ring_members", (), len(part.members)
         yield "opkit_ring_epoch", (), part.epoch
-        yield "opkit_handover_seconds", (), _buckets(meter.handovers)
+        yield "opkit_handover_seconds", (), _buckets(stats.handovers)
         for state, count in (("all", part.divided), ("held", part.slots), ("taking", part.taking)):
             yield "opkit_slots", (state,), count or 0
 
 
 def _backlog(operator: Operator) -> Iterator[_Reading]:
     """The dealings with a shared queue, if there is one."""
-    if (exchange := operator.exchange) is None:
+    if (queue_client := operator._internals.queue_client) is None:
         return
-    meter = operator.meters.backlog
-    for place, counts in sorted(meter.counts.items()):
+    stats = operator._internals.counters.backlog
+    for place, counts in sorted(stats.counts.items()):
         due, scheduled, held = counts
         yield "opkit_backlog_waiting", (*place, "due"), due
         yield "opkit_backlog_waiting", (*place, "scheduled"), scheduled
         yield "opkit_backlog_held", place, held
-    yield "opkit_backlog_take_seconds", (), _buckets(meter.takes)
-    yield "opkit_backlog_expired_total", (), meter.expired
-    yield "opkit_backlog_lost_total", (), meter.lost
-    yield "opkit_backlog_unsent", (), len(exchange.outbox)
+    yield "opkit_backlog_take_seconds", (), _buckets(stats.takes)
+    yield "opkit_backlog_expired_total", (), stats.expired
+    yield "opkit_backlog_lost_total", (), stats.lost
+    yield "opkit_backlog_unsent", (), len(queue_client.outbox)
 
 
 def _process(operator: Operator) -> Iterator[_Reading]:

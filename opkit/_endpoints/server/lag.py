@@ -8,7 +8,7 @@ open, and costs one timer a second then.
 from __future__ import annotations
 
 from opkit._core.timing.clock import Clock, LoopClock
-from opkit._endpoints.server.shared_task import WhileUsed
+from opkit._endpoints.server.shared_task import SharedTask
 
 _INTERVAL = 1.0
 
@@ -17,7 +17,7 @@ class LagMeter:
     """Measures by how much the event loop is late."""
 
     def __init__(self) -> None:
-        self.running = WhileUsed(self._run, "lag meter")
+        self.running = SharedTask(self._run, "lag meter")
         """Measure until the block ends."""
         self._clock: Clock | None = None
         self._due = 0.0
@@ -45,5 +45,5 @@ class LagMeter:
         return max(self._worst, self._clock.now() - self._due, 0.0) if self._clock is not None else 0.0
 
 
-meter = LagMeter()
+stats = LagMeter()
 """The process's meter."""

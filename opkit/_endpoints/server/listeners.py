@@ -23,8 +23,8 @@ import aiohttp.web
 
 from opkit._endpoints.server.address import ALL_INTERFACES, Address
 from opkit._endpoints.server.certificates import Certificates
-from opkit._endpoints.server.lag import meter
-from opkit._endpoints.server.routes import Door, Face
+from opkit._endpoints.server.lag import stats
+from opkit._endpoints.server.routes import Door, RouteGroup
 
 logger = logging.getLogger("opkit.doors")
 
@@ -91,7 +91,7 @@ async def opened(listeners: Sequence[Listener]) -> AsyncIterator[list[Address]]:
     Raises `Unavailable` for a port that is taken, and `ValueError` if it was taken by another of these listeners.
     """
     async with contextlib.AsyncExitStack() as stack:
-        await stack.enter_async_context(meter.running())
+        await stack.enter_async_context(stats.running())
         found: list[Address] = []
         for listener in listeners:
             try:
@@ -155,7 +155,7 @@ async def _log_failures(request: aiohttp.web.Request, handler: aiohttp.typedefs.
 
 
 @contextlib.asynccontextmanager
-async def answering(faces: Iterable[Face]) -> AsyncIterator[aiohttp.web.AppRunner]:
+async def answering(faces: Iterable[RouteGroup]) -> AsyncIterator[aiohttp.web.AppRunner]:
     """A server for these faces, with what runs beside them. It listens nowhere yet."""
     faces = list(faces)
     # No face reads bodies, so nothing of any size is taken in.

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Face:
+class RouteGroup:
     """Something of an operator that can be served."""
 
     name: str
@@ -38,6 +38,6 @@ class Door:
     option: str
     """What asked for it, as in `--metrics`: usage errors name it."""
     address: Address
-    face: Face
+    face: RouteGroup
     certificates: Path | None = None
     """The folder with `tls.crt` and `tls.key`; `None` for plain HTTP."""

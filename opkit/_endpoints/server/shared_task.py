@@ -11,7 +11,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine
 
 
-class WhileUsed:
+class SharedTask:
     """One task for all blocks that need it at the same time."""
 
     def __init__(self, run: Callable[[], Coroutine[object, object, None]], name: str) -> None:

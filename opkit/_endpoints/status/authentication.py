@@ -83,7 +83,7 @@ Judge = Callable[[str, float], Awaitable[Refusal | None]]
 WRONG: Refusal = 401, "the token is wrong"
 
 
-class Guard:
+class Authenticator:
     """Judges requests by their headers."""
 
     def __init__(

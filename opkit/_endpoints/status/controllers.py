@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from opkit._core.api.body import Raw
 from opkit._core.reconcile.triggers import Trigger
-from opkit._workqueue.coordinator import Lane
+from opkit._workqueue.coordinator import ControllerQueue
 from opkit._workqueue.queue import InMemoryQueue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 
@@ -46,15 +46,15 @@ class AtWork:
     def __init__(self, controller: Controller, room: ServedResource, now: float) -> None:
         self.controller = controller
         self.room = room
-        self.name = controller.meter.name
+        self.name = controller.stats.name
         """As metrics and `opkit check` call it."""
         self.now = now
         # Its own, and that of its delete handler.
-        self._lanes = [lane for lane in room.coordinator.lanes() if lane.meter is controller.meter]
+        self._lanes = [lane for lane in room.coordinator.lanes() if lane.stats is controller.stats]
         self.running = {
             request.key: request
             for lane, request in room.coordinator.running_requests()
-            if lane.meter is controller.meter
+            if lane.stats is controller.stats
         }
         """What runs, by the object's UID."""
 
@@ -83,7 +83,7 @@ class AtWork:
             found.subtract(one.triggers for one in behind if one.due <= self.now)
         return found
 
-    def _due(self, lane: Lane) -> list[Request]:
+    def _due(self, lane: ControllerQueue) -> list[Request]:
         """What waits in a lane though it is due, for a slot, a lock or a gate; without what waits behind own runs."""
         queue, now = lane.queue, self.now
         if not isinstance(queue, InMemoryQueue):
@@ -126,7 +126,7 @@ class AtWork:
 
 def at_work(operator: Operator) -> list[AtWork]:
     """All controllers that are served at this moment, by their names."""
-    found = [one for room in operator.rooms() for one in in_room(room, operator.clock.now())]
+    found = [one for room in operator._internals.resources() for one in in_room(room, operator.clock.now())]
     return sorted(found, key=lambda one: one.name)
 
 

@@ -42,7 +42,7 @@ async def explained(operator: Operator, resource: str, namespace: str | None, na
     Raises `Unknown`.
     """
     try:
-        room = operator.room_of(resource)
+        room = operator._internals.resource(resource)
     except TypeError as error:
         raise Unknown(str(error)) from error
     if room is None:
@@ -65,7 +65,7 @@ async def explained(operator: Operator, resource: str, namespace: str | None, na
         "name": name,
         "gone": raw is None,
         "elsewhere": _elsewhere(operator, room, raw),
-        "shared_queue": operator.exchange is not None,
+        "shared_queue": operator._internals.queue_client is not None,
         **_of_body(raw or {}),
         "controllers": [
             row(one, identity(raw), raw, clock)
@@ -85,7 +85,7 @@ def _elsewhere(operator: Operator, room: ServedResource, raw: Raw | None) -> str
 
 def _shown(decision: dict[str, Any], room: ServedResource) -> dict[str, Any]:
     """A decision in which controllers are named as everywhere outside."""
-    names = {one.name: one.meter.name for one in room.controllers}
+    names = {one.name: one.stats.name for one in room.controllers}
     return {key: names.get(value, value) if key == "controller" else value for key, value in decision.items()}
 
 
@@ -114,7 +114,7 @@ async def _only_namespace(room: ServedResource, name: str) -> str | None:
 async def _namespaces(room: ServedResource, name: str) -> set[str]:
     """Where there is, or was, an object of this name. In slices, since each has to be looked at."""
     known = [place for store in room.stores.values() for place in store.names()]
-    found = {where for where, _, one in (text.rpartition("/") for text in room.kind.journal.gone()) if one == name}
+    found = {where for where, _, one in (text.rpartition("/") for text in room.kind.decision_log.gone()) if one == name}
     for start in range(0, len(known), _SLICE):
         found |= {where for where, one in known[start : start + _SLICE] if one == name and where}
         await asyncio.sleep(0)
@@ -127,7 +127,7 @@ def _why_unserved(operator: Operator, resource: str) -> str:
         return f"{resource} is not served yet: the API server has not said what there is"
     if planned := [one for one in missing if ResourceSelector.parse(resource).may_equal(ResourceSelector.parse(one))]:
         return f"{planned[0]} is not watched: {MISSING}"
-    names = sorted({room.resource.kind_name for room in operator.rooms() if room.controllers})
+    names = sorted({room.resource.kind_name for room in operator._internals.resources() if room.controllers})
     return f"no handler here is for {resource}; there are some for {_few(names) or 'nothing'}"
 
 

@@ -18,28 +18,28 @@ from opkit._endpoints.status import sockets
 from opkit._endpoints.status.recent import Recent
 
 if TYPE_CHECKING:
-    from opkit._endpoints.server.routes import Face
+    from opkit._endpoints.server.routes import RouteGroup
     from opkit._runtime.operator import Operator
 
 logger = logging.getLogger("opkit.doors")
 
 
-Load = Callable[[], "Face"]
+Load = Callable[[], "RouteGroup"]
 """Loads and makes what is served. It is called in a thread."""
 
 
 @contextlib.asynccontextmanager
 async def offered(operator: Operator) -> AsyncIterator[None]:
     """Offer the state of an operator until the block ends."""
-    recent = Recent(operator.meters)
+    recent = Recent(operator._internals.counters)
 
-    def load() -> Face:
+    def load() -> RouteGroup:
         from opkit._endpoints.status import routes as face
-        from opkit._endpoints.status.authentication import Guard
+        from opkit._endpoints.status.authentication import Authenticator
         from opkit._endpoints.status.state import State
 
         # Nobody but this user gets here, so there is no token.
-        return face.face(State(operator, recent), Guard())
+        return face.face(State(operator, recent), Authenticator())
 
     async with recent.running(), offered_by(load):
         yield

@@ -74,14 +74,14 @@ def _operator(operator: Operator, began: float, lag: float) -> dict[str, Any]:
 def _controller(
     plan: ControllerPlan, one: AtWork | None, selected: dict[str, int], operator: Operator, recent: Recent
 ) -> dict[str, Any]:
-    meter = operator.meters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
-    pace = recent.pace(meter, operator.clock.now())
+    stats = operator._internals.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
+    pace = recent.pace(stats, operator.clock.now())
     due, scheduled = one.counts() if one is not None else (0, 0)
     return {
-        "controller": meter.name,
+        "controller": stats.name,
         "resource": one.room.resource.kind_name if one is not None else str(plan.resource),
         "served": one is not None,
-        "objects": selected.get(meter.name, len(one.controller.store)) if one is not None else 0,
+        "objects": selected.get(stats.name, len(one.controller.store)) if one is not None else 0,
         "running": len(one.running) if one is not None else 0,
         "limit": one.room.coordinator.statistics().limit if one is not None else operator.settings.parallel.limit,
         "due": due,

@@ -13,10 +13,10 @@ import dataclasses
 import itertools
 from collections.abc import Sequence
 
-from opkit._core.counters import ControllerMeter, Meters
+from opkit._core.counters import ControllerCounters, Counters
 from opkit._core.timing.clock import LoopClock
-from opkit._endpoints.server.lag import meter
-from opkit._endpoints.server.shared_task import WhileUsed
+from opkit._endpoints.server.lag import stats
+from opkit._endpoints.server.shared_task import SharedTask
 
 INTERVAL = 10.0
 """Seconds between two notes."""
@@ -50,11 +50,11 @@ class Pace:
 class Recent:
     """The notes about all controllers of one operator."""
 
-    def __init__(self, meters: Meters) -> None:
-        self._meters = meters
+    def __init__(self, counters: Counters) -> None:
+        self._counters = counters
         self.began: float | None = None
         """When the first note was taken, which is when the operator was started."""
-        self.running = WhileUsed(self._run, "recent numbers")
+        self.running = SharedTask(self._run, "recent numbers")
         """Take notes, and measure the loop's lag, until the block ends."""
         kept = int(WINDOW / INTERVAL) + 1
         self._notes: dict[str, collections.deque[_Note]] = collections.defaultdict(
@@ -62,7 +62,7 @@ class Recent:
         )
 
     async def _run(self) -> None:
-        async with meter.running():
+        async with stats.running():
             while True:
                 self.note(LoopClock().now())
                 await asyncio.sleep(INTERVAL)
@@ -71,10 +71,10 @@ class Recent:
         """Note the numbers of this moment."""
         if self.began is None:
             self.began = now
-        for name, one in self._meters.controllers.items():
+        for name, one in self._counters.controllers.items():
             self._notes[name].append(_Note(now, one.errors, tuple(one.took.counts)))
 
-    def pace(self, one: ControllerMeter, now: float) -> Pace:
+    def pace(self, one: ControllerCounters, now: float) -> Pace:
         """What a controller did since the oldest note that is not too old."""
         began = self.began if self.began is not None else now
         notes = self._notes.get(one.name, ())

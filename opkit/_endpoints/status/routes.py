@@ -19,8 +19,8 @@ from collections.abc import Awaitable, Callable, Sequence
 import aiohttp.web
 
 from opkit._core.timing.clock import LoopClock
-from opkit._endpoints.server.routes import Face
-from opkit._endpoints.status.authentication import Guard, Refusal
+from opkit._endpoints.server.routes import RouteGroup
+from opkit._endpoints.status.authentication import Authenticator, Refusal
 from opkit._endpoints.status.explain import Unknown
 from opkit._endpoints.status.feed import Feed
 from opkit._endpoints.status.objects import Query
@@ -52,16 +52,16 @@ _AGAIN = 60.0
 Answer = Callable[[aiohttp.web.Request], Awaitable[aiohttp.web.StreamResponse]]
 
 
-def face(state: Source, guard: Guard) -> Face:
+def face(state: Source, guard: Authenticator) -> RouteGroup:
     """The state of an operator, for those whom the guard lets pass."""
     api = _Api(state)
     answers = (api.overview, api.objects, api.failures, api.object, _while_allowed(api.stream, guard), api.plan)
     routes = [aiohttp.web.get(path, _guarded(answer, guard)) for path, answer in zip(PATHS, answers, strict=True)]
     routes.append(aiohttp.web.get("/sign-in", _guarded(_signing_in(guard), guard)))
-    return Face("the state", tuple(routes), state.running)
+    return RouteGroup("the state", tuple(routes), state.running)
 
 
-def addressed(answer: Answer, guard: Guard) -> Answer:
+def addressed(answer: Answer, guard: Authenticator) -> Answer:
     """An answer that holds no state, for all who mean this host: a page, before anybody can type a token into it."""
 
     async def checked(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
@@ -71,7 +71,7 @@ def addressed(answer: Answer, guard: Guard) -> Answer:
     return checked
 
 
-def _guarded(answer: Answer, guard: Guard) -> Answer:
+def _guarded(answer: Answer, guard: Authenticator) -> Answer:
     async def guarded(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
         refused = await _refusal(request, guard)
         return _refused(refused) if refused is not None else await answer(request)
@@ -79,11 +79,11 @@ def _guarded(answer: Answer, guard: Guard) -> Answer:
     return guarded
 
 
-async def _refusal(request: aiohttp.web.Request, guard: Guard) -> Refusal | None:
+async def _refusal(request: aiohttp.web.Request, guard: Authenticator) -> Refusal | None:
     return await guard.refusal(request.headers, request.remote or "", LoopClock().now())
 
 
-def _while_allowed(answer: Answer, guard: Guard) -> Answer:
+def _while_allowed(answer: Answer, guard: Authenticator) -> Answer:
     """An answer that goes on for long, until whoever has asked may not see it any more."""
 
     async def look_again(request: aiohttp.web.Request) -> None:
@@ -105,7 +105,7 @@ def _while_allowed(answer: Answer, guard: Guard) -> Answer:
     return allowed
 
 
-def _signing_in(guard: Guard) -> Answer:
+def _signing_in(guard: Authenticator) -> Answer:
     async def sign_in(request: aiohttp.web.Request) -> aiohttp.web.Response:
         cookie = guard.cookie(request.headers, LoopClock().now())
         return aiohttp.web.Response(status=204, headers={**HEADERS, **({"Set-Cookie": cookie} if cookie else {})})

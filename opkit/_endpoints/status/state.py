@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
 from opkit._core.timing.clock import LoopClock
-from opkit._endpoints.server.lag import meter
+from opkit._endpoints.server.lag import stats
 from opkit._endpoints.status.decisions import told
 from opkit._endpoints.status.explain import explained
 from opkit._endpoints.status.failures import failures
@@ -73,7 +73,7 @@ class State:
     def __init__(self, operator: Operator, recent: Recent | None = None) -> None:
         """`recent` may have begun to take notes already."""
         self._operator = operator
-        self._recent = recent or Recent(operator.meters)
+        self._recent = recent or Recent(operator._internals.counters)
         self.running = self._recent.running
         self.overview = _Shared(self._overview)
         """The operator, its controllers, streams and polls in numbers."""
@@ -81,7 +81,7 @@ class State:
         """What is wrong, with the objects that fail for it."""
 
     async def _overview(self) -> dict[str, Any]:
-        found = await overview(self._operator, self._recent, meter.lag())
+        found = await overview(self._operator, self._recent, stats.lag())
         found["polls"] = self._operator.settings.page.shown_polls(found["polls"])
         return found
 

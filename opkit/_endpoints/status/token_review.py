@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Any
 
 import aiohttp.web
 
-from opkit._core.api.protocol import Cluster
+from opkit._core.api.protocol import ClusterApi
 from opkit._core.api.resource import Resource
-from opkit._endpoints.server.routes import Face
+from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status.authentication import WRONG, Refusal
 from opkit.errors import ApiError, NotFound
 
@@ -88,7 +88,7 @@ class Reviewer:
         self._told = reason
 
 
-async def _reviewed(cluster: Cluster, token: str) -> Refusal | None:
+async def _reviewed(cluster: ClusterApi, token: str) -> Refusal | None:
     found = await _answer(cluster, _TOKENS, {"token": token})
     if not found.get("authenticated"):
         return WRONG
@@ -99,7 +99,7 @@ async def _reviewed(cluster: Cluster, token: str) -> Refusal | None:
     return 403, f"{who['user']} may not see this: it takes the verb {_RIGHT['verb']} on the path {_RIGHT['path']}"
 
 
-async def _answer(cluster: Cluster, kind: Resource, spec: dict[str, Any]) -> dict[str, Any]:
+async def _answer(cluster: ClusterApi, kind: Resource, spec: dict[str, Any]) -> dict[str, Any]:
     answer = await cluster.create(kind, {"apiVersion": kind.api_version, "kind": kind.kind, "spec": spec})
     return answer.get("status") or {}
 
@@ -137,7 +137,7 @@ class Reviews:
             return known.refusal
 
 
-def open_face(operator: Operator) -> Face:
+def open_face(operator: Operator) -> RouteGroup:
     """The verdicts themselves, for a place where nobody gets but the parent of this process."""
     review = Reviewer(operator)
 
@@ -145,4 +145,4 @@ def open_face(operator: Operator) -> Face:
         token = request.headers.get("Authorization", "").removeprefix("Bearer ")
         return aiohttp.web.json_response(await review(token))
 
-    return Face("reviews", (aiohttp.web.get(PATH, answer),))
+    return RouteGroup("reviews", (aiohttp.web.get(PATH, answer),))

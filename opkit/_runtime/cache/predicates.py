@@ -1,7 +1,7 @@
 """
 The sieve: which changes are worth a run of one controller.
 
-Takes a `Change`, gives a `Verdict` that names who decided. For each kind of change the checks stand in a fixed
+Takes a `Change`, gives a `PredicateResult` that names who decided. For each kind of change the checks stand in a fixed
 order and the first refusal ends it (semantics: 2.1):
 
     the default filters (updates of primary objects only) AND generic AND the filter of the event's kind
@@ -32,16 +32,16 @@ _ERROR_LOG_INTERVAL = 60.0
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Verdict:
+class PredicateResult:
     """Whether a change is worth a run, and who said so: a filter's printed form, or one of opkit's own rules."""
 
     accepted: bool
     by: str
 
 
-_ACCEPTED = Verdict(True, "")
-_BY_DEFAULT = Verdict(False, "default")
-_BY_ECHO = Verdict(False, "write-echo")
+_ACCEPTED = PredicateResult(True, "")
+_BY_DEFAULT = PredicateResult(False, "default")
+_BY_ECHO = PredicateResult(False, "write-echo")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class _Behind:
     """The filters accepted them all, but no queue took the request."""
 
 
-class Sieve:
+class PredicateChain:
     """The filters of one controller over its primary resource, or over one of its secondary ones."""
 
     def __init__(
@@ -86,7 +86,7 @@ class Sieve:
 
     # Judging.
 
-    def judge(self, change: Change) -> Verdict:
+    def judge(self, change: Change) -> PredicateResult:
         """Whether this change is worth a run."""
         # A controller knows of what it writes to the object that it is run for, and of nothing else that it writes.
         if change.origin is not None and change.origin in (EVERYONE, (self._controller, change.uid)):
@@ -108,7 +108,7 @@ class Sieve:
             self.behind[change.uid] = behind or _Behind(change.old, dropped=False)
         return verdict
 
-    def _judge_all_since(self, change: Change, behind: _Behind) -> Verdict:
+    def _judge_all_since(self, change: Change, behind: _Behind) -> PredicateResult:
         if behind.dropped:
             # As if it came only now: filters that look for one certain difference would not find it any more.
             return self._judge_difference(change.body, behind.accepted)
@@ -118,7 +118,7 @@ class Sieve:
             return self._judge_difference(change.body, behind.accepted)
         return verdict
 
-    def _judge_difference(self, new: Raw, old: Raw | None) -> Verdict:
+    def _judge_difference(self, new: Raw, old: Raw | None) -> PredicateResult:
         filters = self._filters
         if old is None:
             if (filters.generic is None and filters.add is None) or self._is_for_finalizers(new):
@@ -152,7 +152,7 @@ class Sieve:
         """Whether a finalizer is meant for this object. A condition that raises means yes."""
         return self._ask((finalizer.when, (raw,))).accepted
 
-    def admits(self, raw: Raw) -> Verdict:
+    def admits(self, raw: Raw) -> PredicateResult:
         """Whether the condition on the object (`when=`) lets it be reconciled at all (semantics: 2.17)."""
         return self._ask((self._when, (raw,)))
 
@@ -179,7 +179,7 @@ class Sieve:
 
     def _ask(
         self, *questions: tuple[Filter | None, tuple[Raw, ...]], final_state_unknown: bool | None = None
-    ) -> Verdict:
+    ) -> PredicateResult:
         """Ask one filter after the other, each with copies of its own, until one refuses."""
         for filter_, bodies in questions:
             if filter_ is None:
@@ -194,7 +194,7 @@ class Sieve:
             if decision.error is not None:
                 self._report(str(decision.by), decision.error, bodies[0])
             if not decision.accepted:
-                return Verdict(False, str(decision.by))
+                return PredicateResult(False, str(decision.by))
         return _ACCEPTED
 
     def _report(self, name: str, error: BaseException, raw: Raw) -> None:

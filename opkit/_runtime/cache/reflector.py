@@ -22,10 +22,10 @@ import random
 from collections.abc import Callable
 from typing import Literal
 
-from opkit._core.api.protocol import Batch, Cluster, Mark, WatchScope
+from opkit._core.api.protocol import Batch, ClusterApi, Mark, WatchScope
 from opkit._core.config.settings import WatchSettings
-from opkit._core.counters import ResourceMeter
-from opkit._core.timing.backoff import TOO_SHORT, Pacing
+from opkit._core.counters import ResourceCounters
+from opkit._core.timing.backoff import TOO_SHORT, Backoff
 from opkit._core.timing.clock import Clock
 from opkit.errors import ApiError
 
@@ -46,7 +46,7 @@ _ADVICE = {
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class StreamStatistics:
+class WatchStatistics:
     """A snapshot of a stream. Times are the clock's monotonic seconds."""
 
     scope: WatchScope
@@ -68,7 +68,7 @@ class StreamStatistics:
     """Whether the server rejects the credentials, or a permission is missing."""
 
 
-class Stream:
+class Reflector:
     """One scope's stream."""
 
     _shards: Literal["server", "client"] | None = None
@@ -77,12 +77,12 @@ class Stream:
         self,
         scope: WatchScope,
         *,
-        cluster: Cluster,
+        cluster: ClusterApi,
         clock: Clock,
         random: random.Random,
         settings: WatchSettings,
         sink: Callable[[Batch], None],
-        meter: ResourceMeter | None = None,
+        stats: ResourceCounters | None = None,
         on_progress: Callable[[], None] = lambda: None,
         goes_on: bool = False,
     ) -> None:
@@ -92,7 +92,7 @@ class Stream:
         self._clock = clock
         self._settings = settings
         self._sink = sink
-        self._meter = meter or ResourceMeter()
+        self._stats = stats or ResourceCounters()
         self._on_progress = on_progress
         self._version: str | None = None
         self._listed = False
@@ -100,7 +100,7 @@ class Stream:
         self._has_list_failed = False
         self._nothing_seen = not goes_on
         self._last_sign = clock.now()
-        self._pacing = Pacing(settings.reconnect_backoff, random.random)
+        self._pacing = Backoff(settings.reconnect_backoff, random.random)
         self._empty = 0
         self._just_listed = False
         self._pausing = False
@@ -134,7 +134,7 @@ class Stream:
         self._is_list_incomplete = since is None
         if since is None:
             self._lists += 1
-            self._meter.lists += 1
+            self._stats.lists += 1
         else:
             self._watches += 1
         # What lags behind can't take back what was seen before only as long as nothing was. And it is tried once: the
@@ -200,7 +200,7 @@ class Stream:
 
     async def _fail(self, error: ApiError, lasted: float) -> None:
         pause = self._pacing.failed(lasted, at_least=error.retry_after)
-        self._meter.failures[self._reason_of(error)] += 1
+        self._stats.failures[self._reason_of(error)] += 1
         if error.status == 410:
             self._version = None
             if self._pacing.failures == 1:
@@ -239,8 +239,8 @@ class Stream:
         finally:
             self._pausing = False
 
-    def statistics(self) -> StreamStatistics:
-        return StreamStatistics(
+    def statistics(self) -> WatchStatistics:
+        return WatchStatistics(
             scope=self.scope,
             listed=self._listed,
             last_sign=self._last_sign,

@@ -17,7 +17,7 @@ from opkit._core.sharding import slot_of
 _MOST_RANGES, _LONGEST = 40, 4096
 
 
-class Portion:
+class ShardFilter:
     """
     One resource's.
 

@@ -17,8 +17,8 @@ from typing import Any
 
 from opkit._core.api.body import identity
 from opkit._core.api.protocol import Batch, Mark, WatchEvent, WatchScope
-from opkit._runtime.cache.reflector import Stream
-from opkit._runtime.cache.shard_filter import Portion
+from opkit._runtime.cache.reflector import Reflector
+from opkit._runtime.cache.shard_filter import ShardFilter
 from opkit._runtime.cache.store import Store
 from opkit.errors import ApiError
 
@@ -30,14 +30,14 @@ _NOTHING: frozenset[int] = frozenset()
 _NOBODY = "metadata.name=nobody"
 
 
-class PartialStream(Stream):
+class ShardedReflector(Reflector):
     """A stream of a portion, which somebody else changes; `adjust` has to be called then."""
 
     def __init__(
         self,
         scope: WatchScope,
         *,
-        portion: Portion,
+        portion: ShardFilter,
         store: Store,
         sink: Callable[[Batch], None],
         let_go: Callable[[Sequence[str]], None],

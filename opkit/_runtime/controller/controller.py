@@ -26,17 +26,17 @@ from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._registry.declarations.declarations import FromSettings
 from opkit._registry.plan.parts import ControllerPlan
-from opkit._runtime.cache.predicates import Sieve
+from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import Change, ChangeType, Store
 from opkit._runtime.cache.view import View
-from opkit._runtime.controller.delete_queue import DeleteLane
+from opkit._runtime.controller.delete_queue import DeleteQueue
 from opkit._runtime.controller.failure_events import Failures
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.controller.foreign_finalizers import attached_by
 from opkit._runtime.controller.kind import Kind
 from opkit._runtime.controller.reconciler import Reconciler, Steps, undecodable
 from opkit._runtime.controller.results import Results
-from opkit._runtime.controller.retry_policy import Policy, logger
+from opkit._runtime.controller.retry_policy import RetryPolicy, logger
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -44,8 +44,8 @@ from opkit._runtime.handlers.tools import HandlerTools
 from opkit._runtime.observers.loop_detector import LoopDetector
 from opkit._runtime.observers.observer import Refusal
 from opkit._runtime.writer.field_managers import field_manager, finalizer_manager
-from opkit._runtime.writer.writer import Gone
-from opkit._workqueue.coordinator import Lane, Serve
+from opkit._runtime.writer.writer import ObjectGone
+from opkit._workqueue.coordinator import ControllerQueue, Serve
 from opkit._workqueue.queue import Added, InMemoryQueue, Queue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import ApiError, is_not_leading
@@ -54,22 +54,24 @@ from opkit.errors import ApiError, is_not_leading
 _SIGHT = 1.0
 
 
-def make_lane(controller: Controller, serve: Serve, resource: ServedAs, runtime: Runtime, kind: Kind) -> Lane:
+def make_lane(
+    controller: Controller, serve: Serve, resource: ServedAs, runtime: Runtime, kind: Kind
+) -> ControllerQueue:
     """The lane of a controller. `serve` runs a request for an object that is in its store."""
-    settings, exchange = runtime.settings.queue, runtime.exchange
+    settings, queue_client = runtime.settings.queue, runtime.queue_client
     queue: Queue
-    if exchange is not None:
-        from opkit._workqueue.shared_queue import BackedQueue
+    if queue_client is not None:
+        from opkit._workqueue.shared_queue import SharedQueue
 
         takes = settings.role is not Role.WATCH
-        queue = BackedQueue(exchange, runtime.clock, resource.now.kind_name, controller.name, takes=takes)
+        queue = SharedQueue(queue_client, runtime.clock, resource.now.kind_name, controller.name, takes=takes)
         reader = Reader(controller, serve, resource, runtime, kind)
         serve = reader.serve if settings.role is Role.WORK else reader.serve_known
     elif isinstance(settings.strategy, QueueStrategy):
         queue = InMemoryQueue(keeps_bodies=False)
     else:
         queue = settings.strategy  # checked when the plan was compiled: it has the queue's methods
-    return Lane(controller.name, queue, serve, meter=controller.meter)
+    return ControllerQueue(controller.name, queue, serve, stats=controller.stats)
 
 
 class Reader:
@@ -111,7 +113,7 @@ class Reader:
         assert request.body is not None
         try:
             raw = await self._runtime.writer.fresh(self._resource.now, request.body)
-        except Gone:
+        except ObjectGone:
             return None
         except ApiError as error:
             if is_not_leading(error):
@@ -191,7 +193,7 @@ class Controller:
         self._coordinator = shared.kind.coordinator
         self._observer = shared.kind.observer
         settings = runtime.settings
-        self.meter = runtime.meters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
+        self.stats = runtime.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
         # With the resource in it: controllers of two resources may have one name, and are origins of different writes.
         self.full_name = f"{plan.name}@{shared.resource.now}"
         self.manager = field_manager(settings.name, plan.name)
@@ -200,7 +202,7 @@ class Controller:
         handlers = (plan.reconcile, plan.on_invalid, plan.delete)
         self.secondaries = Secondaries(self, handlers, cleanups, shared.secondaries, runtime)
         self.tools = HandlerTools(self, shared.resource, runtime, shared.kind.memos)
-        self.sieve = Sieve(
+        self.predicates = PredicateChain(
             controller=self.full_name,
             filters=plan.filters,
             strategy=plan.strategy or settings.reconcile.strategy,
@@ -208,7 +210,7 @@ class Controller:
             finalizers=shared.finalizers.declared,
             when=plan.when,
             now=self._now,
-            errors=self.meter.filter_errors,
+            errors=self.stats.filter_errors,
         )
         self.results = self._make_results()
         self._reconciler = self._make_reconciler()
@@ -225,7 +227,9 @@ class Controller:
         return Results(
             controller=self.full_name,
             resource=self._shared.resource,
-            policy=Policy(plan.retry or runtime.settings.retry, default if isinstance(given, FromSettings) else given),
+            policy=RetryPolicy(
+                plan.retry or runtime.settings.retry, default if isinstance(given, FromSettings) else given
+            ),
             writer=runtime.writer,
             manager=self.manager,
             now=self._now,
@@ -249,18 +253,18 @@ class Controller:
             ),
             store=self.store,
             view=self.view,
-            sieve=self.sieve,
+            predicates=self.predicates,
             finalizers=shared.finalizers,
             results=self.results,
             interrupts=self._coordinator,
             invoker=self._runtime.invoker,
             observer=self._observer,
-            meter=self.meter,
+            stats=self.stats,
             clock=self._runtime.clock,
         )
 
-    def _make_delete_lane(self) -> DeleteLane:
-        return DeleteLane(
+    def _make_delete_lane(self) -> DeleteQueue:
+        return DeleteQueue(
             self,
             resource=self._shared.resource,
             runtime=self._runtime,
@@ -283,8 +287,8 @@ class Controller:
             change = seen
         if change.type is ChangeType.ADDED and (self._deletions is not None or self._shared.polls):
             self._welcome(change.uid)
-        verdict = self.sieve.judge(change)
-        self.meter.events[change.type, verdict.by] += 1
+        verdict = self.predicates.judge(change)
+        self.stats.events[change.type, verdict.by] += 1
         self._observer.on_event(change.uid, change.type, self.name, verdict.accepted, verdict.by or "every filter")
         if verdict.by == "default" and change.old is not None:
             self._observer.on_ignored(change.uid, change.body, change.old)
@@ -320,7 +324,7 @@ class Controller:
 
     def offer_lost(self) -> None:
         """A complete list has been seen: what was dropped on its way to the queue comes back with it."""
-        for uid in self.sieve.lost():
+        for uid in self.predicates.lost():
             if (raw := self.store.get(uid)) is not None:
                 self.offer(Change(ChangeType.UPDATED, uid, raw, raw))
 
@@ -343,7 +347,7 @@ class Controller:
             if recent or self._coordinator.is_running(change.uid):
                 if (paths := self._loops.note(change.uid, body, old)) is not None:
                     self._warn_of_loop(change, paths)
-                self.meter.self_triggered = self._loops.repeated
+                self.stats.self_triggered = self._loops.repeated
         request = Request(
             change.uid,
             now,
@@ -355,7 +359,7 @@ class Controller:
         )
         # Dropped by the conflict strategy, or by a queue that is closed: it has not been seen then.
         if not self.add(request, now):
-            self.sieve.dropped(change)
+            self.predicates.dropped(change)
 
     def add(self, request: Request, now: float) -> bool:
         """Hand a request to the coordinator; whether it was accepted."""
@@ -365,8 +369,8 @@ class Controller:
             request.key, self.name, request.triggers, added or "discarded", due_in, request.attempt
         )
         accepted = added is not None and added is not Added.REFUSED
-        if accepted and self.sieve.behind and request.due <= now:
-            self.sieve.seen(request.key)  # else the end of a list could bring it back while its run begins
+        if accepted and self.predicates.behind and request.due <= now:
+            self.predicates.seen(request.key)  # else the end of a list could bring it back while its run begins
         return accepted
 
     def _warn_of_loop(self, change: Change, paths: list[str]) -> None:
@@ -393,7 +397,7 @@ class Controller:
 
     def take(self, uid: str) -> None:
         """This object is ours from now on: nothing is known of what another replica did with it."""
-        self._shared.kind.journal.open(uid)
+        self._shared.kind.decision_log.open(uid)
         if self.schedule(uid, 0.0, Trigger.ADDED):
             self._welcome(uid)
 
@@ -406,7 +410,7 @@ class Controller:
     def _forget(self, uid: str) -> None:
         self.lane.queue.cancel(uid)
         self.results.forget(uid)
-        self.sieve.forget(uid)
+        self.predicates.forget(uid)
         self._loops.forget(uid)
         self.secondaries.forget(uid)
 
@@ -430,8 +434,8 @@ class Controller:
             request.attempt, request.conflicts = 1, 0  # what was given up is tried afresh
         if self._shares is not None and (raw := self.store.get(request.key)) is not None and not self.is_ours(raw):
             return None
-        if self.sieve.behind:
-            self.sieve.seen(request.key)
+        if self.predicates.behind:
+            self.predicates.seen(request.key)
         lead = self._runtime.lead
         turn = lead.turn
         try:
@@ -461,7 +465,7 @@ class Controller:
         """A run is over by now, and this one comes next."""
         started = request.started
         gave_up = report.outcome is Outcome.FAILURE and (again is None or not again.in_backoff)
-        self.meter.count_run(report, started - request.due, now - started, gave_up=gave_up)
+        self.stats.count_run(report, started - request.due, now - started, gave_up=gave_up)
         self._observer.on_run(request.key, self.name, request.attempt, request.triggers, report)
 
     def make_run(self, raw: Raw, request: Request, reason: DeleteReason | None) -> Run:
@@ -507,7 +511,7 @@ class Controller:
         try:
             # The cache has no managedFields.
             is_attached = bool(self.attached(await self._runtime.writer.fresh(self._shared.resource.now, raw)))
-        except Gone:
+        except ObjectGone:
             return False
         if uid in self.store and self._runtime.settings.queue.role is not Role.WORK:
             kept[uid] = is_attached
@@ -530,7 +534,7 @@ class Controller:
     def schedule_for_secondary(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
         """Queue a run because a secondary object changed, and record that object for `explain`."""
         if self.schedule(uid, 0.0, Trigger.SECONDARY):
-            self._shared.kind.journal.note_source(uid, resource, namespace, name)
+            self._shared.kind.decision_log.note_source(uid, resource, namespace, name)
 
     def schedule_named(self, name: str, namespace: str | None, after: float, trigger: Trigger) -> bool:
         """Ask for a run of the object that has this name now."""

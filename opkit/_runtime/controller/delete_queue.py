@@ -16,15 +16,15 @@ from typing import Protocol
 
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.resource import ServedAs
-from opkit._core.counters import ControllerMeter
+from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
 from opkit._runtime.cache.store import Change
 from opkit._runtime.controller.reconciler import Reconciler
 from opkit._runtime.controller.results import Results
 from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.writer.writer import Gone
-from opkit._workqueue.coordinator import Coordinator, Lane
+from opkit._runtime.writer.writer import ObjectGone
+from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import Added, InMemoryQueue
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError
@@ -54,7 +54,7 @@ class Controller(Protocol):
     """The controller whose delete handler it is."""
 
     name: str
-    meter: ControllerMeter
+    stats: ControllerCounters
 
     def note_run(self, request: Request, report: Report, again: Request | None, now: float) -> None:
         """The delete handler has been called by now, and is to be called again for this request."""
@@ -63,7 +63,7 @@ class Controller(Protocol):
         """It has been told of this object, or is not to be any more."""
 
 
-class DeleteLane:
+class DeleteQueue:
     """What one controller's delete handler is still to be told."""
 
     def __init__(
@@ -87,8 +87,8 @@ class DeleteLane:
         self._asks = asks
         self._pending: dict[str, _Owed] = {}
         # A lane of its own, which comes first: what it tells never mixes with requests of another object of the name.
-        self._lane = Lane(
-            f"{controller.name} (delete)", InMemoryQueue(), self._serve, urgent=True, meter=controller.meter
+        self._lane = ControllerQueue(
+            f"{controller.name} (delete)", InMemoryQueue(), self._serve, urgent=True, stats=controller.stats
         )
         coordinator.join(self._lane)
 
@@ -187,7 +187,7 @@ class DeleteLane:
             return True
         try:
             await self._runtime.writer.fresh(self._resource.now, body)
-        except Gone:
+        except ObjectGone:
             return True
         except ApiError as error:
             return self._gives_up(body, owed, error)

@@ -22,7 +22,7 @@ from opkit._core.api.body import Raw, finalizers, identity, is_deleting
 from opkit._core.api.resource import ServedAs
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.writer import finalizer_list
-from opkit._runtime.writer.writer import Gone, Writer
+from opkit._runtime.writer.writer import ObjectGone, Writer
 
 # Removals that are remembered for the other versions of the kind, whose streams have not shown them yet.
 _REMEMBERED = 10_000
@@ -86,7 +86,7 @@ class Finalizers:
         """
         Append the finalizers that `names_for` finds missing; gives the body to go on with, which may be being deleted.
 
-        Raises `Gone`, and `ApiError` if the server refuses for good.
+        Raises `ObjectGone`, and `ApiError` if the server refuses for good.
         """
         return await finalizer_list.append(self._writer, self._resource.now, raw, names_for, manager)
 
@@ -105,7 +105,7 @@ class Finalizers:
     async def _detach(self, raw: Raw, name: str, manager: str) -> Raw | None:
         try:
             left = await finalizer_list.remove(self._writer, self._resource.now, raw, name, manager)
-        except Gone:
+        except ObjectGone:
             left = None
         self._cleanups.remove(raw, name)
         # With the last finalizer the server deletes the object, though its answer still shows it.

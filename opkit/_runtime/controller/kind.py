@@ -15,7 +15,7 @@ from opkit._runtime.controller.finalizers import Cleanups
 from opkit._runtime.controller.foreign_finalizers import UnknownFinalizers
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Memo
-from opkit._runtime.observers.decision_log import Journal
+from opkit._runtime.observers.decision_log import DecisionLog
 from opkit._runtime.observers.observer import Observers
 from opkit._workqueue.coordinator import Coordinator
 
@@ -34,8 +34,8 @@ class Kind:
 
     def __init__(self, runtime: Runtime) -> None:
         settings = runtime.settings
-        self.journal = Journal(runtime.clock.now)
-        self.observer = Observers(self.journal, runtime.observer)
+        self.decision_log = DecisionLog(runtime.clock.now)
+        self.observer = Observers(self.decision_log, runtime.observer)
         """Who is told what happens to objects of the kind."""
         self.coordinator = Coordinator(
             clock=runtime.clock,
@@ -59,7 +59,7 @@ class Kind:
         if any(uid in store for store in self._stores()):
             return
         self.cleanups.forget(uid)
-        self.journal.close(uid, name)
+        self.decision_log.close(uid, name)
         self.drop_memo(uid)
 
     def drop_memo(self, uid: str) -> None:

@@ -15,13 +15,13 @@ from typing import Any, Protocol
 
 from opkit._core.api.body import Raw, is_deleting, metadata
 from opkit._core.api.conditions import are_changed
-from opkit._core.counters import ControllerMeter
+from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Call, Outcome, Report, Subject, skipped
 from opkit._core.reconcile.results import Result, success
 from opkit._core.reconcile.triggers import DeleteReason
 from opkit._core.timing.clock import Clock
 from opkit._registry.plan.parts import Finalizer, Handler
-from opkit._runtime.cache.predicates import Sieve
+from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import Store
 from opkit._runtime.cache.view import View
 from opkit._runtime.controller.finalizers import Finalizers
@@ -29,7 +29,7 @@ from opkit._runtime.controller.results import UNSENDABLE, Results
 from opkit._runtime.handlers.invoker import Invoker
 from opkit._runtime.handlers.run import Run, typed_values
 from opkit._runtime.observers.observer import Observer
-from opkit._runtime.writer.writer import Gone
+from opkit._runtime.writer.writer import ObjectGone
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, InvalidObject, describe
 
@@ -93,25 +93,25 @@ class Reconciler:
         steps: Steps,
         store: Store,
         view: View,
-        sieve: Sieve,
+        predicates: PredicateChain,
         finalizers: Finalizers,
         results: Results,
         interrupts: Interrupts,
         invoker: Invoker,
         observer: Observer,
-        meter: ControllerMeter,
+        stats: ControllerCounters,
         clock: Clock,
     ) -> None:
         self._controller = controller
         self._steps = steps
         self._store = store
         self._view = view
-        self._sieve = sieve
+        self._predicates = predicates
         self._finalizers = finalizers
         self._results = results
         self._interrupts = interrupts
         self._invoker = invoker
-        self._meter = meter
+        self._stats = stats
         self._clock = clock
         self._on_call = observer.on_call if observer.wants("on_call") else None
         self._attaches = steps.auto_attach and bool(finalizers.declared)  # most controllers have none
@@ -135,7 +135,7 @@ class Reconciler:
                 refused.finalizing = True
                 return refused
             return await self.finalize(raw, request)
-        if self._steps.has_condition and not (verdict := self._sieve.admits(raw)).accepted:
+        if self._steps.has_condition and not (verdict := self._predicates.admits(raw)).accepted:
             return Report(Outcome.SKIPPED, why=f"refused by {verdict.by}", refused_by=verdict.by)
         if self._attaches:
             attached = await self._attach(raw)
@@ -161,14 +161,14 @@ class Reconciler:
                 lambda body: self._missing(body) if self._controller.is_wanted(body) else [],
                 self._controller.finalizer_manager,
             )
-        except Gone:
+        except ObjectGone:
             return skipped("the object went away before its finalizer was attached")
         except ApiError as error:
             return _refused(f"attaching {', '.join(self._missing(raw))}", error)
         return attached if self._view.matches(attached) else skipped("the selector does not match any more")
 
     def _missing(self, raw: Raw) -> list[str]:
-        return self._finalizers.missing(raw, self._sieve.wants)
+        return self._finalizers.missing(raw, self._predicates.wants)
 
     async def run_delete(self, request: Request, reason: DeleteReason) -> Report:
         """Tell the delete handler about the end of an object."""
@@ -253,7 +253,7 @@ class Reconciler:
             report = Report(Outcome.SUCCESS) if returned is None else _report_of(returned, handler)
         except asyncio.CancelledError as error:
             if self._interrupts.is_cancelling(request.key):
-                calls = self._meter.calls[handler.name, Outcome.CANCELLED]
+                calls = self._stats.calls[handler.name, Outcome.CANCELLED]
                 calls[0] += 1
                 calls[1] += self._clock.now() - started
                 if call is not None:
@@ -273,7 +273,7 @@ class Reconciler:
         report.handler, report.duration = handler.name, self._clock.now() - started
         made = run.__dict__  # with only what the handler asked for
         report.subject = _subject(run)
-        calls = self._meter.calls[handler.name, report.outcome]
+        calls = self._stats.calls[handler.name, report.outcome]
         calls[0] += 1
         calls[1] += report.duration
         report.patch = made.get("patch") or None

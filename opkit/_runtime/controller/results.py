@@ -18,9 +18,9 @@ from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource, ServedAs
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._runtime.controller.failure_events import Failures
-from opkit._runtime.controller.retry_policy import Policy, is_throttled, logger
+from opkit._runtime.controller.retry_policy import RetryPolicy, is_throttled, logger
 from opkit._runtime.writer.delivery import Delivery
-from opkit._runtime.writer.writer import Gone, Writer
+from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, NotFound, describe, is_not_leading, is_permanent, is_temporary, shortened
 
@@ -36,7 +36,7 @@ class Results:
         *,
         controller: str,
         resource: ServedAs,
-        policy: Policy,
+        policy: RetryPolicy,
         writer: Writer,
         manager: str,
         now: Callable[[], float],
@@ -134,7 +134,7 @@ class Results:
         served = self._resource.now
         if subject.resource.namespaced != served.namespaced:
             # A scope can't be changed in place: the definition was made anew, and its old objects went with it.
-            raise Gone.was(subject.body)
+            raise ObjectGone.was(subject.body)
         if subject.resource == served:
             return await self._delivery(served, subject).send(patch, conditions)
         try:

@@ -32,7 +32,7 @@ _TRIGGERS = {trigger: frozenset({trigger}) for trigger in Trigger}
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Policy:
+class RetryPolicy:
     """What one controller's runs are followed by. Times are seconds; a `resync` of `None` is off."""
 
     retry: Retry

@@ -19,8 +19,8 @@ from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.writer.writer import Gone
-from opkit._workqueue.coordinator import Coordinator, Lane
+from opkit._runtime.writer.writer import ObjectGone
+from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import InMemoryQueue
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError
@@ -49,7 +49,7 @@ class Controller(Protocol):
         """Call our finalizers on an object, or `only` these, and remove them."""
 
 
-class Leaving:
+class SelectorExit:
     """The finalizers of one resource on objects that have left."""
 
     def __init__(
@@ -68,7 +68,7 @@ class Leaving:
         self._policy = runtime.settings.finalizers.on_leave
         self._coordinator = coordinator
         # Urgent, since it is about the same objects as delete handlers: nobody waits for what is theirs.
-        self._lane = Lane(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
+        self._lane = ControllerQueue(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
         coordinator.join(self._lane)
         self._terminating: set[str] = set()
         """The queued objects (UID) whose deletion began while they were selected."""
@@ -113,7 +113,7 @@ class Leaving:
         assert request.body is not None
         try:
             raw = await self._runtime.writer.fresh(self._resource.now, request.body)
-        except Gone:
+        except ObjectGone:
             return None
         # It has come back meanwhile, or another controller, or another replica, is for it.
         if self._controller.is_wanted(raw) or not self._controller.is_ours(raw):
@@ -122,7 +122,7 @@ class Leaving:
         if only is not None and not only:
             return None
         is_pending = request.key in self._terminating
-        if is_pending and self._runtime.exchange is not None:
+        if is_pending and self._runtime.queue_client is not None:
             logger.warning(
                 "%s left its selector during its deletion, so no worker can finish its finalizers. Make it match the "
                 "selector again, or skip the cleanup and remove them with kubectl edit.",

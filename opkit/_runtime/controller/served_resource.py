@@ -27,7 +27,7 @@ from opkit._runtime.cache.view import View
 from opkit._runtime.controller.controller import Controller, Polls, Shared
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.controller.kind import Kind
-from opkit._runtime.controller.selector_exit import Leaving
+from opkit._runtime.controller.selector_exit import SelectorExit
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._workqueue.requests import Request
 
@@ -140,8 +140,8 @@ class ServedResource:
         is_kept = self._runtime.settings.finalizers.on_leave == OnLeave.KEEP and bool(self.finalizers.of(raw))
         return is_kept and self._shared.kept.get(identity(raw), True)
 
-    def _make_leaving(self) -> Leaving:
-        return Leaving(
+    def _make_leaving(self) -> SelectorExit:
+        return SelectorExit(
             self.controllers[0],
             resource=self.served_as,
             runtime=self._runtime,
@@ -315,8 +315,8 @@ class ServedResource:
         namespace = namespace if self.resource.namespaced else None
         raw = self.find(name, namespace)
         if raw is not None:
-            return self.kind.journal.explain(identity(raw))
-        return self.kind.journal.explain_gone(f"{namespace}/{name}" if namespace else name)
+            return self.kind.decision_log.explain(identity(raw))
+        return self.kind.decision_log.explain_gone(f"{namespace}/{name}" if namespace else name)
 
     def suspend(self) -> None:
         """The lead is lost: nothing is reconciled any more."""

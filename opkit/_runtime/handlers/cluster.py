@@ -19,7 +19,7 @@ from typing import Any, TypeVar, cast, get_args, overload
 
 from opkit._client.transport.retries import own_conflict
 from opkit._core.api.body import Body, Raw, finalizers, identity, metadata
-from opkit._core.api.protocol import Cluster as Server
+from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.protocol import PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
 from opkit._core.crd.objects import Answer, Object, as_json, body_of, words_of
@@ -31,7 +31,7 @@ from opkit._runtime.handlers.run import Calls
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.delivery import Delivery
 from opkit._runtime.writer.ownership import Claim, controller_of
-from opkit._runtime.writer.writer import Gone, Writer
+from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, NotFound
 
 T = TypeVar("T")
@@ -459,7 +459,7 @@ class Cluster:
         try:
             found = await self._writer.fresh(handled.resource, handled.raw)
             await finalizer_list.remove(self._writer, handled.resource, found, name, self._manager)
-        except Gone:
+        except ObjectGone:
             pass  # and the finalizer with it
 
     def _one_handled(self) -> Handled:

@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._core.api.body import identity
-from opkit._core.api.protocol import Cluster
+from opkit._core.api.protocol import ClusterApi
 from opkit._core.config.settings import Settings
-from opkit._core.counters import Meters
+from opkit._core.counters import Counters
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.handlers.invoker import Invoker, in_loop_thread, wait_for
 from opkit._runtime.handlers.run import current_run
 from opkit._runtime.handlers.values import Memo
@@ -26,7 +26,7 @@ from opkit._runtime.writer.writer import Writer
 if TYPE_CHECKING:
     from opkit._client.injected.writes import ClientWrite
     from opkit._runtime.cache.store import Origin
-    from opkit._workqueue.queue_client import Exchange
+    from opkit._workqueue.queue_client import QueueClient
 
 T = TypeVar("T")
 
@@ -38,20 +38,20 @@ class Runtime:
     clock: Clock
     random: random.Random
     settings: Settings
-    cluster: Cluster
+    cluster: ClusterApi
     """The door for reads."""
     writer: Writer
     """The door for writes."""
     invoker: Invoker
-    lead: Lead
+    lead: LeaderState
     events: EventRecorder
     memo: Memo
     loop: asyncio.AbstractEventLoop
     observer: Observer
-    meters: Meters
+    counters: Counters
     run_numbers: Iterator[int]
     """A number for each run, by which logs and `explain` name it."""
-    exchange: Exchange | None = None
+    queue_client: QueueClient | None = None
     """The dealings with the queue that several processes share, if they do."""
     _client_writes: collections.deque[tuple[ClientWrite, Origin | None]] = dataclasses.field(
         default_factory=collections.deque

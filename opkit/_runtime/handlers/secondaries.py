@@ -177,7 +177,7 @@ class Secondaries:
         except NotSynced:
             if any(reader in problems or reader.needs_refresh(primary) for reader in readers):
                 self._controller.schedule(uid, _REFRESH_RETRY, Trigger.SECONDARY)
-            if self._runtime.exchange is None:
+            if self._runtime.queue_client is None:
                 self._waiting[uid] = None
             raise
         return [Body.of(raw) for raw in sorted(found.values(), key=reference)]

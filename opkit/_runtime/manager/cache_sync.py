@@ -23,7 +23,7 @@ _Part = tuple[Naming, str | None]
 """The objects of a resource, in a namespace or everywhere."""
 
 
-class Gates:
+class CacheSync:
     """The gates of all primary resources."""
 
     def __init__(self, runtime: Runtime) -> None:

@@ -13,35 +13,35 @@ from typing import Any
 
 from opkit._core.api.protocol import WatchScope
 from opkit._leaderelection.shard_ownership import Slots
-from opkit._runtime.cache.reflector import Stream
-from opkit._runtime.cache.shard_filter import Portion
-from opkit._runtime.cache.sharded_reflector import PartialStream
+from opkit._runtime.cache.reflector import Reflector
+from opkit._runtime.cache.shard_filter import ShardFilter
+from opkit._runtime.cache.sharded_reflector import ShardedReflector
 from opkit._runtime.controller.served_resource import ServedResource
 
 
-class Portions:
+class CachedShards:
     """Those of all resources."""
 
     def __init__(self, slots: Slots) -> None:
         self._slots = slots
         slots.known = {}
-        self._portions: dict[ServedResource, Portion] = {}
+        self._portions: dict[ServedResource, ShardFilter] = {}
         self._wanted: dict[str, frozenset[int]] = {}
         """The slots of each kind whose objects are kept."""
         self._busy: frozenset[int] = frozenset()
-        self.streams: Callable[[], Iterable[Stream]] = tuple
+        self.streams: Callable[[], Iterable[Reflector]] = tuple
         """Gives the streams that there are at this moment."""
         self.on_news: Callable[[], None] = lambda: None
         """Called when more is known than before."""
 
-    def stream(self, served: ServedResource, scope: WatchScope, **options: Any) -> PartialStream:
+    def stream(self, served: ServedResource, scope: WatchScope, **options: Any) -> ShardedReflector:
         """A stream for a resource."""
         if served not in self._portions:
             shards = self._slots.shards
-            portion = self._portions[served] = Portion(shards.slots, self._slots.slot, by_uid=shards.by == "uid")
+            portion = self._portions[served] = ShardFilter(shards.slots, self._slots.slot, by_uid=shards.by == "uid")
             self._define(served, portion)
         selector = (scope.label_selector, scope.field_selector)
-        return PartialStream(
+        return ShardedReflector(
             scope,
             portion=self._portions[served],
             store=served.stores[selector],
@@ -49,7 +49,7 @@ class Portions:
             **options,
         )
 
-    def _define(self, served: ServedResource, portion: Portion) -> None:
+    def _define(self, served: ServedResource, portion: ShardFilter) -> None:
         """Find out who needs what of a resource."""
         owners = served.owners()
         shards, own = self._slots.shards, {served.resource.kind_name} if served.controllers else set()
@@ -84,7 +84,7 @@ class Portions:
             stream.adjust()
         self.progress()
 
-    def _clear(self, served: ServedResource, portion: Portion) -> None:
+    def _clear(self, served: ServedResource, portion: ShardFilter) -> None:
         """Let go of what is others' by now."""
         for selector, store in served.stores.items():
             served.let_leave(selector, [uid for uid in store if not portion.keeps(store.get(uid) or {})])
@@ -105,5 +105,5 @@ class Portions:
         self._slots.known = known
         return known != before
 
-    def _streams(self) -> Iterable[PartialStream]:
-        return (stream for stream in self.streams() if isinstance(stream, PartialStream))
+    def _streams(self) -> Iterable[ShardedReflector]:
+        return (stream for stream in self.streams() if isinstance(stream, ShardedReflector))

@@ -14,12 +14,12 @@ import logging
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from opkit._core.api.body import identity
-from opkit._core.counters import LeaseMeter
+from opkit._core.counters import LeaseCounters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.elector import Standing
-from opkit._leaderelection.shard_ownership import Shares
+from opkit._leaderelection.shard_ownership import ShardOwnership
 from opkit._runtime.controller.served_resource import ServedResource
-from opkit._runtime.manager.cached_shards import Portions
+from opkit._runtime.manager.cached_shards import CachedShards
 
 logger = logging.getLogger("opkit.lease")
 
@@ -30,24 +30,24 @@ GaveUp = Callable[[str | None, Collection[int]], None]
 """Tells the election that nothing begins any more in the slots that a map has taken, and in which something runs."""
 
 
-class Sharing:
+class ShardHandover:
     """The hand-overs of one replica. It belongs to the loop's thread."""
 
     def __init__(
         self,
-        shares: Shares,
+        shares: ShardOwnership,
         clock: Clock,
         grace: float,
         gave_up: GaveUp,
-        meter: LeaseMeter,
-        portions: Portions | None = None,
+        stats: LeaseCounters,
+        portions: CachedShards | None = None,
     ) -> None:
         """`portions` say what is kept of the objects; `None`: all are."""
         self.shares = shares
         self.portions = portions
         if portions is not None:
             portions.on_news = self._divide
-        self._meter = meter
+        self._stats = stats
         self._awaited_since: float | None = None
         self._clock = clock
         self._grace = grace
@@ -84,7 +84,7 @@ class Sharing:
         if is_waiting and self._awaited_since is None:
             self._awaited_since = now
         elif not is_waiting and self._awaited_since is not None:
-            self._meter.handovers.observe(now - self._awaited_since)
+            self._stats.handovers.observe(now - self._awaited_since)
             self._awaited_since = None
 
     def _tell(self) -> None:

@@ -16,18 +16,18 @@ from typing import TYPE_CHECKING
 
 from opkit._core.api.body import Raw
 from opkit._core.config.settings import LeaderElectionMode, OnStuck
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._leaderelection.leadership import Leadership
-from opkit._leaderelection.state import State
+from opkit._leaderelection.state import ElectionState
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.watches import Watches
 from opkit.errors import LeadershipLost
 
 if TYPE_CHECKING:
-    from opkit._core.sharding import Member
+    from opkit._core.sharding import ShardMember
     from opkit._leaderelection.elector import Standing
-    from opkit._runtime.manager.handover import Sharing
+    from opkit._runtime.manager.handover import ShardHandover
 
 logger = logging.getLogger("opkit.lease")
 
@@ -38,10 +38,10 @@ GiveUp = Callable[[Sequence[str]], None]
 """Ends the process, whatever it is at. It is called from another thread, with what goes on, for people."""
 
 
-class Leading:
+class LeadershipManager:
     """The operator's part in the lead. All but `hear`, `at_work` and `call_last` belong to the loop's thread."""
 
-    def __init__(self, lead: Lead, give_up: GiveUp | None = None) -> None:
+    def __init__(self, lead: LeaderState, give_up: GiveUp | None = None) -> None:
         self.lead = lead
         self._give_up = give_up
         self._standing: Standing | None = None
@@ -51,7 +51,7 @@ class Leading:
         """Fails with `LeadershipLost` when something goes on that another replica may begin."""
         self._told: Standing | None = None
         self._is_in_doubt = False
-        self.sharing: Sharing | None = None
+        self.sharing: ShardHandover | None = None
         """How objects change hands, where several replicas share them."""
         self._is_over = False
         self._runtime: Runtime | None = None
@@ -77,7 +77,7 @@ class Leading:
 
     def _follow(self, standing: Standing) -> None:
         """Do what follows from a standing."""
-        is_ours = standing.state in (State.LEADING, State.SUSPECT)
+        is_ours = standing.state in (ElectionState.LEADING, ElectionState.SUSPECT)
         before, self._standing = self._standing, standing
         if before is None or before.state is not standing.state:
             self._since = self.lead.now()
@@ -86,7 +86,7 @@ class Leading:
         if self.lead.is_open and not (is_ours and before is not None and standing.turn == before.turn):
             self._say(logging.WARNING, "This replica does not lead any more, and stops its work.")
             self.lose()
-        if standing.state is State.LEADING:
+        if standing.state is ElectionState.LEADING:
             if not self.lead.is_open:
                 does = "leads" if self.sharing is None else "takes part"
                 self._say(logging.INFO, "This replica %s, as %s.", does, standing.identity or "its elector says")
@@ -94,12 +94,12 @@ class Leading:
             elif self._is_in_doubt:
                 self._say(logging.INFO, "The Lease is renewed again, and nobody has taken it: the work goes on.")
                 self._resume()
-        elif standing.state is State.SUSPECT and self.lead.is_open and not self._is_in_doubt:
+        elif standing.state is ElectionState.SUSPECT and self.lead.is_open and not self._is_in_doubt:
             self._say(
                 logging.WARNING, "The Lease can't be renewed: nothing runs, and nothing is written, until it can."
             )
             self._interrupt()
-        elif standing.state is State.STANDBY and standing.holder:
+        elif standing.state is ElectionState.STANDBY and standing.holder:
             if self.sharing is None:
                 self._say(logging.INFO, "This replica stands by: %s leads.", standing.holder)
             self._watch_stranger(standing)
@@ -120,7 +120,7 @@ class Leading:
         )
 
         def look() -> None:
-            if self._told is not None and self._told.state is State.STANDBY and self._told.holder == holder:
+            if self._told is not None and self._told.state is ElectionState.STANDBY and self._told.holder == holder:
                 self._say(logging.WARNING, "%s still holds the Lease, and %s.", holder, why)
 
         clock, patience = self._runtime.clock, self._runtime.settings.leader_election.lease_duration
@@ -138,21 +138,21 @@ class Leading:
         """This replica's part at this moment."""
         return Leadership.of(mode, self._told, self.lead.now(), self._since)
 
-    def owner(self, kind: str, raw: Raw) -> Member | None:
+    def owner(self, kind: str, raw: Raw) -> ShardMember | None:
         """The replica that has an object, as far as is known."""
         standing = self._told
         if standing is None:
             return None
         if self.sharing is None:
-            from opkit._core.sharding import Member  # most operators have no election, and never load it
+            from opkit._core.sharding import ShardMember  # most operators have no election, and never load it
 
-            return Member(standing.holder) if standing.holder else None
+            return ShardMember(standing.holder) if standing.holder else None
         if standing.ring is None:
             return None
         name = standing.ring.owner(self.sharing.shares.slot(raw), kind)
         return standing.ring.members[name] if name is not None else None
 
-    async def seek(self, served: ServedResource, name: str, namespace: str | None) -> Member | None:
+    async def seek(self, served: ServedResource, name: str, namespace: str | None) -> ShardMember | None:
         """
         The replica that has an object, also if it is not kept here. Raises `ApiError`, as `NotFound` if there is none.
         """

@@ -31,12 +31,12 @@ from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iter
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from opkit._client.transport.kopf_settings import ignored_settings
-from opkit._core.api.protocol import Cluster
+from opkit._core.api.protocol import ClusterApi
 from opkit._core.config.settings import LeaderElectionMode, Role, Settings
-from opkit._core.counters import Meters
+from opkit._core.counters import Counters
 from opkit._core.reconcile.results import seconds
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import Handler
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.shared_queue import find_problems
@@ -44,7 +44,7 @@ from opkit._runtime.handlers.invoker import Invoker, Pool
 from opkit._runtime.handlers.run import Source
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Memo
-from opkit._runtime.manager.leadership import GiveUp, Leading
+from opkit._runtime.manager.leadership import GiveUp, LeadershipManager
 from opkit._runtime.manager.watches import Watches
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.recorder.recorder import EventRecorder
@@ -54,7 +54,7 @@ from opkit.errors import RegistrationError, StartupError, describe, is_temporary
 
 if TYPE_CHECKING:
     from opkit._leaderelection.election import Election
-    from opkit._workqueue.queue_client import Exchange
+    from opkit._workqueue.queue_client import QueueClient
 
 _activity_logger = logging.getLogger("opkit.activities")
 
@@ -229,17 +229,17 @@ _LAST_TURN = 3.0
 # Seconds for everything to be listed before a shared queue is asked for work.
 _LISTING = 30.0
 
-Connect = Callable[[Settings, Lead], contextlib.AbstractAsyncContextManager[Cluster]]
+Connect = Callable[[Settings, LeaderState], contextlib.AbstractAsyncContextManager[ClusterApi]]
 """Opens the connection to a cluster once the settings are final. It sends no write without the lead."""
 
-Elect = Callable[[Settings, Leading], "Election"]
+Elect = Callable[[Settings, LeadershipManager], "Election"]
 """Begins to take part in the election that the settings want."""
 
 MakeInvoker = Callable[[Pool, Callable[[str], Any] | None], Invoker]
 """Makes what calls the author's functions."""
 
 
-class Assembly:
+class Manager:
     """A running operator: all rooms, connected. To be made in the loop that it runs in."""
 
     def __init__(
@@ -253,7 +253,7 @@ class Assembly:
         clock: Clock,
         random: random.Random,
         observer: Observer,
-        meters: Meters,
+        counters: Counters,
         clients: Callable[[str], Any] | None = None,
         make_invoker: MakeInvoker = Invoker,
         elect: Elect | None = None,
@@ -272,12 +272,12 @@ class Assembly:
         self._clusterwide = clusterwide
         self._random = random
         self._observer = observer
-        self._meters = meters
+        self._counters = counters
         self._memo = Memo()
         self._arguments = {"settings": settings, "memo": self._memo, "logger": logging.getLogger("opkit.activities")}
         self._stop = Stop(clock, lambda: settings.shutdown.grace)
-        self._lead = Lead(moment or clock.now, meters.lease)
-        self.leading = Leading(self._lead, give_up)
+        self._lead = LeaderState(moment or clock.now, counters.lease)
+        self.leading = LeadershipManager(self._lead, give_up)
         self._elect = elect
         self._election: Election | None = None
         self._dealing: asyncio.Task[None] | None = None
@@ -340,8 +340,8 @@ class Assembly:
     def _share(self) -> None:
         """Have a part of the objects only, which changes with the number of replicas."""
         from opkit._leaderelection.shard_ownership import Agreed, Shards, Slots
-        from opkit._runtime.manager.cached_shards import Portions
-        from opkit._runtime.manager.handover import Sharing
+        from opkit._runtime.manager.cached_shards import CachedShards
+        from opkit._runtime.manager.handover import ShardHandover
 
         settings = self.settings.leader_election
         scope = settings.scope or Shards()
@@ -351,14 +351,14 @@ class Assembly:
             if self._election is not None:
                 self._election.gave_up(map, keeps)
 
-        portions = Portions(shares) if isinstance(shares, Slots) and not settings.warm else None
-        self.leading.sharing = Sharing(
-            shares, self.clock, settings.handover_grace, gave_up, self._meters.lease, portions
+        portions = CachedShards(shares) if isinstance(shares, Slots) and not settings.warm else None
+        self.leading.sharing = ShardHandover(
+            shares, self.clock, settings.handover_grace, gave_up, self._counters.lease, portions
         )
 
     def _on_listed(self, kinds: Collection[str]) -> None:
-        if self.runtime is not None and self.runtime.exchange is not None:
-            self.runtime.exchange.begin()
+        if self.runtime is not None and self.runtime.queue_client is not None:
+            self.runtime.queue_client.begin()
         if self._election is not None:
             self._election.serve(kinds)
 
@@ -385,7 +385,7 @@ class Assembly:
         """Call the probes; what they give, by their names."""
         return await self._probes.results()
 
-    async def _serve(self, cluster: Cluster) -> None:
+    async def _serve(self, cluster: ClusterApi) -> None:
         async with self._rooms(cluster) as watches:
             serving = asyncio.create_task(watches.run(), name="watches")
             stopping = asyncio.create_task(self._stop.wait(), name="stop signal")
@@ -410,12 +410,12 @@ class Assembly:
                     raise error
 
     @contextlib.asynccontextmanager
-    async def _rooms(self, cluster: Cluster) -> AsyncIterator[Watches]:
+    async def _rooms(self, cluster: ClusterApi) -> AsyncIterator[Watches]:
         """The rooms, from the connection on until everything in them has ended."""
         settings, lead = self.settings, self._lead
         names = [controller.name for plan in self.plan.resources for controller in plan.controllers]
         names += [poll.handler.name for plan in self.plan.resources for poll in plan.polls]
-        writer = Writer(cluster, self._observer, lead, self._meters.writes, Ownership(cluster, settings.name, names))
+        writer = Writer(cluster, self._observer, lead, self._counters.writes, Ownership(cluster, settings.name, names))
         self.runtime = runtime = Runtime(
             clock=self.clock,
             random=self._random,
@@ -425,14 +425,14 @@ class Assembly:
             invoker=self._invoker,
             lead=lead,
             events=EventRecorder(
-                writer, self.clock, settings.name, random=self._random, outcomes=self._meters.kubernetes_events
+                writer, self.clock, settings.name, random=self._random, outcomes=self._counters.kubernetes_events
             ),
             memo=self._memo,
             loop=asyncio.get_running_loop(),
             observer=self._observer,
-            meters=self._meters,
+            counters=self._counters,
             run_numbers=itertools.count(_first_number(self._random)),
-            exchange=self._make_exchange() if settings.queue.is_shared else None,
+            queue_client=self._make_queue_client() if settings.queue.is_shared else None,
         )
         self.watches = watches = Watches(
             self.plan,
@@ -444,35 +444,35 @@ class Assembly:
         )
         writer.look_into(watches.get)
         self.leading.serve(runtime, watches)
-        if runtime.exchange is not None:
-            self._dealing = asyncio.create_task(runtime.exchange.run(), name="shared queue")
+        if runtime.queue_client is not None:
+            self._dealing = asyncio.create_task(runtime.queue_client.run(), name="shared queue")
             # What can't be listed must not hold up all others for ever.
-            self.clock.call_at(self.clock.now() + _LISTING, runtime.exchange.begin)
+            self.clock.call_at(self.clock.now() + _LISTING, runtime.queue_client.begin)
         try:
             yield watches
         finally:
             await self._close(watches, runtime)
-            if self._dealing is not None and runtime.exchange is not None:
-                await runtime.exchange.finish()
+            if self._dealing is not None and runtime.queue_client is not None:
+                await runtime.queue_client.finish()
                 self._dealing.cancel()
 
-    def _make_exchange(self) -> Exchange:
+    def _make_queue_client(self) -> QueueClient:
         """Connect this process to the queue that it shares with others."""
-        from opkit._leaderelection.pod_identity import Whereabouts
-        from opkit._workqueue.queue_client import Exchange
+        from opkit._leaderelection.pod_identity import PodIdentity
+        from opkit._workqueue.queue_client import QueueClient
 
         settings, chance = self.settings, self._random
         backlog: Any = settings.queue.strategy
-        return Exchange(
+        return QueueClient(
             backlog,
             clock=self.clock,
             lead=self._lead,
             hold=settings.queue.hold,
             limit=settings.queue.limit,
-            holder=Whereabouts.here().identity(chance),
+            holder=PodIdentity.here().identity(chance),
             delay=lambda failures: settings.retry.delay(failures, chance.random()),
             listener=self.leading,
-            meter=self._meters.backlog,
+            stats=self._counters.backlog,
             watches=settings.queue.role is not Role.WORK,  # there may be many workers
         )
 

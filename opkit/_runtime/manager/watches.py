@@ -19,22 +19,22 @@ from typing import TYPE_CHECKING
 from opkit._core.api.protocol import Topology, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.config.settings import Role
-from opkit._core.timing.backoff import Pacing
+from opkit._core.timing.backoff import Backoff
 from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
-from opkit._runtime.cache.reflector import Stream
+from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.controller.grouping import Naming, Together, means, naming_of
 from opkit._runtime.controller.kind import Kind
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
-from opkit._runtime.manager.cache_sync import Gates
+from opkit._runtime.manager.cache_sync import CacheSync
 from opkit._runtime.sources.links import links_of
 from opkit._runtime.sources.polling import Poller
 from opkit._runtime.writer.writer import Watched
 from opkit.errors import ApiError
 
 if TYPE_CHECKING:
-    from opkit._runtime.manager.cached_shards import Portions
+    from opkit._runtime.manager.cached_shards import CachedShards
 
 logger = logging.getLogger("opkit.watches")
 _operator_logger = logging.getLogger("opkit.operator")  # for what concerns the operator as a whole
@@ -42,7 +42,7 @@ _operator_logger = logging.getLogger("opkit.operator")  # for what concerns the 
 
 @dataclasses.dataclass(slots=True)
 class _Running:
-    stream: Stream
+    stream: Reflector
     task: asyncio.Task[None]
 
 
@@ -60,7 +60,7 @@ class Watches:
         namespaces: frozenset[str],
         clusterwide: bool,
         on_listed: Callable[[Collection[str]], None] = lambda kinds: None,
-        portions: Portions | None = None,
+        portions: CachedShards | None = None,
     ) -> None:
         """
         `on_listed` is told of the kinds that have controllers, whenever all of them are known anew. `portions` say what
@@ -75,7 +75,7 @@ class Watches:
         self._found: dict[Resource, Watched | None] = {}
         self._running: dict[_Place, _Running] = {}
         self._links: set[tuple[Naming, str, Naming, object]] = set()
-        self._gates = Gates(runtime)
+        self._gates = CacheSync(runtime)
         self._polls: dict[tuple[Naming, Poll], tuple[Poller, asyncio.Task[None]]] = {}
         self._cleaning_up: set[asyncio.Task[None]] = set()
         """Polls of resources that are gone, until the author's functions have ended."""
@@ -88,7 +88,7 @@ class Watches:
         self._portions = portions
         if portions is not None:
             portions.streams = self.streams
-        self._pacing = Pacing(runtime.settings.watch.reconnect_backoff, runtime.random.random)
+        self._pacing = Backoff(runtime.settings.watch.reconnect_backoff, runtime.random.random)
 
     def get(self, resource: Resource) -> Watched | None:
         """The rooms of all those whom this resource serves, or its kind in whatever version there is now."""
@@ -113,7 +113,7 @@ class Watches:
     def __iter__(self) -> Iterator[ServedResource]:
         return iter(list(self._served.values()))
 
-    def streams(self) -> Iterable[Stream]:
+    def streams(self) -> Iterable[Reflector]:
         return [running.stream for running in self._running.values()]
 
     def dead(self) -> list[str]:
@@ -260,15 +260,15 @@ class Watches:
 
     def _start(self, place: _Place, served: ServedResource) -> None:
         runtime, (naming, scope) = self._runtime, place
-        make = Stream if self._portions is None else functools.partial(self._portions.stream, served)
-        stream: Stream = make(
+        make = Reflector if self._portions is None else functools.partial(self._portions.stream, served)
+        stream: Reflector = make(
             scope,
             cluster=runtime.cluster,
             clock=runtime.clock,
             random=runtime.random,
             settings=runtime.settings.watch,
             sink=functools.partial(served.apply, scope),
-            meter=runtime.meters.resource(scope.resource.kind_name),
+            stats=runtime.counters.resource(scope.resource.kind_name),
             on_progress=lambda: self._progress(place, served, stream),
             # A list from the server's cache could lack children that the previous process has just created.
             goes_on=served.count() > 0 or bool(served.progress.listeners),
@@ -277,7 +277,7 @@ class Watches:
         self._running[place] = _Running(stream, task)
         self._gates.expect(naming, scope)
 
-    def _progress(self, place: _Place, served: ServedResource, stream: Stream) -> None:
+    def _progress(self, place: _Place, served: ServedResource, stream: Reflector) -> None:
         """A stream has listed everything, or has failed."""
         naming, scope = place
         if stream.statistics().listed:

@@ -42,7 +42,7 @@ _FIELDS: dict[str, tuple[str, ...]] = {
 Decision = tuple[Any, ...]
 
 
-class Journal(Observer):
+class DecisionLog(Observer):
     """The decisions about the objects of one kind."""
 
     def __init__(self, now: Callable[[], float]) -> None:

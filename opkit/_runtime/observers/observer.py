@@ -96,7 +96,7 @@ _NOBODY = Observer()
 _METHODS = tuple(name for name in vars(Observer) if name.startswith("on_"))
 
 
-class Guarded(Observer):
+class GuardedObserver(Observer):
     """An observer of the author's, which may fail: it is told of nothing any more then, and nobody else notices."""
 
     def __init__(self, member: Observer) -> None:

@@ -13,7 +13,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._registry.plan.parts import Filters, Secondary
-from opkit._runtime.cache.predicates import Sieve
+from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.controller.controller import Controller
 from opkit._runtime.controller.retry_policy import logger
 from opkit._runtime.controller.served_resource import ServedResource
@@ -43,14 +43,14 @@ class Link:
             controller=self.controller,
             relate=self._relation(runtime),
             owner=self.primary.resource.kind_name if self.mapper is None else None,
-            sieve=Sieve(
+            predicates=PredicateChain(
                 controller=self.controller.full_name,
                 filters=filters,
                 # What matters of a child is mostly its status, which no generation counts.
                 strategy=ReconcileStrategy.BY_RESOURCE_VERSION,
                 default_filters=False,
                 now=runtime.clock.now,
-                errors=self.controller.meter.filter_errors,
+                errors=self.controller.stats.filter_errors,
             ),
         )
         secondaries, progress = self.controller.secondaries, self.secondary.progress

@@ -371,7 +371,7 @@ class Poller:
             return
         if is_changed:
             for controller in self._served.controllers:
-                if controller.schedule(uid, 0.0, Trigger.POLL) and self._runtime.exchange is not None:
+                if controller.schedule(uid, 0.0, Trigger.POLL) and self._runtime.queue_client is not None:
                     self._standings[uid].note_asked()
 
     def _body(self, uid: str) -> Raw | None:

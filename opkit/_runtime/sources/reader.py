@@ -41,7 +41,7 @@ class SecondaryReader:
         self._progress = progress
         self._runtime = runtime
         self._wake = wake
-        self._is_shared = runtime.exchange is not None
+        self._is_shared = runtime.queue_client is not None
         self._overlay = Overlay(store, progress)
         self._snapshots: dict[str, Overlay] = {}
         """What was listed for each run from a shared queue, by the UID of its primary object."""

@@ -15,7 +15,7 @@ from typing import Any
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.resource import Resource, ServedAs
 from opkit._core.safe_text import safe_repr
-from opkit._runtime.cache.predicates import Sieve
+from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import Change, ChangeType, Origin, Store
 from opkit._runtime.controller.controller import Controller
 from opkit._runtime.observers.observer import Refusal
@@ -93,7 +93,7 @@ class Dependents:
         store: Store,
         controller: Controller,
         relate: Relate,
-        sieve: Sieve,
+        predicates: PredicateChain,
         owner: str | None = None,
     ) -> None:
         """`owner` is the kind of the primary objects, if `relate` tells them by owner references."""
@@ -101,7 +101,7 @@ class Dependents:
         self._store = store
         self._controller = controller
         self._relate = relate
-        self._sieve = sieve
+        self._predicates = predicates
         self.owner = owner
         self._keys: dict[str, tuple[Key, ...]] = {}
         self._uids: dict[Key, set[str]] = {}
@@ -129,7 +129,7 @@ class Dependents:
             self._met[name] = waiting
         if not concerned:
             return
-        verdict = self._sieve.judge(change)
+        verdict = self._predicates.judge(change)
         # A child that was written by the run of its owner is no news to that owner; to any other it is.
         others = [key for key in concerned if not self._is_writer(key, change.origin)]
         by = verdict.by if not verdict.accepted else "write-echo" if not others else ""
@@ -174,7 +174,7 @@ class Dependents:
 
     def forget(self, uid: str) -> None:
         """A secondary object is not kept any more, and lives on: that concerns nobody here."""
-        self._sieve.forget(uid)
+        self._predicates.forget(uid)
         self._move(uid, self._keys.get(uid, ()), ())
 
     def _is_writer(self, key: Key, origin: Origin | None) -> bool:

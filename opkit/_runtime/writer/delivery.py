@@ -23,7 +23,7 @@ from opkit._core.api.protocol import PatchType
 from opkit._core.api.resource import Resource
 from opkit._core.crd.objects import as_json
 from opkit._runtime.cache.store import Origin
-from opkit._runtime.writer.writer import Gone, Writer
+from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, Conflict, NotFound
 
 logger = logging.getLogger("opkit.objects")
@@ -136,7 +136,7 @@ class Delivery:
         for pause in _PAUSES:
             try:
                 return await self._send(patch, type=type, subresource="status")
-            except Gone:
+            except ObjectGone:
                 raise
             except NotFound:
                 # Servers say the same of an object that is gone and of a subresource that is: the object tells.

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection
 
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata, reference
 from opkit._core.api.resource import Resource
-from opkit._runtime.writer.writer import Gone, Writer
+from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, NotFound
 
 logger = logging.getLogger("opkit.finalizers")
@@ -28,7 +28,7 @@ async def append(
     """
     Append what `names_for` finds missing, to the object as it is by then; not while it is being deleted.
 
-    Raises `Gone` if it is gone, and any other `ApiError` if the server refuses for good.
+    Raises `ObjectGone` if it is gone, and any other `ApiError` if the server refuses for good.
     """
     return await _change(writer, resource, raw, lambda body: _appending(body, names_for(body)), manager)
 
@@ -53,7 +53,7 @@ async def _change(
             tries += 1
             if isinstance(error, NotFound):
                 if error.is_about_an_object:
-                    raise Gone.was(raw) from error
+                    raise ObjectGone.was(raw) from error
                 # The version may have been withdrawn while the handler ran. The others show the same objects.
                 if tries >= _TRIES or (now := await writer.served_now(resource)) == resource:
                     raise

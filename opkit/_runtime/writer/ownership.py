@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 from opkit._client.transport.retries import is_version_on_create, own_conflict
 from opkit._core.api.body import Raw, metadata, reference
-from opkit._core.api.protocol import Cluster, is_optional_request
+from opkit._core.api.protocol import ClusterApi, is_optional_request
 from opkit._core.api.resource import Resource
 from opkit._runtime.writer.field_managers import field_manager, former_managers, transferred
 from opkit.errors import AlreadyExists, AlreadyOwned, ApiError, Conflict, Forbidden, NotFound
@@ -85,7 +85,7 @@ def _is_field_conflict(error: ApiError) -> bool:
 class Ownership:
     """Send the creates and applies of children for one operator."""
 
-    def __init__(self, cluster: Cluster, operator: str = "", controllers: Iterable[str] = ()) -> None:
+    def __init__(self, cluster: ClusterApi, operator: str = "", controllers: Iterable[str] = ()) -> None:
         self._cluster = cluster
         self._operator = operator
         self._current = {field_manager(operator, name) for name in controllers}

@@ -23,10 +23,10 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 from opkit._client.transport.retries import has_unknown_outcome, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.patches import explains, would_change
-from opkit._core.api.protocol import Cluster, PatchType, Propagation
+from opkit._core.api.protocol import ClusterApi, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_marked
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, Origin
 from opkit._runtime.observers.observer import Observer, Write
@@ -85,11 +85,11 @@ T = TypeVar("T")
 _Send = Callable[[Raw | Sequence[Raw]], Awaitable[Raw]]
 
 
-class Gone(NotFound):
+class ObjectGone(NotFound):
     """The object is not there any more, or another one has its name by now: there is nothing left to do for it."""
 
     @classmethod
-    def was(cls, raw: Raw) -> Gone:
+    def was(cls, raw: Raw) -> ObjectGone:
         """The one that this body was of."""
         return cls(f"{reference(raw)} is gone", details={"name": metadata(raw).get("name")})
 
@@ -144,9 +144,9 @@ class Writer:
 
     def __init__(
         self,
-        cluster: Cluster,
+        cluster: ClusterApi,
         observer: Observer,
-        lead: Lead,
+        lead: LeaderState,
         counts: collections.Counter[tuple[str, str, str]] | None = None,
         ownership: Ownership | None = None,
     ) -> None:
@@ -219,7 +219,7 @@ class Writer:
         """
         Patch an object and return the response, or the cached body if the patch would change nothing in it.
 
-        With `only`, raises `Gone` instead of patching a recreated object with the same name. `seen` is a resource
+        With `only`, raises `ObjectGone` instead of patching a recreated object with the same name. `seen` is a resource
         version that the caller has read; an older cache does not prevent the request.
         """
         watched = self._watched(resource)
@@ -248,7 +248,7 @@ class Writer:
         self, resource: Resource, only: Raw, watched: Watched, bodies: Sequence[Raw]
     ) -> tuple[Raw, Sequence[Raw]]:
         """
-        The newest body that is known of this very object, and the bodies of it. Raises `Gone` if it is replaced.
+        The newest body that is known of this very object, and the bodies of it. Raises `ObjectGone` if it is replaced.
 
         Streams that disagree on that, since one of them lags, can't tell who came first: the server is asked. Raises
         `ApiError` if it does not answer.
@@ -256,7 +256,7 @@ class Writer:
         uid = identity(only)
         known = [body for body in bodies if identity(body) == uid]
         if not known:
-            raise Gone.was(only)
+            raise ObjectGone.was(only)
         if len(known) < len(bodies):
             await self.fresh(resource, only)
             meta = metadata(only)
@@ -267,7 +267,8 @@ class Writer:
         """
         The object as the server has it: is it still the same one?
 
-        Raises `Gone` if it is gone or replaced. Any other `ApiError` means that the server has not answered that: it
+        Raises `ObjectGone` if it is gone or replaced. Any other `ApiError` means that the server has not answered that:
+        it
         has failed, refuses to tell, or does not serve the path, which says nothing of the object.
         """
         meta = metadata(raw)
@@ -276,16 +277,16 @@ class Writer:
         except NotFound as error:
             if not error.is_about_an_object:
                 raise
-            raise Gone.was(raw) from error
+            raise ObjectGone.was(raw) from error
         if identity(found) != identity(raw):
-            raise Gone.was(raw)
+            raise ObjectGone.was(raw)
         return found
 
     async def after_refusal(self, error: ApiError, resource: Resource, raw: Raw) -> Raw:
         """The object as it is after this refusal of a write. Who may not look takes the refusal as it is."""
         try:
             return await self.fresh(resource, raw)
-        except Gone:
+        except ObjectGone:
             raise
         except ApiError:
             raise error from None

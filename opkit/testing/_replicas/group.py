@@ -43,7 +43,7 @@ from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._core.config.settings import LeaderElectionMode, Settings
 from opkit._core.reconcile.report import Call, Report
 from opkit._core.reconcile.triggers import Trigger
-from opkit._leaderelection.pod_identity import Whereabouts
+from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._leaderelection.shard_ownership import Shards
 from opkit._registry.decorators import startup
 from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
@@ -204,7 +204,7 @@ def _with_election(registry: Registry) -> Registry:
     return copied
 
 
-class Town(Records):
+class ReplicaGroup(Records):
     """
     `n` replicas of one operator, `pod-0`, `pod-1` and so on: `town[0]`, `town[1]`.
 
@@ -297,7 +297,7 @@ class Town(Records):
             start=self._start,
             namespaces=self._namespaces,
             clients=self._clients,
-            whereabouts=Whereabouts(replica.name, place=f"{replica.name}/main"),
+            pod_identity=PodIdentity(replica.name, place=f"{replica.name}/main"),
             give_up=replica.give_up,
         )
         for method in ("gain_lead", "lose_lead") if self._elects else ():
@@ -432,7 +432,7 @@ class Town(Records):
 
     # Its end, and what went wrong.
 
-    def __enter__(self) -> Town:
+    def __enter__(self) -> ReplicaGroup:
         return self
 
     def __exit__(
@@ -494,3 +494,7 @@ class Town(Records):
         # Raised once: a test that expects it must not fail with it again at the end.
         self._told += errors[:1]
         return errors
+
+
+Town = ReplicaGroup
+"""The released name of `ReplicaGroup`."""

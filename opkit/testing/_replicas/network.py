@@ -1,7 +1,8 @@
 """
 The wire: one process's connection to the API server of a town.
 
-`opkit._core.api.protocol.Cluster` for the operator in that process. Requests and answers travel by the ways of its pod;
+`opkit._core.api.protocol.ClusterApi` for the operator in that process. Requests and answers travel by the ways of its
+pod;
 what a watch tells arrives later too, and in order. Both ends hold only what has come to them.
 
 The timeline: a town's own time, in which its network and its faults live.

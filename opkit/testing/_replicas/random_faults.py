@@ -16,7 +16,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
-from opkit.testing._replicas.group import Town
+from opkit.testing._replicas.group import ReplicaGroup
 from opkit.testing._replicas.leases import Lease
 from opkit.testing._replicas.replica import Replica
 
@@ -37,7 +37,11 @@ _CUT, _PAUSED, _DOWN = 40.0, 60.0, 40.0
 
 
 def disturb(
-    town: Town, seconds: float = 120.0, *, change: Callable[[], object] = lambda: None, most: int | None = None
+    town: ReplicaGroup,
+    seconds: float = 120.0,
+    *,
+    change: Callable[[], object] = lambda: None,
+    most: int | None = None,
 ) -> None:
     """
     Let this go wrong for so many seconds: cuts of either direction, pauses, clocks that drift or are set, kills,
@@ -46,7 +50,11 @@ def disturb(
     `change` is called between the faults: it is to change objects. Replicas join until there are `most` of them, or
     else two more than there were.
     """
-    trouble = _Trouble(town, random.Random(f"{town.seed} faults"), len(town) + _MOST_NEW if most is None else most)
+    trouble = _Trouble(
+        town,
+        random.Random(f"{town.seed} faults"),
+        len(town) + _MOST_NEW if most is None else most,
+    )
     end = town.now + seconds
     while town.now < end:
         town.advance(min(trouble.chance.expovariate(1 / _PAUSE), end - town.now))
@@ -57,9 +65,9 @@ def disturb(
 class _Trouble:
     """What can go wrong in a town."""
 
-    def __init__(self, town: Town, chance: random.Random, most: int) -> None:
+    def __init__(self, town: ReplicaGroup, chance: random.Random, most: int) -> None:
         self.chance = chance
-        self._town = town
+        self._replica_group = town
         self._most = most
         self.kinds = [
             self._cut,
@@ -79,7 +87,7 @@ class _Trouble:
         ]
 
     def _one(self) -> Replica:
-        return self.chance.choice(list(self._town))
+        return self.chance.choice(list(self._replica_group))
 
     def _cut(self) -> None:
         requests, replies = self.chance.choice([(True, True), (True, False), (False, True)])
@@ -98,18 +106,18 @@ class _Trouble:
         self._one().kill()
 
     def _restart(self) -> None:
-        dead = [replica for replica in self._town if not replica.is_running]
-        self.chance.choice(dead or list(self._town)).restart()
+        dead = [replica for replica in self._replica_group if not replica.is_running]
+        self.chance.choice(dead or list(self._replica_group)).restart()
 
     def _stop(self) -> None:
         self._one().stop()
 
     def _join(self) -> None:
-        if len(self._town) < self._most:
-            self._town.join()
+        if len(self._replica_group) < self._most:
+            self._replica_group.join()
 
     def _down(self) -> None:
-        self._town.api.down(self.chance.uniform(0.0, _DOWN))
+        self._replica_group.api.down(self.chance.uniform(0.0, _DOWN))
 
     def _edit_lease(self) -> None:
         if leases := self._leases():
@@ -120,13 +128,13 @@ class _Trouble:
             self.chance.choice(leases).delete()
 
     def _leases(self) -> list[Lease]:
-        found = [one.metadata for one in self._town.list("leases")]
-        return [self._town.lease(meta["name"], meta["namespace"]) for meta in found]
+        found = [one.metadata for one in self._replica_group.list("leases")]
+        return [self._replica_group.lease(meta["name"], meta["namespace"]) for meta in found]
 
     def end(self) -> None:
         """Let everything work again."""
-        self._town.api.up()
-        for replica in self._town:
+        self._replica_group.api.up()
+        for replica in self._replica_group:
             replica.resume()
             replica.heal()
             if not replica.is_running or replica.operator.is_stopping:

@@ -114,7 +114,7 @@ class Replica:
         """Whether it would begin a run of this object now, or write for it."""
         if not (self.leads and self.operator.leads):
             return False
-        for served in self.operator.rooms():
+        for served in self.operator._internals.resources():
             if served.coordinator.is_running(uid):
                 return True
             raw = served.body(uid)

@@ -76,7 +76,7 @@ class RedisServer:
         finally:
             self._process.send_signal(signal.SIGCONT)
 
-    def journal(self):
+    def decision_log(self):
         """The file that it writes each change to."""
         return next(self._folder.rglob("*.incr.aof"), self._folder / "appendonly.aof")
 

@@ -93,11 +93,11 @@ def test_a_server_that_has_lost_its_last_second(server):
             identity = await backlog.identity()
             await backlog.put([entry("kept")])
             # Its journal may follow its answers by a second, which is what makes this possible.
-            eventually(lambda: b"name-of-kept" in server.journal().read_bytes())
-            size = server.journal().stat().st_size
+            eventually(lambda: b"name-of-kept" in server.decision_log().read_bytes())
+            size = server.decision_log().stat().st_size
             await backlog.put([entry("lost")])
         server.stop(signal.SIGKILL)
-        os.truncate(server.journal(), size)
+        os.truncate(server.decision_log(), size)
         server.start()
         async with opened(server.url) as backlog:
             assert uids_of(await take(backlog)) == ["kept"]

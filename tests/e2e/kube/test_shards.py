@@ -64,7 +64,11 @@ def kept(running, resource):
     """The names of the objects that a replica has in memory."""
 
     def names():
-        return {name for store in running.operator.room_of(resource).stores.values() for _, name in store.names()}
+        return {
+            name
+            for store in running.operator._internals.resource(resource).stores.values()
+            for _, name in store.names()
+        }
 
     return running.operator.in_loop(names)
 

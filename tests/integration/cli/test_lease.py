@@ -6,9 +6,9 @@ import json
 import pytest
 import yaml
 
-from opkit._core.sharding import Layout, Member, balanced, written
+from opkit._core.sharding import ShardLayout, ShardMember, balanced, written
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.record import MAP, Record, empty_lease, stamp
+from opkit._leaderelection.record import MAP, LeaseRecord, empty_lease, stamp
 from opkit.testing._embedded import EmbeddedCluster
 
 HOUR = datetime.timedelta(hours=1)
@@ -17,7 +17,7 @@ HOUR = datetime.timedelta(hours=1)
 def lease(name, holder="", age=0 * HOUR, said=(), labels=(), namespace="default"):
     """A Lease as replicas write it. It lasts for 600 s, so that no slow test finds it silent."""
     now = datetime.datetime.now(datetime.UTC)
-    record = Record(holder, stamp(now - age), stamp(now - 30 * HOUR), 3, 600.0)
+    record = LeaseRecord(holder, stamp(now - age), stamp(now - 30 * HOUR), 3, 600.0)
     return lease_metadata.noted(record.put_into(empty_lease(name, namespace)), dict(said), dict(labels))
 
 
@@ -47,10 +47,12 @@ def ask(cluster, opkit_command, monkeypatch):
 @pytest.fixture
 def ring(apply):
     """Two replicas that share all config maps, and a third one that joins."""
-    members = {f"ring-{name}": Member(f"{name}_0123456789", frozenset({"configmaps"})) for name in ("web-1", "web-2")}
-    map = balanced(members, Layout())
+    members = {
+        f"ring-{name}": ShardMember(f"{name}_0123456789", frozenset({"configmaps"})) for name in ("web-1", "web-2")
+    }
+    map = balanced(members, ShardLayout())
     apply(lease("ring", said={MAP: written(map)}, labels=lease_metadata.labels("ring")))
-    said = lease_metadata.of_member(Layout(), ["configmaps"], None, [], is_leaving=False, address=None)
+    said = lease_metadata.of_member(ShardLayout(), ["configmaps"], None, [], is_leaving=False, address=None)
     for name in ("web-1", "web-2", "web-3"):
         apply(lease(f"ring-{name}", f"{name}_0123456789", said=said, labels=lease_metadata.labels("ring")))
     return map

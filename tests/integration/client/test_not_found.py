@@ -6,7 +6,7 @@ import pytest
 
 import opkit
 from opkit._core.api.resource import ResourceSelector
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.writer.writer import Writer
 from tests.integration.client.scripted import ScriptedServer, json_answer, status_answer
@@ -55,7 +55,7 @@ def test_only_a_missing_crd_counts_as_a_missing_object(call, broken, cls, messag
     async def main():
         async with ScriptedServer() as server:
             remote = await connect(server, broken)
-            await call(opkit.Cluster(remote, Writer(remote, Observer(), Lead()), manager="m"))
+            await call(opkit.Cluster(remote, Writer(remote, Observer(), LeaderState()), manager="m"))
 
     with pytest.raises(opkit.ApiError, match=message) as raised:
         asyncio.run(main())

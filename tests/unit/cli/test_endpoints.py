@@ -7,7 +7,7 @@ import click.testing
 import pytest
 
 from opkit._cli.endpoints import door_options
-from opkit._endpoints.server.routes import Face
+from opkit._endpoints.server.routes import RouteGroup
 
 
 class Shown:
@@ -21,7 +21,7 @@ class Shown:
 
     def state(self, guard):
         self.guard = guard
-        return Face("the state", ())
+        return RouteGroup("the state", ())
 
 
 def asked(*arguments):

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from opkit._client.auth.credential_cache import Keeper, Reading
+from opkit._client.auth.credential_cache import CredentialCache, Reading
 from opkit.errors import CredentialsError
 
 START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
@@ -18,7 +18,7 @@ class Login:
         self.time, self.readings, self.gives = 0.0, 0, "token"
         self.files, self.is_cheap, self.lives, self.fails = (), False, None, None
         self.slow_files = ()
-        self.keeper = Keeper(self.read, first_pause=5.0, now=lambda: self.time, wall=self.wall)
+        self.keeper = CredentialCache(self.read, first_pause=5.0, now=lambda: self.time, wall=self.wall)
 
     def wall(self):
         return START + datetime.timedelta(seconds=self.time)
@@ -66,7 +66,7 @@ def test_what_has_expired_when_it_comes_is_used_until_it_is_refused(login, lives
 
 def test_a_stamp_without_a_zone_is_utc(login):
     """As kopf has it."""
-    login.keeper = Keeper(
+    login.keeper = CredentialCache(
         lambda: Reading("t", expiration=datetime.datetime(2030, 1, 1, 0, 1)), now=lambda: login.time, wall=login.wall
     )
     login.keeper.start()

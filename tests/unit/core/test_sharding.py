@@ -9,11 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from opkit._core.sharding import (
-    Layout,
-    Map,
-    Member,
+    InvalidShardMap,
+    ShardLayout,
+    ShardMap,
+    ShardMember,
     UnknownFormat,
-    UnusableMap,
     balanced,
     parse_ranges,
     ranges,
@@ -27,7 +27,7 @@ WEB, DB = "webs.example.com", "dbs.example.com"
 
 
 def ring(names, slots=128, serves=(WEB,)):
-    return balanced({name: Member(f"{name}_1", frozenset(serves)) for name in names}, Layout(slots=slots))
+    return balanced({name: ShardMember(f"{name}_1", frozenset(serves)) for name in names}, ShardLayout(slots=slots))
 
 
 def sizes(map):
@@ -67,8 +67,8 @@ def test_whoever_comes_and_goes_every_slot_has_one_owner_and_nobody_has_two_more
     map = None
     for names in rings:
         known = map.members if map is not None else {}
-        members = {f"m{name}": known.get(f"m{name}", Member(f"m{name}_1", frozenset({WEB}))) for name in names}
-        map = balanced(members, Layout(slots=32))
+        members = {f"m{name}": known.get(f"m{name}", ShardMember(f"m{name}_1", frozenset({WEB}))) for name in names}
+        map = balanced(members, ShardLayout(slots=32))
         assert read(written(map)) == map
         assert sizes(map)[-1] - sizes(map)[0] <= 1
 
@@ -76,7 +76,7 @@ def test_whoever_comes_and_goes_every_slot_has_one_owner_and_nobody_has_two_more
 @pytest.mark.parametrize("number", [1, 2, 3, 10])
 def test_a_join_moves_no_more_than_the_newcomers_part(number):
     before = ring([f"m{place}" for place in range(number)])
-    after = balanced({**before.members, "new": Member("new_1", frozenset({WEB}))}, before.layout)
+    after = balanced({**before.members, "new": ShardMember("new_1", frozenset({WEB}))}, before.layout)
     for name, member in before.members.items():
         assert after.members[name].slots <= member.slots
     assert len(after.members["new"].slots) <= 128 / (number + 1) + 1
@@ -100,11 +100,11 @@ def test_if_all_leave_all_keep_their_parts():
 
 def test_a_slot_whose_owner_does_not_serve_a_resource_goes_to_one_who_does():
     members = {
-        "old": Member("old_1", frozenset({WEB})),
-        "new": Member("new_1", frozenset({WEB, DB})),
-        "newer": Member("newer_1", frozenset({WEB, DB})),
+        "old": ShardMember("old_1", frozenset({WEB})),
+        "new": ShardMember("new_1", frozenset({WEB, DB})),
+        "newer": ShardMember("newer_1", frozenset({WEB, DB})),
     }
-    map = balanced(members, Layout(slots=16))
+    map = balanced(members, ShardLayout(slots=16))
     for resource, names in ((WEB, members), (DB, ("new", "newer"))):
         shares = {name: map.share(name, resource) for name in members}
         assert sorted(slot for share in shares.values() for slot in share) == list(range(16))
@@ -151,7 +151,7 @@ TWICE = {name: {"process": name, "slots": "0-15", "serves": []} for name in "ab"
     ],
 )
 def test_a_map_that_was_edited_is_not_used(text):
-    with pytest.raises(UnusableMap):
+    with pytest.raises(InvalidShardMap):
         read(text)
 
 
@@ -161,5 +161,5 @@ def test_a_map_of_another_version_is_told_from_a_broken_one():
 
 
 def test_a_map_survives_its_text():
-    map = Map(Layout("namespace", 16), ring("ab", slots=16).members, epoch=7)
+    map = ShardMap(ShardLayout("namespace", 16), ring("ab", slots=16).members, epoch=7)
     assert read(written(map)) == map

@@ -2,9 +2,9 @@
 
 import sys
 
-from opkit._core.sharding import Layout
+from opkit._core.sharding import ShardLayout
 from opkit._leaderelection.elector import Times
-from opkit._leaderelection.lease_lock import Keeper
+from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.lease_metadata import RING
 from opkit._leaderelection.ring import Ring
 from tests.unit.leaderelection.world import World
@@ -17,7 +17,7 @@ def keepers(times, place=None):
 
     def make(chance):
         name = f"pod_{chance.getrandbits(40):010x}"
-        return Keeper("op", "default", name, times=times, random=chance, place=place or name)
+        return LeaseLock("op", "default", name, times=times, random=chance, place=place or name)
 
     return make
 
@@ -34,7 +34,7 @@ def members(times, slots=SLOTS):
             lambda: f"{pod}_{chance.getrandbits(40):010x}",
             times=times,
             random=chance,
-            layout=Layout(slots=slots),
+            layout=ShardLayout(slots=slots),
             place=pod,
         )
 

@@ -11,9 +11,9 @@ import pytest
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import Store
 from opkit._core.api.protocol import EventType
-from opkit._leaderelection.election_loop import Campaign, Office
-from opkit._leaderelection.elector import State, Times
-from opkit._leaderelection.lease_lock import Keeper
+from opkit._leaderelection.election_loop import ElectionLoop, Office
+from opkit._leaderelection.elector import ElectionState, Times
+from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.permissions import review
 from opkit.errors import ApiError, StartupError
 from opkit.testing._process import VirtualClock
@@ -65,8 +65,8 @@ class Field:
         told = self.told[identity] = []
 
         async def make():
-            keeper = Keeper("op", "default", identity, times=TIMES, random=random.Random(identity))
-            return Campaign(
+            keeper = LeaseLock("op", "default", identity, times=TIMES, random=random.Random(identity))
+            return ElectionLoop(
                 keeper,
                 Office(self.server, "default", field_selector="metadata.name=op"),
                 times=TIMES,
@@ -120,7 +120,7 @@ def test_a_free_lease_is_taken_and_renewed_once_a_period(field):
     """By one request each, and never two replicas at the same moments."""
     field.enter()
     field.advance(60)
-    assert field.states() == [State.STANDBY, State.LEADING]
+    assert field.states() == [ElectionState.STANDBY, ElectionState.LEADING]
     writes = field.server.times("update")
     assert all(TIMES.period <= gap <= TIMES.period * 1.2 for gap in gaps(writes)) and len(set(gaps(writes))) > 10
     assert field.server.times("get") == [] and len(field.server.times("list")) == 1
@@ -139,7 +139,12 @@ def test_a_server_that_fails_is_asked_once_a_period(field, status, caplog):
     asked = field.server.times("update", "get", since=begin)
     assert all(gap >= TIMES.period for gap in gaps(asked)) and len(asked) >= 25
     assert len(field.server.times("list", "watch", since=begin)) <= 3
-    assert field.states() == [State.STANDBY, State.LEADING, State.SUSPECT, State.LEADING]
+    assert field.states() == [
+        ElectionState.STANDBY,
+        ElectionState.LEADING,
+        ElectionState.SUSPECT,
+        ElectionState.LEADING,
+    ]
     told = [record.message for record in caplog.records if "reached" in record.message]
     assert len(told) == 2 and "tried every 2 s" in told[0] and "again" in told[1]
 
@@ -154,7 +159,7 @@ def test_who_stands_by_asks_as_rarely(field):
     field.server.faults.watch().disconnect()
     begin = field.loop.time()
     field.advance(100)
-    assert field.states("b") == [State.STANDBY] and field.states("a")[-1] is State.LEADING
+    assert field.states("b") == [ElectionState.STANDBY] and field.states("a")[-1] is ElectionState.LEADING
     assert all(gap >= TIMES.period for gap in gaps(field.server.times("get", since=begin)))
 
 
@@ -165,7 +170,7 @@ def test_refusals_that_belong_to_an_election_are_no_trouble(field, caplog):
     field.advance(5)
     field.server.store.delete(field.leases, "op", "default")
     field.advance(30)
-    assert sum(field.states(identity)[-1] is State.LEADING for identity in "abcd") == 1
+    assert sum(field.states(identity)[-1] is ElectionState.LEADING for identity in "abcd") == 1
     assert not caplog.records
 
 
@@ -174,7 +179,7 @@ def test_without_the_right_to_watch_the_lease_is_read(field, caplog):
     field.server.faults.fail("list", "leases").times(10, status=403)
     leader = field.enter("a")
     field.advance(5)
-    assert field.states("a") == [State.STANDBY, State.LEADING]
+    assert field.states("a") == [ElectionState.STANDBY, ElectionState.LEADING]
     field.enter("b")
     begin = field.loop.time()
     field.advance(1000)
@@ -183,7 +188,7 @@ def test_without_the_right_to_watch_the_lease_is_read(field, caplog):
     assert caplog.text.count("can't be watched, and are read instead: 403") == 2
     leader.act(lambda elector, now: elector.release())
     field.advance(TIMES.period * 1.2 + 0.1)
-    assert field.states("b") == [State.STANDBY, State.LEADING]
+    assert field.states("b") == [ElectionState.STANDBY, ElectionState.LEADING]
 
 
 def test_the_right_to_watch_may_come_later(field):
@@ -204,7 +209,7 @@ def test_a_watch_that_ends_goes_on_where_it_was(field):
     watches = field.server.times("watch")
     assert len(field.server.times("list")) == 1 and len(watches) > 10
     assert all(gap >= TIMES.period for gap in gaps(watches))
-    assert field.states() == [State.STANDBY, State.LEADING]
+    assert field.states() == [ElectionState.STANDBY, ElectionState.LEADING]
 
 
 def test_a_watch_whose_version_is_forgotten_begins_with_a_list(field):
@@ -217,7 +222,9 @@ def test_a_watch_whose_version_is_forgotten_begins_with_a_list(field):
     field.server.faults.watch("leases").expire()
     field.advance(20)
     assert len(field.server.times("list")) == lists + 2
-    assert field.states("a") == [State.STANDBY, State.LEADING] and field.states("b") == [State.STANDBY]
+    assert field.states("a") == [ElectionState.STANDBY, ElectionState.LEADING] and field.states("b") == [
+        ElectionState.STANDBY
+    ]
 
 
 def test_an_answer_that_is_too_late_counts_as_lost(field):
@@ -226,7 +233,7 @@ def test_an_answer_that_is_too_late_counts_as_lost(field):
     field.advance(5)
     field.server.faults.fail("update", "leases").delay(TIMES.timeout + 1)
     field.advance(30)
-    assert field.states() == [State.STANDBY, State.LEADING]
+    assert field.states() == [ElectionState.STANDBY, ElectionState.LEADING]
 
 
 def test_a_holder_without_renewals_is_in_doubt_by_the_clock(field):
@@ -237,7 +244,7 @@ def test_a_holder_without_renewals_is_in_doubt_by_the_clock(field):
     field.server.faults.fail("*").unreachable(1000)
     field.advance(30)
     moment, standing = field.told["a"][-1]
-    assert standing.state is State.SUSPECT and moment == pytest.approx(renewed + TIMES.deadline)
+    assert standing.state is ElectionState.SUSPECT and moment == pytest.approx(renewed + TIMES.deadline)
     assert field.last_calls == [pytest.approx(renewed + TIMES.duration - 1)]
 
 
@@ -247,7 +254,7 @@ def test_who_is_sure_again_gets_no_last_call(field):
     field.advance(5)
     field.server.faults.fail("*").unreachable(5)
     field.advance(60)
-    assert State.SUSPECT in field.states() and field.last_calls == []
+    assert ElectionState.SUSPECT in field.states() and field.last_calls == []
 
 
 def test_an_operator_that_does_not_turn_is_not_renewed(field):
@@ -259,11 +266,13 @@ def test_an_operator_that_does_not_turn_is_not_renewed(field):
     renewed = field.server.times("update")[-1]
     field.advance(30)
     assert field.told["a"][-1][0] == pytest.approx(renewed + TIMES.deadline)
-    assert field.states()[-1] is State.SUSPECT and field.last_calls == [pytest.approx(renewed + TIMES.duration - 1)]
+    assert field.states()[-1] is ElectionState.SUSPECT and field.last_calls == [
+        pytest.approx(renewed + TIMES.duration - 1)
+    ]
     assert field.server.times("update")[-1] == renewed
     is_alive = True
     field.advance(3)
-    assert field.states()[-1] is State.LEADING
+    assert field.states()[-1] is ElectionState.LEADING
 
 
 def test_a_campaign_ends_when_the_lease_is_given_back(field):
@@ -274,7 +283,7 @@ def test_a_campaign_ends_when_the_lease_is_given_back(field):
     campaign.act(lambda elector, now: elector.release())
     field.advance(0.1)
     assert campaign.running.done() and campaign.running.exception() is None
-    assert not field.lease()["spec"]["holderIdentity"] and field.states()[-1] is State.STOPPED
+    assert not field.lease()["spec"]["holderIdentity"] and field.states()[-1] is ElectionState.STOPPED
     assert not asyncio.all_tasks(field.loop)
 
 

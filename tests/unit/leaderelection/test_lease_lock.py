@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from opkit._leaderelection.elector import State, Times
+from opkit._leaderelection.elector import ElectionState, Times
 from opkit.errors import ApiError
 from tests.unit.leaderelection.randomized import keepers
 from tests.unit.leaderelection.world import START, World
@@ -56,48 +56,48 @@ class Town(World):
 
 
 @pytest.fixture
-def town():
+def replica_group():
     return Town()
 
 
 # What is owned.
 
 
-def test_a_name_in_the_lease_proves_nothing(town):
+def test_a_name_in_the_lease_proves_nothing(replica_group):
     """A second process of the same name, or somebody's edit: the record is not ours."""
-    first = town.leader
-    town.edit(renewTime="2030-01-01T00:00:00.000000Z")
-    town.run(0.2)
-    assert first.standing().state is State.STANDBY
+    first = replica_group.leader
+    replica_group.edit(renewTime="2030-01-01T00:00:00.000000Z")
+    replica_group.run(0.2)
+    assert first.standing().state is ElectionState.STANDBY
 
 
-def test_who_finds_another_holder_has_lost_at_once_and_takes_nothing_back(town):
-    town.edit(holderIdentity="somebody")
-    town.run(0.2)
-    assert town.leader is None
-    assert town.wait_for(lambda: town.leader) == pytest.approx(TIMES.duration, abs=1)
+def test_who_finds_another_holder_has_lost_at_once_and_takes_nothing_back(replica_group):
+    replica_group.edit(holderIdentity="somebody")
+    replica_group.run(0.2)
+    assert replica_group.leader is None
+    assert replica_group.wait_for(lambda: replica_group.leader) == pytest.approx(TIMES.duration, abs=1)
 
 
-def test_labels_and_fields_of_others_survive_and_do_no_harm(town):
-    first, turn = town.leader, town.leader.standing().turn
-    body = {**town.lease, "spec": {**town.lease["spec"], "strategy": "OldestEmulationVersion"}}
+def test_labels_and_fields_of_others_survive_and_do_no_harm(replica_group):
+    first, turn = replica_group.leader, replica_group.leader.standing().turn
+    body = {**replica_group.lease, "spec": {**replica_group.lease["spec"], "strategy": "OldestEmulationVersion"}}
     body["metadata"] = {**body["metadata"], "labels": {"team": "a"}}
-    town.server.write("MODIFIED", "op", body)
-    town.tell()
-    town.run(10)
-    assert town.leader is first
+    replica_group.server.write("MODIFIED", "op", body)
+    replica_group.tell()
+    replica_group.run(10)
+    assert replica_group.leader is first
     assert first.standing().turn == turn
-    assert town.lease["metadata"]["labels"] == {"team": "a"}
-    assert town.lease["spec"]["strategy"] == "OldestEmulationVersion"
+    assert replica_group.lease["metadata"]["labels"] == {"team": "a"}
+    assert replica_group.lease["spec"]["strategy"] == "OldestEmulationVersion"
 
 
-def test_a_write_whose_answer_was_lost_is_known_again(town):
-    first, turn = town.leader, town.leader.standing().turn
-    town.cut(first, requests=False)
-    town.run(TIMES.period * 1.2)
-    town.cut(first, requests=False, replies=False)
-    town.run(TIMES.deadline)
-    assert town.leader is first
+def test_a_write_whose_answer_was_lost_is_known_again(replica_group):
+    first, turn = replica_group.leader, replica_group.leader.standing().turn
+    replica_group.cut(first, requests=False)
+    replica_group.run(TIMES.period * 1.2)
+    replica_group.cut(first, requests=False, replies=False)
+    replica_group.run(TIMES.deadline)
+    assert replica_group.leader is first
     assert first.standing().turn == turn
 
 
@@ -116,120 +116,120 @@ def test_a_renewal_counts_from_its_sending_however_late_the_answer_is():
     assert keeper.standing(due + 4.9).valid_until == due + TIMES.deadline
 
 
-def test_a_process_that_was_stopped_knows_by_its_clock_that_it_may_do_nothing(town):
-    first = town.leader
+def test_a_process_that_was_stopped_knows_by_its_clock_that_it_may_do_nothing(replica_group):
+    first = replica_group.leader
     first.pause(60)
-    town.run(59.9)
-    assert first.standing().state is State.SUSPECT
-    assert town.leader is not first
-    town.run(5)
-    assert first.standing().state is State.STANDBY
+    replica_group.run(59.9)
+    assert first.standing().state is ElectionState.SUSPECT
+    assert replica_group.leader is not first
+    replica_group.run(5)
+    assert first.standing().state is ElectionState.STANDBY
 
 
 @pytest.mark.parametrize("seconds", [12, 40, 120])
 def test_an_outage_of_the_server_suspends_the_leader_and_gives_nobody_else_the_lead(seconds):
-    town = Town(3)
-    first, turn = town.leader, town.leader.standing().turn
-    town.cut_all()
-    town.run(seconds)
-    assert first.standing().state is State.SUSPECT
-    assert town.leader is None
-    town.server.is_down = False
-    assert town.wait_for(lambda: town.leader) < TIMES.longest_renewal
-    assert (town.leader, first.standing().turn) == (first, turn)
+    replica_group = Town(3)
+    first, turn = replica_group.leader, replica_group.leader.standing().turn
+    replica_group.cut_all()
+    replica_group.run(seconds)
+    assert first.standing().state is ElectionState.SUSPECT
+    assert replica_group.leader is None
+    replica_group.server.is_down = False
+    assert replica_group.wait_for(lambda: replica_group.leader) < TIMES.longest_renewal
+    assert (replica_group.leader, first.standing().turn) == (first, turn)
 
 
-def test_who_is_cut_off_stops_before_another_one_begins(town):
-    first = town.leader
-    town.cut(first)
-    assert town.wait_for(lambda: not town.leader) <= TIMES.deadline
-    assert town.wait_for(lambda: town.leader) >= TIMES.duration - TIMES.deadline - TIMES.period
-    town.cut(first, requests=False, replies=False)
-    town.run(10)
-    assert first.standing().state is State.STANDBY
+def test_who_is_cut_off_stops_before_another_one_begins(replica_group):
+    first = replica_group.leader
+    replica_group.cut(first)
+    assert replica_group.wait_for(lambda: not replica_group.leader) <= TIMES.deadline
+    assert replica_group.wait_for(lambda: replica_group.leader) >= TIMES.duration - TIMES.deadline - TIMES.period
+    replica_group.cut(first, requests=False, replies=False)
+    replica_group.run(10)
+    assert first.standing().state is ElectionState.STANDBY
 
 
 # Who is next.
 
 
-def test_a_lease_that_is_given_back_is_taken_at_once(town):
-    first = town.leader
+def test_a_lease_that_is_given_back_is_taken_at_once(replica_group):
+    first = replica_group.leader
     first.stop()
-    assert town.wait_for(lambda: town.leader is town.processes[1]) < 0.3
-    assert first.standing().state is State.STOPPED
+    assert replica_group.wait_for(lambda: replica_group.leader is replica_group.processes[1]) < 0.3
+    assert first.standing().state is ElectionState.STOPPED
 
 
-def test_a_holder_that_is_silent_is_succeeded_after_the_time_that_its_own_record_says(town):
-    town.edit(holderIdentity="somebody", leaseDurationSeconds=40)
-    town.run(39)
-    assert town.leader is None
-    town.run(2)
-    assert town.leader
+def test_a_holder_that_is_silent_is_succeeded_after_the_time_that_its_own_record_says(replica_group):
+    replica_group.edit(holderIdentity="somebody", leaseDurationSeconds=40)
+    replica_group.run(39)
+    assert replica_group.leader is None
+    replica_group.run(2)
+    assert replica_group.leader
 
 
 def test_who_starts_again_in_its_container_succeeds_itself_at_once():
-    town = Town(1, place="uid-of-a-pod/operator")
-    town.leader.kill()
-    town.join(town.make)
-    assert town.wait_for(lambda: town.leader) < 0.3
+    replica_group = Town(1, place="uid-of-a-pod/operator")
+    replica_group.leader.kill()
+    replica_group.join(replica_group.make)
+    assert replica_group.wait_for(lambda: replica_group.leader) < 0.3
 
 
 def test_who_starts_elsewhere_waits_for_the_whole_duration():
-    town = Town(1, place="uid-of-a-pod/operator")
-    town.leader.kill()
-    town.join(keepers(TIMES, "uid-of-another-pod/operator"))
-    assert town.wait_for(lambda: town.leader) >= TIMES.duration
+    replica_group = Town(1, place="uid-of-a-pod/operator")
+    replica_group.leader.kill()
+    replica_group.join(keepers(TIMES, "uid-of-another-pod/operator"))
+    assert replica_group.wait_for(lambda: replica_group.leader) >= TIMES.duration
 
 
-def test_each_turn_is_counted_and_has_a_greater_term(town):
-    terms = [town.leader.standing().term]
-    transitions = town.lease["spec"]["leaseTransitions"]
-    town.join(town.make)
-    town.leader.stop()
-    town.run(1)
-    terms.append(town.leader.standing().term)
-    assert town.lease["spec"]["leaseTransitions"] == transitions + 1
-    town.leader.kill()
-    town.delete()
-    town.run(20)
-    terms.append(town.leader.standing().term)
+def test_each_turn_is_counted_and_has_a_greater_term(replica_group):
+    terms = [replica_group.leader.standing().term]
+    transitions = replica_group.lease["spec"]["leaseTransitions"]
+    replica_group.join(replica_group.make)
+    replica_group.leader.stop()
+    replica_group.run(1)
+    terms.append(replica_group.leader.standing().term)
+    assert replica_group.lease["spec"]["leaseTransitions"] == transitions + 1
+    replica_group.leader.kill()
+    replica_group.delete()
+    replica_group.run(20)
+    terms.append(replica_group.leader.standing().term)
     assert terms == sorted(set(terms))
 
 
-def test_the_lease_of_a_ring_is_not_taken_before_its_last_member_has_left(town):
-    bare = town.lease["metadata"]
-    town.server.write(
-        "MODIFIED", "op", {**town.lease, "metadata": {**bare, "annotations": {"opkit/map": "{}"}}, "spec": {}}
+def test_the_lease_of_a_ring_is_not_taken_before_its_last_member_has_left(replica_group):
+    bare = replica_group.lease["metadata"]
+    replica_group.server.write(
+        "MODIFIED", "op", {**replica_group.lease, "metadata": {**bare, "annotations": {"opkit/map": "{}"}}, "spec": {}}
     )
-    town.tell()
-    town.run(600)
-    assert town.leader is None
-    town.server.write("MODIFIED", "op", {**town.lease, "metadata": bare})
-    town.tell()
-    town.run(0.3)
-    assert town.leader
+    replica_group.tell()
+    replica_group.run(600)
+    assert replica_group.leader is None
+    replica_group.server.write("MODIFIED", "op", {**replica_group.lease, "metadata": bare})
+    replica_group.tell()
+    replica_group.run(0.3)
+    assert replica_group.leader
 
 
 # A Lease that vanishes.
 
 
-def test_a_leader_whose_lease_is_deleted_creates_it_anew_and_goes_on(town):
-    first, turn = town.leader, town.leader.standing().turn
-    town.delete()
-    town.run(0.3)
-    assert town.leader is first
+def test_a_leader_whose_lease_is_deleted_creates_it_anew_and_goes_on(replica_group):
+    first, turn = replica_group.leader, replica_group.leader.standing().turn
+    replica_group.delete()
+    replica_group.run(0.3)
+    assert replica_group.leader is first
     assert first.standing().turn == turn
 
 
-def test_a_lease_that_vanishes_is_not_free(town):
-    first = town.leader
-    town.cut(first)
-    town.delete()
-    town.run(TIMES.duration - 0.1)
-    assert town.leader is None or town.leader is first
-    assert "op" not in town.server.bodies
-    town.run(1)
-    assert town.leader is town.processes[1]
+def test_a_lease_that_vanishes_is_not_free(replica_group):
+    first = replica_group.leader
+    replica_group.cut(first)
+    replica_group.delete()
+    replica_group.run(TIMES.duration - 0.1)
+    assert replica_group.leader is None or replica_group.leader is first
+    assert "op" not in replica_group.server.bodies
+    replica_group.run(1)
+    assert replica_group.leader is replica_group.processes[1]
 
 
 def test_a_creation_that_is_carried_out_late_does_not_count():
@@ -238,7 +238,7 @@ def test_a_creation_that_is_carried_out_late_does_not_count():
     (request,) = keeper.tick(due := keeper.due(), START)
     keeper.answered(request, ApiError.of(0), due + 5)
     keeper.saw("ADDED", {**request.body, "metadata": {"name": "op", "resourceVersion": "9"}}, due + 6)
-    assert keeper.standing(due + 6).state is State.STANDBY
+    assert keeper.standing(due + 6).state is ElectionState.STANDBY
     assert keeper.due() >= due + 6 + TIMES.duration
 
 
@@ -252,57 +252,57 @@ def requests_of(process):
     return sent
 
 
-def test_while_the_server_fails_it_is_asked_no_more_than_once_in_a_period(town):
-    sent = requests_of(town.leader)
-    town.server.carry_out = lambda request: ApiError.of(500)
-    town.run(60)
+def test_while_the_server_fails_it_is_asked_no_more_than_once_in_a_period(replica_group):
+    sent = requests_of(replica_group.leader)
+    replica_group.server.carry_out = lambda request: ApiError.of(500)
+    replica_group.run(60)
     times = [when for when, _ in sent]
     assert 20 < len(times) <= 30
     assert min(later - earlier for earlier, later in itertools.pairwise(times)) >= TIMES.period
 
 
-def test_refusals_without_end_are_no_reason_to_ask_without_end(town):
-    sent = requests_of(town.leader)
-    town.server.carry_out = lambda request: town.lease if request.verb == "get" else ApiError.of(409)
-    town.run(60)
+def test_refusals_without_end_are_no_reason_to_ask_without_end(replica_group):
+    sent = requests_of(replica_group.leader)
+    replica_group.server.carry_out = lambda request: replica_group.lease if request.verb == "get" else ApiError.of(409)
+    replica_group.run(60)
     assert len(sent) < 70
 
 
-def test_without_the_right_to_write_the_lead_is_lost_by_itself_and_tried_on(town):
-    first, carry_out = town.leader, town.server.carry_out
+def test_without_the_right_to_write_the_lead_is_lost_by_itself_and_tried_on(replica_group):
+    first, carry_out = replica_group.leader, replica_group.server.carry_out
     sent = requests_of(first)
-    town.server.carry_out = lambda request: ApiError.of(403)
-    town.run(TIMES.deadline + 0.1)
-    assert first.standing().state is State.SUSPECT
+    replica_group.server.carry_out = lambda request: ApiError.of(403)
+    replica_group.run(TIMES.deadline + 0.1)
+    assert first.standing().state is ElectionState.SUSPECT
     assert len(sent) <= 6
-    town.server.carry_out = carry_out
-    town.run(TIMES.period * 1.3)
-    assert town.leader
+    replica_group.server.carry_out = carry_out
+    replica_group.run(TIMES.period * 1.3)
+    assert replica_group.leader
 
 
-def test_giving_back_ends_soon_whether_it_works_or_not(town):
-    first = town.leader
-    town.server.is_down = True
+def test_giving_back_ends_soon_whether_it_works_or_not(replica_group):
+    first = replica_group.leader
+    replica_group.server.is_down = True
     sent = requests_of(first)
     first.stop()
-    assert town.wait_for(lambda: not first.is_alive) < 4.2
+    assert replica_group.wait_for(lambda: not first.is_alive) < 4.2
     assert [request.timeout for _, request in sent] == [1, 1, 1]
 
 
 def test_who_gives_back_never_takes_what_somebody_else_has():
-    town = Town(1)
-    first = town.leader
-    town.edit(holderIdentity="somebody")
+    replica_group = Town(1)
+    first = replica_group.leader
+    replica_group.edit(holderIdentity="somebody")
     first.stop()
-    town.run(60)
-    assert town.lease["spec"]["holderIdentity"] == "somebody"
+    replica_group.run(60)
+    assert replica_group.lease["spec"]["holderIdentity"] == "somebody"
 
 
-def test_who_is_about_to_stop_keeps_its_lease_and_takes_none(town):
-    first, second = town.processes
+def test_who_is_about_to_stop_keeps_its_lease_and_takes_none(replica_group):
+    first, second = replica_group.processes
     second.stop(drain=60)
     first.stop(drain=30)
-    town.run(29)
-    assert town.leader is first
-    town.run(20)
-    assert town.leader is None
+    replica_group.run(29)
+    assert replica_group.leader is first
+    replica_group.run(20)
+    assert replica_group.leader is None

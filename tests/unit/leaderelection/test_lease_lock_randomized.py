@@ -7,8 +7,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from opkit._leaderelection.elector import State, Times
-from opkit._leaderelection.lease_lock import Keeper
+from opkit._leaderelection.elector import ElectionState, Times
+from opkit._leaderelection.lease_lock import LeaseLock
 from opkit.errors import ApiError
 from tests.unit.leaderelection.world import START, Leases
 
@@ -25,7 +25,7 @@ class Fates(RuleBasedStateMachine):
         super().__init__()
         self.now = 1000.0
         self.server = Leases()
-        self.keeper = Keeper("op", "default", "pod_1", times=TIMES, random=random.Random(1))
+        self.keeper = LeaseLock("op", "default", "pod_1", times=TIMES, random=random.Random(1))
         self.open = []
         """Requests without an answer, and what the server has made of them, if they have arrived."""
         self.lost = []
@@ -159,7 +159,7 @@ class Fates(RuleBasedStateMachine):
     @invariant()
     def works_only_after_a_young_renewal(self):
         standing = self.keeper.standing(self.now)
-        if standing.state is State.LEADING:
+        if standing.state is ElectionState.LEADING:
             assert self.proven
             assert self.now < standing.valid_until <= max(self.proven) + TIMES.deadline
 

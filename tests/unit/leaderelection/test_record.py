@@ -2,7 +2,7 @@
 
 import datetime
 
-from opkit._leaderelection.record import Record, empty_lease, stamp, version_of
+from opkit._leaderelection.record import LeaseRecord, empty_lease, stamp, version_of
 
 LEASE = {
     "metadata": {"name": "op", "resourceVersion": "7", "labels": {"team": "a"}},
@@ -19,19 +19,19 @@ LEASE = {
 
 def test_a_record_is_what_was_written_and_nothing_that_others_add():
     labelled = {**LEASE, "metadata": {**LEASE["metadata"], "resourceVersion": "8", "labels": {}}}
-    assert Record.of(LEASE) == Record.of(labelled)
-    assert Record.of(LEASE) != Record.of({**LEASE, "spec": {**LEASE["spec"], "renewTime": None}})
+    assert LeaseRecord.of(LEASE) == LeaseRecord.of(labelled)
+    assert LeaseRecord.of(LEASE) != LeaseRecord.of({**LEASE, "spec": {**LEASE["spec"], "renewTime": None}})
 
 
 def test_an_empty_or_missing_lease_is_held_by_nobody():
-    assert Record.of(None) == Record.of(empty_lease("op", "default")) == Record()
+    assert LeaseRecord.of(None) == LeaseRecord.of(empty_lease("op", "default")) == LeaseRecord()
 
 
 def test_what_others_have_put_into_a_lease_survives():
-    written = Record("pod-b", duration=20.0).put_into(LEASE)
+    written = LeaseRecord("pod-b", duration=20.0).put_into(LEASE)
     assert written["metadata"] == LEASE["metadata"]
     assert written["spec"]["strategy"] == "OldestEmulationVersion"
-    assert Record.of(written) == Record("pod-b", duration=20.0)
+    assert LeaseRecord.of(written) == LeaseRecord("pod-b", duration=20.0)
 
 
 def test_times_are_written_as_servers_give_them_back():

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from opkit._core.sharding import read
-from opkit._leaderelection.elector import State, Times
+from opkit._leaderelection.elector import ElectionState, Times
 from tests.unit.leaderelection.randomized import SLOTS, is_of_ring, keepers, members
 from tests.unit.leaderelection.world import World
 
@@ -51,7 +51,7 @@ class Town(World):
 
 
 @pytest.fixture
-def town():
+def replica_group():
     return Town()
 
 
@@ -59,69 +59,69 @@ def town():
 
 
 def test_all_slots_are_shared_evenly():
-    town = Town(1)
+    replica_group = Town(1)
     for _ in range(3):
-        town.add()
-    assert town.until_whole() < 7
-    assert sorted(map(len, town.parts())) == [4, 4, 4, 4]
+        replica_group.add()
+    assert replica_group.until_whole() < 7
+    assert sorted(map(len, replica_group.parts())) == [4, 4, 4, 4]
 
 
-def test_a_newcomer_gets_its_part_while_the_others_go_on_with_theirs(town):
-    before = town.parts()
+def test_a_newcomer_gets_its_part_while_the_others_go_on_with_theirs(replica_group):
+    before = replica_group.parts()
     kept = [frozenset(part) for part in before]
-    newcomer = town.add()
+    newcomer = replica_group.add()
     while not newcomer.work():
-        town.run(0.01)
-        kept = [known & now for known, now in zip(kept, town.parts(), strict=False)]
+        replica_group.run(0.01)
+        kept = [known & now for known, now in zip(kept, replica_group.parts(), strict=False)]
     assert len(newcomer.work()) == 4
     assert sum(map(len, kept)) == SLOTS - 4
 
 
-def test_who_leaves_hands_over_at_once(town):
-    town.processes[0].stop(drain=2)
-    assert town.until_whole() < 2
-    town.run(3)
-    assert town.processes[0].standing().state is State.STOPPED
-    assert len(town.map.members) == 2
+def test_who_leaves_hands_over_at_once(replica_group):
+    replica_group.processes[0].stop(drain=2)
+    assert replica_group.until_whole() < 2
+    replica_group.run(3)
+    assert replica_group.processes[0].standing().state is ElectionState.STOPPED
+    assert len(replica_group.map.members) == 2
 
 
-def test_the_part_of_a_dead_member_is_taken_after_its_lease_has_ended(town):
-    town.processes[0].kill()
-    assert TIMES.duration - TIMES.period * 1.2 <= town.until_whole() < TIMES.duration + 2
+def test_the_part_of_a_dead_member_is_taken_after_its_lease_has_ended(replica_group):
+    replica_group.processes[0].kill()
+    assert TIMES.duration - TIMES.period * 1.2 <= replica_group.until_whole() < TIMES.duration + 2
 
 
-def test_who_was_taken_for_dead_has_nothing_and_joins_as_somebody_else(town):
-    first = town.processes[0]
+def test_who_was_taken_for_dead_has_nothing_and_joins_as_somebody_else(replica_group):
+    first = replica_group.processes[0]
     identity = first.standing().identity
     first.pause(60)
-    town.run(60.01)
+    replica_group.run(60.01)
     assert not first.work()
-    assert town.until_whole() < 10
+    assert replica_group.until_whole() < 10
     assert first.standing().identity != identity
 
 
-def test_an_outage_of_the_server_changes_no_parts(town):
-    before = town.parts()
-    town.cut_all()
-    town.run(40)
-    assert not any(town.parts())
-    town.server.is_down = False
-    town.until_whole()
-    assert town.parts() == before
+def test_an_outage_of_the_server_changes_no_parts(replica_group):
+    before = replica_group.parts()
+    replica_group.cut_all()
+    replica_group.run(40)
+    assert not any(replica_group.parts())
+    replica_group.server.is_down = False
+    replica_group.until_whole()
+    assert replica_group.parts() == before
 
 
 def test_a_long_run_delays_its_own_slot_only():
-    town = Town(1)
-    town.processes[0].drains = (20.0,)
-    town.processes[0]._do(lambda: None)
-    newcomer = town.add()
-    lost = town.processes[0].work()
-    town.run(10)
-    still = frozenset(town.processes[0]._running)
+    replica_group = Town(1)
+    replica_group.processes[0].drains = (20.0,)
+    replica_group.processes[0]._do(lambda: None)
+    newcomer = replica_group.add()
+    lost = replica_group.processes[0].work()
+    replica_group.run(10)
+    still = frozenset(replica_group.processes[0]._running)
     assert still
     assert still < lost
     assert not newcomer.work() & still
-    town.run(20)
+    replica_group.run(20)
     assert len(newcomer.work()) == SLOTS / 2
 
 
@@ -129,109 +129,109 @@ def test_a_long_run_delays_its_own_slot_only():
 
 
 @pytest.mark.parametrize("text", ["{}", "nonsense"])
-def test_a_map_that_was_edited_is_written_anew_and_nothing_moves(town, text):
-    before = town.parts()
-    town.note("op", **{"opkit/map": text})
-    town.run(3)
-    assert town.map.members
-    assert town.parts() == before
+def test_a_map_that_was_edited_is_written_anew_and_nothing_moves(replica_group, text):
+    before = replica_group.parts()
+    replica_group.note("op", **{"opkit/map": text})
+    replica_group.run(3)
+    assert replica_group.map.members
+    assert replica_group.parts() == before
 
 
-def test_a_map_in_which_a_slot_has_two_owners_is_not_followed(town):
-    before = town.parts()
-    given = json.loads(town.server.bodies["op"]["metadata"]["annotations"]["opkit/map"])
+def test_a_map_in_which_a_slot_has_two_owners_is_not_followed(replica_group):
+    before = replica_group.parts()
+    given = json.loads(replica_group.server.bodies["op"]["metadata"]["annotations"]["opkit/map"])
     for member in given["members"].values():
         member["slots"] = f"0-{SLOTS - 1}"
-    town.note("op", **{"opkit/map": json.dumps(given)})
-    town.run(3)
-    assert town.parts() == before
+    replica_group.note("op", **{"opkit/map": json.dumps(given)})
+    replica_group.run(3)
+    assert replica_group.parts() == before
 
 
-def test_leases_that_are_deleted_come_back_and_nothing_moves(town):
-    before = town.parts()
-    for name in sorted(town.server.bodies):
-        town.delete(name)
-        town.run(5)
-        assert name in town.server.bodies
-        assert town.parts() == before
+def test_leases_that_are_deleted_come_back_and_nothing_moves(replica_group):
+    before = replica_group.parts()
+    for name in sorted(replica_group.server.bodies):
+        replica_group.delete(name)
+        replica_group.run(5)
+        assert name in replica_group.server.bodies
+        assert replica_group.parts() == before
 
 
-def test_members_that_share_in_another_way_wait_until_the_others_have_gone(town):
-    other = town.add(members(TIMES, slots=SLOTS * 2))
-    town.run(30)
+def test_members_that_share_in_another_way_wait_until_the_others_have_gone(replica_group):
+    other = replica_group.add(members(TIMES, slots=SLOTS * 2))
+    replica_group.run(30)
     assert not other.work()
-    for process in town.processes[:3]:
+    for process in replica_group.processes[:3]:
         process.stop()
-    town.run(5)
+    replica_group.run(5)
     assert len(other.work()) == SLOTS * 2
 
 
 def test_a_resource_that_only_some_serve_is_shared_by_those():
-    town = Town(2)
-    other = town.add(serves=("others.example.com",))
-    town.run(10)
-    assert len(town.map.members[other.elector.member].slots) >= SLOTS // 3
+    replica_group = Town(2)
+    other = replica_group.add(serves=("others.example.com",))
+    replica_group.run(10)
+    assert len(replica_group.map.members[other.elector.member].slots) >= SLOTS // 3
     assert not other.work()
-    assert sum(map(len, town.parts())) == SLOTS
+    assert sum(map(len, replica_group.parts())) == SLOTS
 
 
 # From a ring to one leader, and back.
 
 
 @pytest.mark.parametrize("drains", [(0, 0, 0), (0, 3, 6)])
-def test_one_leader_follows_when_the_last_member_has_left(town, drains):
-    single = town.join(keepers(TIMES))
-    town.run(60)
+def test_one_leader_follows_when_the_last_member_has_left(replica_group, drains):
+    single = replica_group.join(keepers(TIMES))
+    replica_group.run(60)
     assert not single.work()
-    for process, drain in zip(town.processes, drains, strict=False):
+    for process, drain in zip(replica_group.processes, drains, strict=False):
         process.stop(drain)
-    town.run(max(drains) + 1.5)
+    replica_group.run(max(drains) + 1.5)
     assert single.work()
 
 
-def test_one_leader_follows_a_ring_that_was_killed_when_its_leases_are_deleted(town):
-    single = town.join(keepers(TIMES))
-    for process in town.processes[:3]:
+def test_one_leader_follows_a_ring_that_was_killed_when_its_leases_are_deleted(replica_group):
+    single = replica_group.join(keepers(TIMES))
+    for process in replica_group.processes[:3]:
         process.kill()
-    town.run(60)
+    replica_group.run(60)
     assert not single.work()
     assert single.standing().holder == "a ring of replicas"
-    for name in sorted(town.server.bodies):
-        town.delete(name)
-    town.run(TIMES.duration + 1)
+    for name in sorted(replica_group.server.bodies):
+        replica_group.delete(name)
+    replica_group.run(TIMES.duration + 1)
     assert single.work()
 
 
-def test_leases_that_are_deleted_while_a_ring_works_are_no_leave_for_one_leader(town):
-    before = town.parts()
-    single = town.join(keepers(TIMES))
-    for name in sorted(town.server.bodies):
-        town.delete(name)
-    town.run(60)
+def test_leases_that_are_deleted_while_a_ring_works_are_no_leave_for_one_leader(replica_group):
+    before = replica_group.parts()
+    single = replica_group.join(keepers(TIMES))
+    for name in sorted(replica_group.server.bodies):
+        replica_group.delete(name)
+    replica_group.run(60)
     assert not single.work()
-    assert town.parts()[:3] == before
+    assert replica_group.parts()[:3] == before
 
 
 def test_a_ring_follows_when_the_one_leader_has_left():
-    town = World(slow=0)
-    single = town.join(keepers(TIMES))
-    town.run(20)
+    replica_group = World(slow=0)
+    single = replica_group.join(keepers(TIMES))
+    replica_group.run(20)
     assert single.work()
-    member = town.join(members(TIMES), shows=is_of_ring)
-    town.run(60)
+    member = replica_group.join(members(TIMES), shows=is_of_ring)
+    replica_group.run(60)
     assert not member.work()
     single.stop()
-    town.run(4)
+    replica_group.run(4)
     assert member.work()
 
 
 # The dead.
 
 
-def test_leases_of_those_who_have_left_are_deleted_after_an_hour(town):
-    name = town.processes[0].elector.member
-    town.processes[0].stop()
-    town.run(3500)
-    assert name in town.server.bodies
-    town.run(120)
-    assert name not in town.server.bodies
+def test_leases_of_those_who_have_left_are_deleted_after_an_hour(replica_group):
+    name = replica_group.processes[0].elector.member
+    replica_group.processes[0].stop()
+    replica_group.run(3500)
+    assert name in replica_group.server.bodies
+    replica_group.run(120)
+    assert name not in replica_group.server.bodies

@@ -11,7 +11,7 @@ import heapq
 import itertools
 import random
 
-from opkit._leaderelection.elector import State
+from opkit._leaderelection.elector import ElectionState
 from opkit.errors import ApiError
 
 START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
@@ -171,7 +171,7 @@ class Process:
         if not self.is_alive or self.is_paused:
             return frozenset()
         standing = self.standing()
-        if standing.state is not State.LEADING:
+        if standing.state is not ElectionState.LEADING:
             return frozenset()
         if standing.shares is None:
             return frozenset({"everything"})
@@ -218,7 +218,7 @@ class Process:
         for request in self.elector.tick(self.now, START + datetime.timedelta(seconds=self.world.now)):
             self._send(request)
         standing = self.standing()
-        if standing.state is State.STOPPED:
+        if standing.state is ElectionState.STOPPED:
             self.is_alive = False
         self.world.judge(self)
         due = min(self.elector.due(), standing.valid_until if standing.valid_until > self.now else float("inf"))

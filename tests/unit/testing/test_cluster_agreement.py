@@ -148,21 +148,21 @@ def test_an_injected_event_needs_a_kind(event_injector):
 
 
 def test_replicas_elect_a_leader_by_default(replicas):
-    town = replicas(parent_of(SECRET), n=2)
-    town.add("webapps", "shop")
-    town.settle()
-    first = town.leader
+    replica_group = replicas(parent_of(SECRET), n=2)
+    replica_group.add("webapps", "shop")
+    replica_group.settle()
+    first = replica_group.leader
     first.kill()
-    town.delete(("secrets", "child"))
-    town.settle()
-    assert town.leader not in (None, first) and town.exists("secrets", "child")
+    replica_group.delete(("secrets", "child"))
+    replica_group.settle()
+    assert replica_group.leader not in (None, first) and replica_group.exists("secrets", "child")
 
 
 def test_replicas_without_leader_election_say_so(replicas):
-    town = replicas(parent_of(SECRET), n=2, settings=opkit.Settings())
-    town.add("webapps", "shop")
+    replica_group = replicas(parent_of(SECRET), n=2, settings=opkit.Settings())
+    replica_group.add("webapps", "shop")
     with pytest.raises(Overlap, match="leader election is off"):
-        town.settle()
+        replica_group.settle()
 
 
 def test_replicas_record_the_same_rbac_usage_as_the_injector(event_injector, replicas, monkeypatch):

@@ -86,9 +86,9 @@ def test_each_process_can_create_a_metric_at_startup(file, event_injector, repli
     op = event_injector(file)
     op.restart()
     assert runs(op, "startup_runs_total") == 1
-    town = replicas(file, n=2)
-    town.settle()
-    assert town.leader is not None
+    replica_group = replicas(file, n=2)
+    replica_group.settle()
+    assert replica_group.leader is not None
 
 
 def test_a_duplicate_in_one_process_fails_as_in_production(file, event_injector):

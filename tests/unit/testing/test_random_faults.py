@@ -18,24 +18,28 @@ def test_one_replica_comes_through_everything(replicas):
         meta = {"name": name}
         await cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": {"n": str(spec["n"])}})
 
-    town = replicas(registry, n=1)
+    replica_group = replicas(registry, n=1)
     names = [f"shop-{number}" for number in range(10)]
     for name in names:
-        town.add("webapps", name, spec={"n": 0})
-    chance = random.Random(town.seed)
-    disturb(town, change=lambda: town.modify(("webapps", chance.choice(names)), {"spec": {"n": town.now}}), most=1)
-    town.check_served()
+        replica_group.add("webapps", name, spec={"n": 0})
+    chance = random.Random(replica_group.seed)
+    disturb(
+        replica_group,
+        change=lambda: replica_group.modify(("webapps", chance.choice(names)), {"spec": {"n": replica_group.now}}),
+        most=1,
+    )
+    replica_group.check_served()
     for name in names:
-        assert town.get("configmaps", name)["data"]["n"] == str(town.get("webapps", name).spec["n"])
+        assert replica_group.get("configmaps", name)["data"]["n"] == str(replica_group.get("webapps", name).spec["n"])
 
 
 def test_a_town_is_left_whole(replicas):
     """All replicas run, whatever has happened to them."""
     registry = opkit.Registry()
     opkit.reconcile("example.com", "v1", "webapps", registry=registry)(lambda: None)
-    town = replicas(registry, n=1, seed=3)
-    disturb(town, 300, most=1)
-    assert town[0].is_running and not town[0].is_stuck and not town.api.is_down
+    replica_group = replicas(registry, n=1, seed=3)
+    disturb(replica_group, 300, most=1)
+    assert replica_group[0].is_running and not replica_group[0].is_stuck and not replica_group.api.is_down
     assert {"cut off", "paused", "killed", "started again"} <= {
-        word for moment in town._recorder.moments for word in [str(moment.what).partition(":")[0]]
+        word for moment in replica_group._recorder.moments for word in [str(moment.what).partition(":")[0]]
     }

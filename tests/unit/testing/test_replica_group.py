@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import opkit
-from opkit.testing import Town
+from opkit.testing import ReplicaGroup
 from opkit.testing._failures import NotSettled
 from opkit.testing._replicas.group import Overlap
 from opkit.testing._virtual_time import RealSleep
@@ -33,86 +33,88 @@ async def noop():
     """Content with everything."""
 
 
-def let_lead(town, leader):
+def let_lead(replica_group, leader):
     """Somebody else decides who works."""
-    town.advance(0)  # who has not started can't be told
-    for replica in town:
+    replica_group.advance(0)  # who has not started can't be told
+    for replica in replica_group:
         if replica.is_running:
             (replica.operator.gain_lead if replica is leader else replica.operator.lose_lead)()
 
 
 @pytest.fixture
-def town(replicas):
+def replica_group(replicas):
     """Two replicas; the first one leads, and has one object."""
-    town = replicas(operator(copies), n=2)
-    let_lead(town, town[0])
-    town.add("webapps", "shop", spec={"n": 1})
-    town.settle()
-    return town
+    replica_group = replicas(operator(copies), n=2)
+    let_lead(replica_group, replica_group[0])
+    replica_group.add("webapps", "shop", spec={"n": 1})
+    replica_group.settle()
+    return replica_group
 
 
 SHOP = ("webapps", "shop")
 
 
-def copied(town):
-    return town.get("configmaps", "shop")["data"]["n"]
+def copied(replica_group):
+    return replica_group.get("configmaps", "shop")["data"]["n"]
 
 
 # Who works.
 
 
-def test_the_leader_works_alone(town):
+def test_the_leader_works_alone(replica_group):
     """The others know all objects, and do nothing."""
-    assert copied(town) == "1"
-    assert town.leader is town[0]
-    assert [len(replica.calls("copies")) for replica in town] == [1, 0]
-    assert town[1].operator.knows("webapps", "shop", "default")
+    assert copied(replica_group) == "1"
+    assert replica_group.leader is replica_group[0]
+    assert [len(replica.calls("copies")) for replica in replica_group] == [1, 0]
+    assert replica_group[1].operator.knows("webapps", "shop", "default")
 
 
-def test_calls_are_those_of_all(town):
+def test_calls_are_those_of_all(replica_group):
     """In order, with who made them in the timeline."""
-    let_lead(town, town[1])
-    town.settle()
-    assert [call.outcome for call in town.calls(ref=SHOP)] == ["success", "success"]
-    assert "pod-1  call copies for default/shop" in town.timeline()
+    let_lead(replica_group, replica_group[1])
+    replica_group.settle()
+    assert [call.outcome for call in replica_group.calls(ref=SHOP)] == ["success", "success"]
+    assert "pod-1  call copies for default/shop" in replica_group.timeline()
 
 
-def test_another_one_joins(town):
+def test_another_one_joins(replica_group):
     """It has a pod of its own, and comes to know everything."""
-    joined = town.join()
-    let_lead(town, joined)
-    town.settle()
-    assert (len(town), joined.name, len(joined.calls())) == (3, "pod-2", 1)
+    joined = replica_group.join()
+    let_lead(replica_group, joined)
+    replica_group.settle()
+    assert (len(replica_group), joined.name, len(joined.calls())) == (3, "pod-2", 1)
 
 
 # The judge.
 
 
-def test_two_leaders_are_an_overlap(town):
+def test_two_leaders_are_an_overlap(replica_group):
     """Whether they do the same at the same moment or not."""
-    town[1].operator.gain_lead()
+    replica_group[1].operator.gain_lead()
     with pytest.raises(Overlap, match=r"(?s)pod-1 runs copies for default/shop, while pod-0 may work on .*pod-0  call"):
-        town.settle()
+        replica_group.settle()
 
 
-def test_a_write_that_arrives_too_late_is_an_overlap(town):
+def test_a_write_that_arrives_too_late_is_an_overlap(replica_group):
     """Its sender was right when it sent it, and is not any more."""
-    town._network.latency = iter([0.01, 0.01, 5.0, *[0.01] * 100]).__next__  # both hear of it; the write is slow
-    town.modify(SHOP, {"spec": {"n": 2}})
-    town.advance(0.1)
-    town[0].kill()
-    let_lead(town, town[1])
+    replica_group._network.latency = iter(
+        [0.01, 0.01, 5.0, *[0.01] * 100]
+    ).__next__  # both hear of it; the write is slow
+    replica_group.modify(SHOP, {"spec": {"n": 2}})
+    replica_group.advance(0.1)
+    replica_group[0].kill()
+    let_lead(replica_group, replica_group[1])
     with pytest.raises(Overlap, match=r"pod-0 writes configmaps default/shop \(apply\), while pod-1 may work"):
-        town.advance(10)
+        replica_group.advance(10)
 
 
-def test_an_overlap_is_told_once(town):
+def test_an_overlap_is_told_once(replica_group):
     """A test that expects it goes on."""
-    town[1].operator.gain_lead()
+    replica_group[1].operator.gain_lead()
     with pytest.raises(Overlap):
-        town.settle()
-    town[1].operator.lose_lead()
-    town.settle()
+        replica_group.settle()
+    replica_group[1].operator.lose_lead()
+    replica_group.settle()
 
 
 def test_leases_and_events_are_free(replicas):
@@ -122,48 +124,48 @@ def test_leases_and_events_are_free(replicas):
     async def announce():
         pass
 
-    town = replicas(registry, n=2)
-    town.advance(0.1)
-    leases = town._names.resource("leases")
-    writes = [one.process.cluster.create(leases, {"metadata": {"name": one.name}}, "default") for one in town]
-    for replica, write in zip(town, writes, strict=True):
+    replica_group = replicas(registry, n=2)
+    replica_group.advance(0.1)
+    leases = replica_group._names.resource("leases")
+    writes = [one.process.cluster.create(leases, {"metadata": {"name": one.name}}, "default") for one in replica_group]
+    for replica, write in zip(replica_group, writes, strict=True):
         replica.loop.create_task(write)
-    town.settle()
-    assert [town.exists("leases", replica.name) for replica in town] == [True, True]
+    replica_group.settle()
+    assert [replica_group.exists("leases", replica.name) for replica in replica_group] == [True, True]
 
 
-def test_what_nobody_reconciles_is_found(town):
+def test_what_nobody_reconciles_is_found(replica_group):
     """An object that has changed since its last run, or has had none."""
-    town.check_served()
-    town[0].operator.lose_lead()
-    town.modify(SHOP, {"spec": {"n": 2}})
-    town.advance(10)
-    assert list(town._served.missing(town.store, town._plan)) == [
+    replica_group.check_served()
+    replica_group[0].operator.lose_lead()
+    replica_group.modify(SHOP, {"spec": {"n": 2}})
+    replica_group.advance(10)
+    assert list(replica_group._served.missing(replica_group.store, replica_group._plan)) == [
         "webapps default/shop is at generation 2, last reconciled by copies at generation 1"
     ]
-    town[1].operator.gain_lead()
-    town.check_served()
+    replica_group[1].operator.gain_lead()
+    replica_group.check_served()
 
 
 # What goes wrong with a replica.
 
 
-def test_a_killed_replica_does_nothing_any_more(town):
+def test_a_killed_replica_does_nothing_any_more(replica_group):
     """But what it has sent arrives, though nobody waits for the answer."""
-    town.modify(SHOP, {"spec": {"n": 2}})
-    town.advance(0.015)
-    assert town[0].calls()[-1].outcome is None and copied(town) == "1"
-    town[0].kill()
-    town.advance(1)
-    assert copied(town) == "2"
-    assert not town[0].is_running and town.leader is None
+    replica_group.modify(SHOP, {"spec": {"n": 2}})
+    replica_group.advance(0.015)
+    assert replica_group[0].calls()[-1].outcome is None and copied(replica_group) == "1"
+    replica_group[0].kill()
+    replica_group.advance(1)
+    assert copied(replica_group) == "2"
+    assert not replica_group[0].is_running and replica_group.leader is None
 
 
-def test_a_restart_begins_anew_in_the_same_pod(town):
+def test_a_restart_begins_anew_in_the_same_pod(replica_group):
     """It lists everything, and reconciles it."""
-    town[0].restart()
-    town.settle()
-    assert town[0].name == "pod-0" and len(town[0].calls()) == 2
+    replica_group[0].restart()
+    replica_group.settle()
+    assert replica_group[0].name == "pod-0" and len(replica_group[0].calls()) == 2
 
 
 def test_a_replica_stops_in_order(replicas):
@@ -173,14 +175,14 @@ def test_a_replica_stops_in_order(replicas):
         await asyncio.sleep(10)
         await cluster.apply(copy_of(name, 1))
 
-    town = replicas(operator(slow), n=1)
-    town.add("webapps", "shop")
-    town.advance(1)
-    town[0].stop()
-    town.advance(5)
-    assert town[0].is_running
-    town.advance(10)
-    assert not town[0].is_running and copied(town) == "1"
+    replica_group = replicas(operator(slow), n=1)
+    replica_group.add("webapps", "shop")
+    replica_group.advance(1)
+    replica_group[0].stop()
+    replica_group.advance(5)
+    assert replica_group[0].is_running
+    replica_group.advance(10)
+    assert not replica_group[0].is_running and copied(replica_group) == "1"
 
 
 def test_nothing_runs_in_a_pause(replicas):
@@ -194,26 +196,26 @@ def test_nothing_runs_in_a_pause(replicas):
         await asyncio.sleep(1)
         seen.append(loop.time())
 
-    town = replicas(operator(sleeps), n=1)
-    town.add("webapps", "shop")
-    town.advance(0.5)
-    town[0].pause(60)
-    town.advance(59)
+    replica_group = replicas(operator(sleeps), n=1)
+    replica_group.add("webapps", "shop")
+    replica_group.advance(0.5)
+    replica_group[0].pause(60)
+    replica_group.advance(59)
     assert seen == []
-    town.settle()
+    replica_group.settle()
     assert seen == pytest.approx([60.5, 61.5])
 
 
-def test_what_was_sent_before_a_pause_arrives(town):
+def test_what_was_sent_before_a_pause_arrives(replica_group):
     """A process can't take back what has left it."""
-    town.modify(SHOP, {"spec": {"n": 2}})
-    town.advance(0.015)
-    town[0].pause()
-    town.advance(1)
-    assert copied(town) == "2" and town[0].calls()[-1].outcome is None
-    town[0].resume()
-    town.settle()
-    assert town[0].calls()[-1].outcome == "success"
+    replica_group.modify(SHOP, {"spec": {"n": 2}})
+    replica_group.advance(0.015)
+    replica_group[0].pause()
+    replica_group.advance(1)
+    assert copied(replica_group) == "2" and replica_group[0].calls()[-1].outcome is None
+    replica_group[0].resume()
+    replica_group.settle()
+    assert replica_group[0].calls()[-1].outcome == "success"
 
 
 @pytest.mark.parametrize(("rate", "runs"), [(1.0, 6), (2.0, 12), (0.5, 3)])
@@ -223,11 +225,11 @@ def test_clocks_run_at_rates_of_their_own(replicas, rate, runs):
     async def again():
         return opkit.success(requeue_after=10)
 
-    town = replicas(operator(again), n=1)
-    town[0].drift(rate)
-    town.add("webapps", "shop")
-    town.advance(59)
-    assert len(town.calls()) == runs
+    replica_group = replicas(operator(again), n=1)
+    replica_group[0].drift(rate)
+    replica_group.add("webapps", "shop")
+    replica_group.advance(59)
+    assert len(replica_group.calls()) == runs
 
 
 def test_the_time_of_day_is_set(replicas):
@@ -238,36 +240,36 @@ def test_the_time_of_day_is_set(replicas):
         seen.append(now.hour)
         return opkit.success(requeue_after=60)
 
-    town = replicas(operator(looks), n=1)
-    town.add("webapps", "shop")
-    town.advance(1)
-    town[0].set_clock(7200)
-    town.advance(60)
-    town[0].restart()
-    town.advance(1)
+    replica_group = replicas(operator(looks), n=1)
+    replica_group.add("webapps", "shop")
+    replica_group.advance(1)
+    replica_group[0].set_clock(7200)
+    replica_group.advance(60)
+    replica_group[0].restart()
+    replica_group.advance(1)
     assert seen == [0, 2, 2]
 
 
-def test_requests_that_are_cut_off_arrive_later(town):
+def test_requests_that_are_cut_off_arrive_later(replica_group):
     """What the replica is told still comes."""
-    town[0].cut(20, replies=False)
-    town.modify(SHOP, {"spec": {"n": 2}})
-    town.advance(19)
-    assert len(town[0].calls()) == 2 and copied(town) == "1"
-    town.settle()
-    assert copied(town) == "2" and town.now >= 20
+    replica_group[0].cut(20, replies=False)
+    replica_group.modify(SHOP, {"spec": {"n": 2}})
+    replica_group.advance(19)
+    assert len(replica_group[0].calls()) == 2 and copied(replica_group) == "1"
+    replica_group.settle()
+    assert copied(replica_group) == "2" and replica_group.now >= 20
 
 
-def test_replies_that_are_cut_off_arrive_later(town):
+def test_replies_that_are_cut_off_arrive_later(replica_group):
     """What was asked for is done, and the replica does not know."""
-    town.modify(SHOP, {"spec": {"n": 2}})
-    town.advance(0.015)
-    town[0].cut(requests=False)
-    town.advance(20)
-    assert copied(town) == "2" and town[0].calls()[-1].outcome is None
-    town[0].heal()
-    town.settle()
-    assert town[0].calls()[-1].outcome == "success"
+    replica_group.modify(SHOP, {"spec": {"n": 2}})
+    replica_group.advance(0.015)
+    replica_group[0].cut(requests=False)
+    replica_group.advance(20)
+    assert copied(replica_group) == "2" and replica_group[0].calls()[-1].outcome is None
+    replica_group[0].heal()
+    replica_group.settle()
+    assert replica_group[0].calls()[-1].outcome == "success"
 
 
 def test_a_request_that_is_given_up_is_taken_back(replicas):
@@ -282,95 +284,97 @@ def test_a_request_that_is_given_up_is_taken_back(replicas):
         except TimeoutError:
             given_up.append(name)
 
-    town = replicas(operator(hasty), n=1)
-    town.add("webapps", "shop")
-    town.advance(0.035)
-    town[0].cut(20, replies=False)
-    town.settle()
+    replica_group = replicas(operator(hasty), n=1)
+    replica_group.add("webapps", "shop")
+    replica_group.advance(0.035)
+    replica_group[0].cut(20, replies=False)
+    replica_group.settle()
     assert given_up == ["shop"]
-    assert not town.exists("configmaps", "shop")
+    assert not replica_group.exists("configmaps", "shop")
 
 
-def test_watches_go_on_after_a_cut(town):
+def test_watches_go_on_after_a_cut(replica_group):
     """What they have missed comes in its order."""
-    town[0].cut(20)
+    replica_group[0].cut(20)
     for n in (2, 3, 4):
-        town.modify(SHOP, {"spec": {"n": n}})
-        town.advance(1)
-    town.settle()
-    assert copied(town) == "4"
+        replica_group.modify(SHOP, {"spec": {"n": n}})
+        replica_group.advance(1)
+    replica_group.settle()
+    assert copied(replica_group) == "4"
 
 
-def test_a_silent_watch_is_begun_again(town):
+def test_a_silent_watch_is_begun_again(replica_group):
     """After so many seconds without a bookmark the connection counts as dead."""
-    town[1].cut(requests=False)
-    town.advance(200)
-    town.add("webapps", "other", spec={"n": 1})
-    assert town[1].operator.streams()[0].failures > 0
-    town[1].heal()
-    town.settle()
-    assert town[1].operator.knows("webapps", "other", "default")
+    replica_group[1].cut(requests=False)
+    replica_group.advance(200)
+    replica_group.add("webapps", "other", spec={"n": 1})
+    assert replica_group[1].operator.streams()[0].failures > 0
+    replica_group[1].heal()
+    replica_group.settle()
+    assert replica_group[1].operator.knows("webapps", "other", "default")
 
 
 # What goes wrong with everybody.
 
 
 @pytest.mark.opkit_interleavings(5)
-def test_settle_waits_for_a_watch_that_was_never_answered(town):
+def test_settle_waits_for_a_watch_that_was_never_answered(replica_group):
     """Asked for in a cut, and lost in a pause: what changes meanwhile is heard of once its patience has ended."""
-    town[0].cut(requests=True, replies=False)
-    town.api.down()
-    town.advance(2)  # the server has closed the watch, and its successor does not arrive
-    town[0].pause()
-    town.api.up()
-    town[0].heal()
-    town[0].resume()
-    town.modify(SHOP, {"spec": {"n": 2}})
-    town.check_served()
-    assert copied(town) == "2"
+    replica_group[0].cut(requests=True, replies=False)
+    replica_group.api.down()
+    replica_group.advance(2)  # the server has closed the watch, and its successor does not arrive
+    replica_group[0].pause()
+    replica_group.api.up()
+    replica_group[0].heal()
+    replica_group[0].resume()
+    replica_group.modify(SHOP, {"spec": {"n": 2}})
+    replica_group.check_served()
+    assert copied(replica_group) == "2"
 
 
 @pytest.mark.opkit_interleavings(5)
-def test_the_api_server_can_be_down(town):
+def test_the_api_server_can_be_down(replica_group):
     """Requests fail or hang, watches end; afterwards all goes on."""
-    town.api.down(40)
-    town.modify(SHOP, {"spec": {"n": 2}})
-    town.advance(39)
-    assert copied(town) == "1"
-    town.settle()
-    assert copied(town) == "2"
+    replica_group.api.down(40)
+    replica_group.modify(SHOP, {"spec": {"n": 2}})
+    replica_group.advance(39)
+    assert copied(replica_group) == "1"
+    replica_group.settle()
+    assert copied(replica_group) == "2"
 
 
-def test_leases_are_changed_by_hand(town):
+def test_leases_are_changed_by_hand(replica_group):
     """With or without a holder."""
-    lease = town.lease("mine")
+    lease = replica_group.lease("mine")
     assert lease.holder == ""
-    town.add("leases", "mine", spec={"holderIdentity": "pod-0"})
+    replica_group.add("leases", "mine", spec={"holderIdentity": "pod-0"})
     assert lease.holder == "pod-0"
     lease.edit(holderIdentity="me")
     assert lease.holder == "me"
     lease.delete()
-    assert not town.exists("leases", "mine")
+    assert not replica_group.exists("leases", "mine")
 
 
-def test_requests_fail_on_demand(town):
+def test_requests_fail_on_demand(replica_group):
     """As with the event injector."""
-    town.fail("apply", "configmaps").once(status=500)
-    town.modify(SHOP, {"spec": {"n": 2}})
-    town.settle()
-    assert [call.outcome for call in town.calls()[1:]] == ["failure", "success"] and copied(town) == "2"
+    replica_group.fail("apply", "configmaps").once(status=500)
+    replica_group.modify(SHOP, {"spec": {"n": 2}})
+    replica_group.settle()
+    assert [call.outcome for call in replica_group.calls()[1:]] == ["failure", "success"] and copied(
+        replica_group
+    ) == "2"
 
 
 # Time.
 
 
 def history(seed):
-    with Town(operator(copies), n=2, seed=seed) as town:
-        let_lead(town, town[0])
+    with ReplicaGroup(operator(copies), n=2, seed=seed) as replica_group:
+        let_lead(replica_group, replica_group[0])
         for number in range(10):
-            town.add("webapps", f"shop-{number}", spec={"n": number})
-        town.settle()
-        return town.timeline()
+            replica_group.add("webapps", f"shop-{number}", spec={"n": number})
+        replica_group.settle()
+        return replica_group.timeline()
 
 
 def test_a_seed_makes_one_history():
@@ -385,10 +389,10 @@ def test_drain_waits_for_no_timer(replicas):
     async def again():
         return opkit.success(requeue_after=10)
 
-    town = replicas(operator(again), n=1)
-    town.add("webapps", "shop")
-    town.drain()
-    assert len(town.calls()) == 1 and town.now < 1
+    replica_group = replicas(operator(again), n=1)
+    replica_group.add("webapps", "shop")
+    replica_group.drain()
+    assert len(replica_group.calls()) == 1 and replica_group.now < 1
 
 
 def test_settle_says_who_has_something_left(replicas):
@@ -397,17 +401,17 @@ def test_settle_says_who_has_something_left(replicas):
     async def again():
         return opkit.success(requeue_after=10)
 
-    town = replicas(operator(again), n=1)
-    town.add("webapps", "shop")
+    replica_group = replicas(operator(again), n=1)
+    replica_group.add("webapps", "shop")
     with pytest.raises(NotSettled, match=r"within 100 s of virtual time: pod-0 has a run that is due in \d"):
-        town.settle(within=100)
+        replica_group.settle(within=100)
 
 
-def test_settle_waits_for_a_leader(town):
+def test_settle_waits_for_a_leader(replica_group):
     """Without one nothing is at rest."""
-    town[0].operator.lose_lead()
+    replica_group[0].operator.lose_lead()
     with pytest.raises(NotSettled, match="nobody leads"):
-        town.settle(within=100)
+        replica_group.settle(within=100)
 
 
 def test_real_sleeps_fail_the_test(replicas):
@@ -418,19 +422,19 @@ def test_real_sleeps_fail_the_test(replicas):
 
         time.sleep(0.001)
 
-    town = replicas(operator(sleeps), n=1)
-    town.add("webapps", "shop")
+    replica_group = replicas(operator(sleeps), n=1)
+    replica_group.add("webapps", "shop")
     with pytest.raises(RealSleep, match="sleeps"):
-        town.settle()
+        replica_group.settle()
 
 
 def test_a_town_works_in_a_running_loop():
     """As in tests that are async themselves."""
 
     async def test():
-        with Town(operator(copies), n=1) as town:
-            town.add("webapps", "shop", spec={"n": 1})
-            town.settle()
-            return copied(town)
+        with ReplicaGroup(operator(copies), n=1) as replica_group:
+            replica_group.add("webapps", "shop", spec={"n": 1})
+            replica_group.settle()
+            return copied(replica_group)
 
     assert asyncio.run(test()) == "1"

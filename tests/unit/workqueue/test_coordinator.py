@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from opkit._core.config.settings import ConflictStrategy
 from opkit._core.reconcile.triggers import Trigger
 from opkit._core.timing.clock import LoopClock
-from opkit._leaderelection.leader_state import Lead
-from opkit._workqueue.coordinator import Coordinator, Lane
+from opkit._leaderelection.leader_state import LeaderState
+from opkit._workqueue.coordinator import ControllerQueue, Coordinator
 from opkit._workqueue.queue import Added, InMemoryQueue
 from opkit._workqueue.requests import Request
 from opkit.testing._virtual_time import VirtualLoop
@@ -27,7 +27,7 @@ class Workshop:
 
     loop: VirtualLoop
     coordinator: Coordinator
-    lead: Lead
+    lead: LeaderState
     takes: float = 1.0
     running: collections.Counter = dataclasses.field(default_factory=collections.Counter)
     most: int = 0
@@ -38,7 +38,7 @@ class Workshop:
     lanes: dict = dataclasses.field(default_factory=dict)
 
     def lane(self, name, urgent=False, queue=InMemoryQueue):
-        lane = Lane(name, queue(), lambda request: self.serve(name, request), urgent=urgent)
+        lane = ControllerQueue(name, queue(), lambda request: self.serve(name, request), urgent=urgent)
         self.coordinator.join(lane)
         self.lanes[name] = lane
         return lane
@@ -83,7 +83,7 @@ def workshop(loop):
 
 
 def make(loop, limit=2, takes=1.0, clock=LoopClock, **options):
-    lead = Lead()
+    lead = LeaderState()
 
     async def build():
         return Coordinator(clock=clock(), limit=limit, lead=lead, **options)

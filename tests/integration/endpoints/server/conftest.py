@@ -4,7 +4,7 @@ import pytest
 from aiohttp import web
 
 from opkit._endpoints.server.address import Address
-from opkit._endpoints.server.routes import Door, Face
+from opkit._endpoints.server.routes import Door, RouteGroup
 
 
 def say(text):
@@ -19,7 +19,7 @@ def make_door():
     """A door whose face answers with its name."""
 
     def make_door(path, name="it", option="--it", address=("127.0.0.1", 0), certificates=None, **options):
-        face = Face(name, (web.get(path, say(name)),), **options)
+        face = RouteGroup(name, (web.get(path, say(name)),), **options)
         return Door(option, Address(*address), face, certificates)
 
     return make_door

@@ -10,20 +10,20 @@ from opkit.testing._virtual_time import VirtualLoop
 
 def test_it_runs_while_anybody_asks_for_it():
     """Also when the first of them has gone; and it shows the worst of late, which fades."""
-    loop, meter, lags = VirtualLoop(), LagMeter(), []
+    loop, stats, lags = VirtualLoop(), LagMeter(), []
 
     async def main():
-        async with meter.running():
-            async with meter.running():
+        async with stats.running():
+            async with stats.running():
                 pass
-            assert meter.running.is_running
+            assert stats.running.is_running
             await asyncio.sleep(0)
-            lags.append(meter.lag())
-            meter._worst = 2.0
-            lags.append(meter.lag())
+            lags.append(stats.lag())
+            stats._worst = 2.0
+            lags.append(stats.lag())
             await asyncio.sleep(10.5)
-            lags.append(meter.lag())
-        assert not meter.running.is_running
+            lags.append(stats.lag())
+        assert not stats.running.is_running
 
     task = loop.create_task(main())
     loop.run_until(20)

@@ -11,9 +11,9 @@ import pytest
 from aiohttp import web
 
 from opkit._endpoints.server.address import Address
-from opkit._endpoints.server.lag import meter
+from opkit._endpoints.server.lag import stats
 from opkit._endpoints.server.listeners import Unavailable, arrange, opened
-from opkit._endpoints.server.routes import Door, Face
+from opkit._endpoints.server.routes import Door, RouteGroup
 from opkit.testing._ports import free_port
 
 
@@ -102,9 +102,9 @@ def test_a_face_has_company_while_it_is_open(make_door):
         async with opened(arrange([make_door("/a", meanwhile=meanwhile)])) as (address,):
             assert told == ["begin"]
             assert (await ask(address, "/a"))[0] == 200
-            assert meter.running.is_running
+            assert stats.running.is_running
         assert told == ["begin", "end"]
-        assert not meter.running.is_running
+        assert not stats.running.is_running
 
     asyncio.run(main())
 
@@ -155,7 +155,7 @@ def test_the_star_fails_if_one_family_has_the_port_in_use(make_door):
 
 
 def serving(handler):
-    return opened(arrange([Door("--it", Address("127.0.0.1", 0), Face("it", (web.get("/a", handler),)))]))
+    return opened(arrange([Door("--it", Address("127.0.0.1", 0), RouteGroup("it", (web.get("/a", handler),)))]))
 
 
 def errors(caplog):

@@ -16,7 +16,7 @@ class Replica:
     """An operator, as far as triggers are concerned."""
 
     is_ready = True
-    exchange = None
+    queue_client = None
     settings = opkit.Settings()
 
     def __init__(self, has_it, owner=None):

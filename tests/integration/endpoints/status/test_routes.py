@@ -18,7 +18,7 @@ from opkit._endpoints.server.listeners import arrange, opened
 from opkit._endpoints.server.routes import Door
 from opkit._endpoints.status import feed
 from opkit._endpoints.status import routes as module
-from opkit._endpoints.status.authentication import Guard
+from opkit._endpoints.status.authentication import Authenticator
 from opkit._endpoints.status.routes import PATHS, face
 from opkit._endpoints.status.state import State
 
@@ -54,7 +54,7 @@ async def served(face=face, **options):
         meta = {"name": name, "labels": {"l": "s3cret"}, "annotations": {"a": "s3cret"}}
         store.create(secrets, {"metadata": meta, "data": {"k": SECRET}}, "shop")
     operator = opkit.Operator(registry=registry, cluster=SimulatedCluster(store))
-    shown = face(State(operator), Guard(**options))
+    shown = face(State(operator), Authenticator(**options))
     async with opened(arrange([Door("--page", Address("127.0.0.1", 0), shown)])) as (address,):
         running = asyncio.create_task(operator.run())
         async with aiohttp.ClientSession() as session:

@@ -15,7 +15,7 @@ def test_its_place_is_its_own(monkeypatch):
     """Others in its pod have other names."""
     monkeypatch.setenv("POD_NAME", "shop")
     monkeypatch.setenv("POD_IP", "10.0.0.1")
-    found = MEMBER.whereabouts
+    found = MEMBER.pod_identity
     assert (found.pod, found.place, found.address) == ("shop-2", "here/2", "10.0.0.1:8090")
 
 

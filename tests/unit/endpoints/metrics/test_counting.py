@@ -143,7 +143,7 @@ def test_a_fault_of_opkit_is_a_panic_and_an_error(event_injector, monkeypatch):
     async def fail(*_):
         raise RuntimeError("a bug")
 
-    served = next(iter(op._process.operator.rooms()))
+    served = next(iter(op._process.operator._internals.resources()))
     monkeypatch.setattr(served.controllers[0]._reconciler, "run", fail)
     op.add("widgets", "a")
     with pytest.raises(RuntimeFailed, match="a bug"):
@@ -155,7 +155,7 @@ def test_every_series_of_a_controller_is_there_before_anything_happens(op):
     """So that the first failure is an increase."""
     op.drain()
     assert total(op, "error") == 0
-    assert op._process.operator.meters.controllers.keys() == {"widgets"}
+    assert op._process.operator._internals.counters.controllers.keys() == {"widgets"}
 
 
 # The queue.

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from opkit._endpoints.status.authentication import Guard
+from opkit._endpoints.status.authentication import Authenticator
 
 
 def headers_of(host="localhost:8080", token=None, cookie=None):
@@ -39,25 +39,25 @@ HOSTS = [
 @pytest.mark.parametrize(("host", "status"), HOSTS)
 def test_a_request_has_to_be_meant_for_this_host(host, status):
     """Else a web page of anybody could have its visitor's browser ask."""
-    assert refusal(Guard(["shop.example"]), host=host) == status
+    assert refusal(Authenticator(["shop.example"]), host=host) == status
 
 
 def test_what_holds_no_state_needs_only_the_right_host():
     """A browser has to get the page before anybody can type a token."""
-    guard = Guard(token="secret")
+    guard = Authenticator(token="secret")
     assert guard.misdirection(headers_of()) is None
     assert guard.misdirection(headers_of("evil.example"))[0] == 421
 
 
 def test_the_token_is_needed_where_there_is_one():
     """The right one, as a bearer token."""
-    guard = Guard(token="secret")
+    guard = Authenticator(token="secret")
     assert [refusal(guard, token=one) for one in (None, "wrong", "secret ", "sécret")] == [401, 401, None, 401]
 
 
 def test_ten_wrong_tokens_a_minute_are_enough():
     """From then on that caller has to wait, with the right one too; others don't."""
-    guard = Guard(token="secret")
+    guard = Authenticator(token="secret")
     assert [refusal(guard, token="wrong", now=float(now)) for now in range(11)] == [401] * 10 + [429]
     assert refusal(guard, token="secret", now=30.0) == 429
     assert refusal(guard, token="secret", now=30.0, caller="10.0.0.2") is None
@@ -74,7 +74,7 @@ def test_wrong_tokens_at_the_same_time_are_counted_too():
         return 401, "wrong"
 
     async def main():
-        guard = Guard(judge=judge)
+        guard = Authenticator(judge=judge)
         guesses = (guard.refusal(headers_of(token=str(number)), "10.0.0.1", 0.0) for number in range(50))
         return [status for status, _ in await asyncio.gather(*guesses)]
 
@@ -88,7 +88,7 @@ def test_wrong_tokens_at_the_same_time_are_counted_too():
 )
 def test_a_network_of_ipv6_is_one_caller(caller, status):
     """Each machine there has more addresses than it could ever use."""
-    guard = Guard(token="secret")
+    guard = Authenticator(token="secret")
     for number in range(5):
         refusal(guard, token="wrong", caller=f"2001:db8::{number}")
         refusal(guard, token="wrong", caller=f"2001:db8::{number}:1")
@@ -99,7 +99,7 @@ def test_a_network_of_ipv6_is_one_caller(caller, status):
 
 def test_callers_are_not_remembered_for_ever():
     """Or they would fill the memory."""
-    guard = Guard(token="secret")
+    guard = Authenticator(token="secret")
 
     async def main():
         for number in range(3000):
@@ -111,7 +111,7 @@ def test_callers_are_not_remembered_for_ever():
 
 def test_a_browser_that_has_signed_in_is_let_in():
     """By a cookie that only it sends, which tells nobody the token. It ends after twelve hours."""
-    guard = Guard(token="secret")
+    guard = Authenticator(token="secret")
     cookie, *attributes = guard.cookie(headers_of(token="secret"), 0.0).split("; ")
     assert set(attributes) == {"Max-Age=43200", "Path=/", "HttpOnly", "SameSite=Strict"}
     assert "secret" not in cookie and len(cookie.partition("=")[2]) >= 32
@@ -121,12 +121,12 @@ def test_a_browser_that_has_signed_in_is_let_in():
 
 def test_a_cookie_goes_only_by_tls_where_there_is_tls():
     """Else a browser would show it to whoever listens in."""
-    assert "; Secure" in Guard(token="secret", has_tls=True).cookie(headers_of(token="secret"), 0.0)
+    assert "; Secure" in Authenticator(token="secret", has_tls=True).cookie(headers_of(token="secret"), 0.0)
 
 
 def test_operators_on_one_host_have_cookies_of_their_own():
     """A browser sends those of a host to all of its ports."""
-    guard = Guard(["shop.example"], "secret")
+    guard = Authenticator(["shop.example"], "secret")
     names = [
         signed_in(guard, host=host).partition("=")[0]
         for host in ("localhost:1", "localhost:2", "[::1]:3", "shop.example")
@@ -140,12 +140,12 @@ def test_operators_on_one_host_have_cookies_of_their_own():
 @pytest.mark.parametrize("host", ["localhost:8;x", "localhost:8=9", "localhost:8\u0661"])
 def test_nothing_strange_gets_into_the_name_of_a_cookie(host):
     """The host's name is checked, its port is anything."""
-    assert signed_in(Guard(token="secret"), host=host).startswith("opkit-session=")
+    assert signed_in(Authenticator(token="secret"), host=host).startswith("opkit-session=")
 
 
 def test_wrong_and_old_cookies_are_no_wrong_tokens():
     """A page that was left open asks again and again. Who has signed in is not kept out by others' guesses."""
-    guard = Guard(token="secret")
+    guard = Authenticator(token="secret")
     cookie = signed_in(guard)
     assert {refusal(guard, cookie="opkit-session-8080=old") for _ in range(20)} == {401}
     assert refusal(guard, token="secret") is None
@@ -155,7 +155,7 @@ def test_wrong_and_old_cookies_are_no_wrong_tokens():
 
 def test_sessions_are_not_remembered_for_ever():
     """The oldest go first."""
-    guard = Guard(token="secret")
+    guard = Authenticator(token="secret")
     cookies = [signed_in(guard) for _ in range(1001)]
     assert [refusal(guard, cookie=cookies[number]) for number in (0, 1, 1000)] == [401, None, None]
 
@@ -167,7 +167,7 @@ def test_a_session_ends_with_its_token():
     async def judge(token, now):
         return (401, f"{token} is over") if refused else None
 
-    guard = Guard(judge=judge)
+    guard = Authenticator(judge=judge)
     cookie = signed_in(guard)
     assert refusal(guard, cookie=cookie) is None
     refused.append(True)
@@ -176,6 +176,6 @@ def test_a_session_ends_with_its_token():
 
 def test_without_a_token_there_is_nothing_to_sign_in_with():
     """Where everybody may ask, and for a browser that has a session."""
-    assert Guard().cookie(headers_of(), 0.0) is None
-    guard = Guard(token="secret")
+    assert Authenticator().cookie(headers_of(), 0.0) is None
+    guard = Authenticator(token="secret")
     assert guard.cookie(headers_of(cookie=signed_in(guard)), 0.0) is None

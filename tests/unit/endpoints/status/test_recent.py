@@ -2,38 +2,38 @@
 
 import pytest
 
-from opkit._core.counters import Meters
+from opkit._core.counters import Counters
 from opkit._endpoints.status.recent import INTERVAL, Recent, quantile
 
 
 def test_rates_are_those_of_the_last_five_minutes():
     """What was before does not count any more."""
-    meters = Meters([("web", "reconcile")])
-    meter, recent = meters.controllers["web"], Recent(meters)
+    counters = Counters([("web", "reconcile")])
+    stats, recent = counters.controllers["web"], Recent(counters)
 
     def work(begin, end, runs):
         for now in range(begin, end, int(INTERVAL)):
             recent.note(now)
             for _ in range(runs):
-                meter.took.observe(0.001)
-                meter.errors += 1
+                stats.took.observe(0.001)
+                stats.errors += 1
 
     work(0, 600, 10)
-    assert recent.pace(meter, 600).runs_per_minute == pytest.approx(60)
+    assert recent.pace(stats, 600).runs_per_minute == pytest.approx(60)
     work(600, 900, 1)
-    assert recent.pace(meter, 900).history == [1] * 30
+    assert recent.pace(stats, 900).history == [1] * 30
     work(900, 1200, 2)
-    pace = recent.pace(meter, 1200)
+    pace = recent.pace(stats, 1200)
     assert (pace.runs_per_minute, pace.failures_per_minute) == (pytest.approx(12), pytest.approx(12))
 
 
 def test_a_young_operator_is_not_reckoned_up():
     """One run in its first second is no sixty a minute."""
-    meters = Meters([("web", "reconcile")])
-    meter, recent = meters.controllers["web"], Recent(meters)
+    counters = Counters([("web", "reconcile")])
+    stats, recent = counters.controllers["web"], Recent(counters)
     recent.note(100.0)
-    meter.took.observe(0.3)
-    pace = recent.pace(meter, 101.0)
+    stats.took.observe(0.3)
+    pace = recent.pace(stats, 101.0)
     assert pace.runs_per_minute == 1
     assert 0.25 < pace.p50 <= pace.p99 <= 0.3
 

@@ -26,20 +26,20 @@ def cold(**options):
 
 def kept(replica, resource="webapps"):
     """The names of the objects that a replica has in memory."""
-    room = replica.operator.room_of(resource)
+    room = replica.operator._internals.resource(resource)
     return {name for store in room.stores.values() for _, name in store.names()}
 
 
-def own(town, replica):
+def own(replica_group, replica):
     """The names of the objects that a replica may work on."""
-    mine = {uid for uid, found in owners(town).items() if found == [replica]}
-    return {one.name for one in town.list("webapps") if one.uid in mine}
+    mine = {uid for uid, found in owners(replica_group).items() if found == [replica]}
+    return {one.name for one in replica_group.list("webapps") if one.uid in mine}
 
 
-def adopt(town, child, web):
+def adopt(replica_group, child, web):
     """Make an object the child of another one."""
     owner = {"apiVersion": web["apiVersion"], "kind": web["kind"], "name": web.name, "uid": web.uid}
-    town.modify(("configmaps", child), {"metadata": {"ownerReferences": [owner]}})
+    replica_group.modify(("configmaps", child), {"metadata": {"ownerReferences": [owner]}})
 
 
 @pytest.fixture(params=Sharding, ids=lambda one: one.value)
@@ -47,13 +47,13 @@ def ring(replicas, request):
     """A town of such replicas, whose API server may know of shards: `town = ring(registry)`."""
 
     def make(handlers=None, n=3, count=COUNT, **options):
-        town = replicas(handlers or registry(), n=n, settings=cold(**options))
-        town.store.sharding = request.param
-        town.add("leases", "op")
+        replica_group = replicas(handlers or registry(), n=n, settings=cold(**options))
+        replica_group.store.sharding = request.param
+        replica_group.add("leases", "op")
         for number in range(count):
-            town.add("webapps", f"web-{number}", spec={"n": 1})
-        town.settle()
-        return town
+            replica_group.add("webapps", f"web-{number}", spec={"n": 1})
+        replica_group.settle()
+        return replica_group
 
     return make
 
@@ -63,37 +63,37 @@ def ring(replicas, request):
 
 def test_a_replica_keeps_its_own_objects_only(ring):
     """Those of the others never stay, whether they were there or come later."""
-    town = ring()
+    replica_group = ring()
     for number in range(COUNT, 2 * COUNT):
-        town.add("webapps", f"web-{number}", spec={"n": 1})
-    town.settle()
+        replica_group.add("webapps", f"web-{number}", spec={"n": 1})
+    replica_group.settle()
     for number in range(2 * COUNT):
-        touch(town, f"web-{number}")
-    town.settle()
-    assert is_whole(town) and len(parts(town)) == 3
-    assert all(kept(replica) == own(town, replica) for replica in town)
-    assert {len(found) for found in calls(town).values()} == {2}
+        touch(replica_group, f"web-{number}")
+    replica_group.settle()
+    assert is_whole(replica_group) and len(parts(replica_group)) == 3
+    assert all(kept(replica) == own(replica_group, replica) for replica in replica_group)
+    assert {len(found) for found in calls(replica_group).values()} == {2}
 
 
 def test_who_shares_with_nobody_keeps_everything(ring):
     """There is nobody else who would."""
-    town = ring(n=1)
-    assert len(kept(town[0])) == COUNT
+    replica_group = ring(n=1)
+    assert len(kept(replica_group[0])) == COUNT
 
 
 def test_who_has_an_object_can_be_found_out(ring):
     """From any replica: the API server knows its UID. Of what is in memory, nobody else's is."""
-    town = ring(count=12)
-    for one in town.list("webapps"):
-        (owner,) = owners(town)[one.uid]
-        other = next(replica for replica in town if replica is not owner)
-        room, leading = other.operator.room_of("webapps"), other.operator._assembly.leading
+    replica_group = ring(count=12)
+    for one in replica_group.list("webapps"):
+        (owner,) = owners(replica_group)[one.uid]
+        other = next(replica for replica in replica_group if replica is not owner)
+        room, leading = other.operator._internals.resource("webapps"), other.operator._internals.manager.leading
         assert other.operator.owner("webapps", one.name, "default") is None
         seeking = other.loop.create_task(leading.seek(room, one.name, "default"))
-        town.advance(1)
+        replica_group.advance(1)
         assert seeking.result().process == owner.operator.leadership().identity
         explaining = other.loop.create_task(explained(other.operator, "webapps", "default", one.name))
-        town.advance(1)
+        replica_group.advance(1)
         with pytest.raises(Unknown, match="another replica has it"):
             explaining.result()
 
@@ -109,31 +109,31 @@ def test_what_goes_to_another_replica_goes_without_a_word(ring):
     async def farewell(name):
         gone.append(name)
 
-    town = ring(handlers, n=1)
-    new = town.join()
-    until(town, lambda: is_whole(town) and parts(town)[new.name])
-    town.settle()
-    assert kept(town[0]) == own(town, town[0]) and kept(new) == own(town, new)
+    replica_group = ring(handlers, n=1)
+    new = replica_group.join()
+    until(replica_group, lambda: is_whole(replica_group) and parts(replica_group)[new.name])
+    replica_group.settle()
+    assert kept(replica_group[0]) == own(replica_group, replica_group[0]) and kept(new) == own(replica_group, new)
     new.stop()
-    town.advance(5)
-    assert kept(town[0]) == {f"web-{number}" for number in range(COUNT)}
+    replica_group.advance(5)
+    assert kept(replica_group[0]) == {f"web-{number}" for number in range(COUNT)}
     assert not gone
-    town.delete(("webapps", "web-0"))
-    town.settle()
+    replica_group.delete(("webapps", "web-0"))
+    replica_group.settle()
     assert gone == ["web-0"]
 
 
 def test_what_is_taken_is_reconciled_once(ring):
     """Though a list and a watch may both show it; what stays is not run again."""
-    town = ring()
-    before = owners(town)
-    new = town.join()
-    until(town, lambda: is_whole(town) and parts(town)[new.name])
-    town.settle()
-    moved = {uid for uid, found in owners(town).items() if found != before[uid]}
-    names = {one.name for one in town.list("webapps") if one.uid in moved}
-    assert names and {name for name, found in calls(town).items() if len(found) > 1} == names
-    assert {len(calls(town)[name]) for name in names} == {2}
+    replica_group = ring()
+    before = owners(replica_group)
+    new = replica_group.join()
+    until(replica_group, lambda: is_whole(replica_group) and parts(replica_group)[new.name])
+    replica_group.settle()
+    moved = {uid for uid, found in owners(replica_group).items() if found != before[uid]}
+    names = {one.name for one in replica_group.list("webapps") if one.uid in moved}
+    assert names and {name for name, found in calls(replica_group).items() if len(found) > 1} == names
+    assert {len(calls(replica_group)[name]) for name in names} == {2}
 
 
 def test_what_changes_on_its_way_is_not_missed(ring):
@@ -143,16 +143,16 @@ def test_what_changes_on_its_way_is_not_missed(ring):
     async def webs(name, spec):
         specs[name] = spec["n"]
 
-    town = ring(registry(webs))
+    replica_group = ring(registry(webs))
     for turn in range(6):
-        town.join() if turn % 2 else town[turn // 2].stop()
+        replica_group.join() if turn % 2 else replica_group[turn // 2].stop()
         for number in range(1, COUNT):
-            touch(town, f"web-{number}", n=100 * turn + number)
-            town.advance(0.02)
-        town.add("webapps", f"late-{turn}", spec={"n": 1})
-    town.delete(("webapps", "web-0"))
-    town.check_served()
-    assert {one.name: one.spec["n"] for one in town.list("webapps")} == {
+            touch(replica_group, f"web-{number}", n=100 * turn + number)
+            replica_group.advance(0.02)
+        replica_group.add("webapps", f"late-{turn}", spec={"n": 1})
+    replica_group.delete(("webapps", "web-0"))
+    replica_group.check_served()
+    assert {one.name: one.spec["n"] for one in replica_group.list("webapps")} == {
         name: n for name, n in specs.items() if name != "web-0"
     }
 
@@ -167,22 +167,22 @@ def test_a_run_goes_on_with_what_it_knows(ring):
             await cluster.patch("webapps", name, "default", {"metadata": {"labels": {"done": "yes"}}})
             ends.setdefault(name, [one.name for one in secondary("configmaps")])
 
-    town = ring(registry(webs, owns=[CONFIGMAPS]), n=1)
-    for one in town.list("webapps"):
-        town.add("configmaps", f"of-{one.name}")
-        adopt(town, f"of-{one.name}", one)
-    town.settle()
+    replica_group = ring(registry(webs, owns=[CONFIGMAPS]), n=1)
+    for one in replica_group.list("webapps"):
+        replica_group.add("configmaps", f"of-{one.name}")
+        adopt(replica_group, f"of-{one.name}", one)
+    replica_group.settle()
     for number in range(COUNT):
-        touch(town, f"web-{number}")
-    town.advance(0.1)
-    busy = {pending.name.rpartition("/")[2] for pending in town[0].operator.pending() if pending.running}
-    new = town.join()
-    until(town, lambda: parts(town)[new.name] > 0)
-    assert busy <= kept(town[0])
-    town.settle()
+        touch(replica_group, f"web-{number}")
+    replica_group.advance(0.1)
+    busy = {pending.name.rpartition("/")[2] for pending in replica_group[0].operator.pending() if pending.running}
+    new = replica_group.join()
+    until(replica_group, lambda: parts(replica_group)[new.name] > 0)
+    assert busy <= kept(replica_group[0])
+    replica_group.settle()
     assert busy <= set(ends) and all(children == [f"of-{name}"] for name, children in ends.items())
-    assert kept(town[0]) == own(town, town[0])
-    assert kept(town[0], "configmaps") == {f"of-{name}" for name in own(town, town[0])}
+    assert kept(replica_group[0]) == own(replica_group, replica_group[0])
+    assert kept(replica_group[0], "configmaps") == {f"of-{name}" for name in own(replica_group, replica_group[0])}
 
 
 # What belongs to them.
@@ -190,17 +190,17 @@ def test_a_run_goes_on_with_what_it_knows(ring):
 
 def test_children_are_where_their_owners_are(ring):
     """Whatever their own UIDs are. Those of nobody are nowhere."""
-    town = ring(registry(owns=[CONFIGMAPS]))
-    for one in town.list("webapps"):
-        town.add("configmaps", f"of-{one.name}")
-        adopt(town, f"of-{one.name}", one)
-    town.add("configmaps", "alone")
-    town.settle()
-    town.join()
-    town.advance(5)
-    town.settle()
-    for replica in town:
-        assert kept(replica, "configmaps") == {f"of-{name}" for name in own(town, replica)}
+    replica_group = ring(registry(owns=[CONFIGMAPS]))
+    for one in replica_group.list("webapps"):
+        replica_group.add("configmaps", f"of-{one.name}")
+        adopt(replica_group, f"of-{one.name}", one)
+    replica_group.add("configmaps", "alone")
+    replica_group.settle()
+    replica_group.join()
+    replica_group.advance(5)
+    replica_group.settle()
+    for replica in replica_group:
+        assert kept(replica, "configmaps") == {f"of-{name}" for name in own(replica_group, replica)}
 
 
 def test_whoever_takes_an_object_knows_its_children(ring):
@@ -210,32 +210,32 @@ def test_whoever_takes_an_object_knows_its_children(ring):
     async def webs(name, secondary):
         seen.append((name, [one.name for one in secondary("configmaps")]))
 
-    town = ring(registry(webs, owns=[CONFIGMAPS]))
-    for one in town.list("webapps"):
-        town.add("configmaps", f"of-{one.name}")
-        adopt(town, f"of-{one.name}", one)
-    town.settle()
+    replica_group = ring(registry(webs, owns=[CONFIGMAPS]))
+    for one in replica_group.list("webapps"):
+        replica_group.add("configmaps", f"of-{one.name}")
+        adopt(replica_group, f"of-{one.name}", one)
+    replica_group.settle()
     seen.clear()
-    town.fail("list", "configmaps").delay(3, n=10)
-    town[0].stop()
-    town.advance(10)
-    town.join()
-    town.advance(13)
+    replica_group.fail("list", "configmaps").delay(3, n=10)
+    replica_group[0].stop()
+    replica_group.advance(10)
+    replica_group.join()
+    replica_group.advance(13)
     assert len(seen) >= 24 and all(children == [f"of-{name}"] for name, children in seen)
 
 
 def test_a_child_that_loses_its_owner_is_news_to_it(ring):
     """And is not kept any longer than that."""
-    town = ring(registry(owns=[CONFIGMAPS]), count=3)
-    web = town.list("webapps")[0]
-    town.add("configmaps", "child")
-    adopt(town, "child", web)
-    town.settle()
-    before = len(calls(town)[web.name])
-    town.modify(("configmaps", "child"), {"metadata": {"ownerReferences": []}})
-    town.settle()
-    assert len(calls(town)[web.name]) == before + 1
-    assert not any(kept(replica, "configmaps") for replica in town)
+    replica_group = ring(registry(owns=[CONFIGMAPS]), count=3)
+    web = replica_group.list("webapps")[0]
+    replica_group.add("configmaps", "child")
+    adopt(replica_group, "child", web)
+    replica_group.settle()
+    before = len(calls(replica_group)[web.name])
+    replica_group.modify(("configmaps", "child"), {"metadata": {"ownerReferences": []}})
+    replica_group.settle()
+    assert len(calls(replica_group)[web.name]) == before + 1
+    assert not any(kept(replica, "configmaps") for replica in replica_group)
 
 
 def test_what_a_mapper_looks_at_is_kept_whole(ring):
@@ -246,13 +246,13 @@ def test_what_a_mapper_looks_at_is_kept_whole(ring):
     def mapper(name):
         return name.removeprefix("for-")
 
-    town = ring(handlers)
-    before = {name: len(found) for name, found in calls(town).items()}
+    replica_group = ring(handlers)
+    before = {name: len(found) for name, found in calls(replica_group).items()}
     for number in range(COUNT):
-        town.add("configmaps", f"for-web-{number}")
-    town.settle()
-    assert all(len(kept(replica, "configmaps")) == COUNT for replica in town)
-    assert {len(found) - before[name] for name, found in calls(town).items()} == {1}
+        replica_group.add("configmaps", f"for-web-{number}")
+    replica_group.settle()
+    assert all(len(kept(replica, "configmaps")) == COUNT for replica in replica_group)
+    assert {len(found) - before[name] for name, found in calls(replica_group).items()} == {1}
 
 
 # What the server does of it.
@@ -261,11 +261,11 @@ def test_what_a_mapper_looks_at_is_kept_whole(ring):
 def test_the_server_is_asked_for_no_more_than_is_kept(ring, request, caplog):
     """It says whether it heeds that; what comes is looked through in any case."""
     with caplog.at_level(logging.INFO, "opkit.stream"):
-        town = ring()
-    streams = [stream for replica in town for stream in replica.operator.streams()]
-    does = "server" if town.store.sharding is Sharding.ON else "client"
+        replica_group = ring()
+    streams = [stream for replica in replica_group for stream in replica.operator.streams()]
+    does = "server" if replica_group.store.sharding is Sharding.ON else "client"
     assert {stream.shards for stream in streams} == {does}
-    found = {family.name: samples for family, samples in read(town[0].operator).items()}
+    found = {family.name: samples for family, samples in read(replica_group[0].operator).items()}
     assert dict(found["opkit_stream_shards"]) == {
         ("server",): int(does == "server"),
         ("client",): int(does == "client"),
@@ -276,7 +276,7 @@ def test_the_server_is_asked_for_no_more_than_is_kept(ring, request, caplog):
 
 def test_a_server_that_refuses_shards_is_asked_for_everything(replicas, monkeypatch):
     """Once is enough."""
-    town = replicas(registry(), n=2, settings=cold())
+    replica_group = replicas(registry(), n=2, settings=cold())
     refused = []
 
     def shards(selector):
@@ -284,29 +284,29 @@ def test_a_server_that_refuses_shards_is_asked_for_everything(replicas, monkeypa
             refused.append(selector)
             raise opkit.ApiError("invalid shard selector", status=500)
 
-    monkeypatch.setattr(town.store, "shards", shards)
-    town.add("leases", "op")
+    monkeypatch.setattr(replica_group.store, "shards", shards)
+    replica_group.add("leases", "op")
     for number in range(COUNT):
-        town.add("webapps", f"web-{number}", spec={"n": 1})
-    town.settle()
-    assert is_whole(town) and len(refused) == 2
-    town.join()
-    town.advance(10)
-    town.settle()
+        replica_group.add("webapps", f"web-{number}", spec={"n": 1})
+    replica_group.settle()
+    assert is_whole(replica_group) and len(refused) == 2
+    replica_group.join()
+    replica_group.advance(10)
+    replica_group.settle()
     assert len(refused) == 3
 
 
 @pytest.mark.parametrize("by", ["namespace", lambda namespace, name, uid: name])
 def test_only_uids_are_told_to_the_server(replicas, by):
     """It has no idea of other keys."""
-    town = replicas(registry(), n=2, settings=cold(scope=opkit.Shards(by=by)))
-    town.store.sharding = Sharding.ON
-    town.add("leases", "op")
+    replica_group = replicas(registry(), n=2, settings=cold(scope=opkit.Shards(by=by)))
+    replica_group.store.sharding = Sharding.ON
+    replica_group.add("leases", "op")
     for number in range(12):
-        town.add("webapps", f"web-{number}", namespace=f"team-{number}")
-    town.settle()
-    assert is_whole(town) and all(kept(replica) == own(town, replica) for replica in town)
-    assert {stream.shards for replica in town for stream in replica.operator.streams()} == {None}
+        replica_group.add("webapps", f"web-{number}", namespace=f"team-{number}")
+    replica_group.settle()
+    assert is_whole(replica_group) and all(kept(replica) == own(replica_group, replica) for replica in replica_group)
+    assert {stream.shards for replica in replica_group for stream in replica.operator.streams()} == {None}
 
 
 # Whatever happens.
@@ -323,25 +323,25 @@ def test_nobody_overlaps_and_nothing_is_left_alone(replicas):
             assert child["metadata"]["ownerReferences"][0]["uid"] == uid
         await cluster.apply(copy_of(name, spec["n"], "-own"))
 
-    town = replicas(handlers, settings=cold())
+    replica_group = replicas(handlers, settings=cold())
     numbers = itertools.count(2)
-    webs = [town.add("webapps", f"web-{number}", spec={"n": 1}) for number in range(6)]
+    webs = [replica_group.add("webapps", f"web-{number}", spec={"n": 1}) for number in range(6)]
 
     def change():
         number = next(numbers)
-        town.store.sharding = list(Sharding)[number % 3]
+        replica_group.store.sharding = list(Sharding)[number % 3]
         if number % 7 == 0 and len(webs) > 1:
-            town.delete(webs.pop(0))
+            replica_group.delete(webs.pop(0))
         else:
-            town.modify(webs[number % len(webs)], {"spec": {"n": number}})
+            replica_group.modify(webs[number % len(webs)], {"spec": {"n": number}})
 
-    disturb(town, 120, change=change)
-    town.check_served()
-    wanted = {one.name: str(one.spec["n"]) for one in town.list("webapps")}
-    copies = {one.name: one["data"]["n"] for one in town.list("configmaps")}
+    disturb(replica_group, 120, change=change)
+    replica_group.check_served()
+    wanted = {one.name: str(one.spec["n"]) for one in replica_group.list("webapps")}
+    copies = {one.name: one["data"]["n"] for one in replica_group.list("configmaps")}
     suffixes = ("", "-slow", "-thread", "-own")
     assert len(wanted) == len(webs)
     assert {f"{name}{suffix}": n for name, n in wanted.items() for suffix in suffixes}.items() <= copies.items()
-    town.advance(60)  # whoever was taken for dead keeps what it had until it takes part again
-    for replica in town:
-        assert kept(replica) == own(town, replica)
+    replica_group.advance(60)  # whoever was taken for dead keeps what it had until it takes part again
+    for replica in replica_group:
+        assert kept(replica) == own(replica_group, replica)

@@ -41,30 +41,30 @@ def elected(replicas):
 
         settings = opkit.Settings()
         settings.leader_election.mode, settings.leader_election.elector = "custom", elector
-        town = replicas(registry, n=1, settings=settings)
-        town.add("webapps", "shop")
-        town.advance(1)
-        return town, elector, seen
+        replica_group = replicas(registry, n=1, settings=settings)
+        replica_group.add("webapps", "shop")
+        replica_group.advance(1)
+        return replica_group, elector, seen
 
     return make
 
 
 def test_nothing_runs_until_the_lead_is_gained(elected):
     """And each time that it is, everything is reconciled."""
-    town, elector, seen = elected()
+    replica_group, elector, seen = elected()
     assert seen == []
     elector.lead.gain()
-    town.advance(1)
+    replica_group.advance(1)
     elector.lead.gain()  # again: it is the same turn
-    town.advance(1)
+    replica_group.advance(1)
     assert len(seen) == 1
     elector.lead.lose()
     elector.lead.lose()
-    town.modify(("webapps", "shop"), {"spec": {"n": 2}})
-    town.advance(60)
+    replica_group.modify(("webapps", "shop"), {"spec": {"n": 2}})
+    replica_group.advance(60)
     assert len(seen) == 1
     elector.lead.gain()
-    town.advance(1)
+    replica_group.advance(1)
     assert len(seen) == 2
 
 
@@ -77,13 +77,13 @@ def test_a_lead_until_a_time_ends_by_itself(elected):
             await asyncio.sleep(5)
         await asyncio.sleep(1000)
 
-    town, _, seen = elected(forgets)
-    town.advance(13)
-    assert town[0].leads
-    town.advance(2)
-    town.modify(("webapps", "shop"), {"spec": {"n": 2}})
-    town.advance(100)
-    assert len(seen) == 1 and not town[0].leads
+    replica_group, _, seen = elected(forgets)
+    replica_group.advance(13)
+    assert replica_group[0].leads
+    replica_group.advance(2)
+    replica_group.modify(("webapps", "shop"), {"spec": {"n": 2}})
+    replica_group.advance(100)
+    assert len(seen) == 1 and not replica_group[0].leads
 
 
 def test_an_elector_that_ends_loses_the_lead_and_is_called_again(elected, caplog):
@@ -94,11 +94,11 @@ def test_an_elector_that_ends_loses_the_lead_and_is_called_again(elected, caplog
         await asyncio.sleep(5)
         raise ValueError("no database")
 
-    town, elector, seen = elected(fails)
-    town.advance(3)
-    assert town[0].operator.leads and len(seen) == 1
-    town.advance(5)
-    assert not town[0].operator.leads and elector.calls == 2
+    replica_group, elector, seen = elected(fails)
+    replica_group.advance(3)
+    assert replica_group[0].operator.leads and len(seen) == 1
+    replica_group.advance(5)
+    assert not replica_group[0].operator.leads and elector.calls == 2
     assert (
         "The elector has ended, so this replica does not lead; it is called again: ValueError: no database"
         in caplog.text
@@ -117,10 +117,10 @@ def test_the_lead_is_renewed_while_the_operator_stops(elected):
         await asyncio.sleep(10)
         await cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}})
 
-    town, _, _ = elected(renews, run=slow)
-    town[0].stop()
-    town.advance(15)
-    assert not town[0].is_running and town.exists("configmaps", "shop")
+    replica_group, _, _ = elected(renews, run=slow)
+    replica_group[0].stop()
+    replica_group.advance(15)
+    assert not replica_group[0].is_running and replica_group.exists("configmaps", "shop")
 
 
 @pytest.mark.parametrize("way", ["raises", "returns", "hangs"])
@@ -137,11 +137,11 @@ def test_an_elector_that_ends_badly_holds_up_nobody(elected, way):
             if way == "hangs":
                 await asyncio.sleep(20)
 
-    town, elector, _ = elected(ends)
-    town[0].stop()
-    town.advance(10)
-    assert not town[0].is_running and elector.calls == 1
-    town.advance(20)  # until the last of them has given up
+    replica_group, elector, _ = elected(ends)
+    replica_group[0].stop()
+    replica_group.advance(10)
+    assert not replica_group[0].is_running and elector.calls == 1
+    replica_group.advance(20)  # until the last of them has given up
 
 
 def test_who_stops_gains_nothing(elected):
@@ -150,12 +150,12 @@ def test_who_stops_gains_nothing(elected):
     async def slow(name, cluster):
         await asyncio.sleep(10)
 
-    town, elector, seen = elected(run=slow)
+    replica_group, elector, seen = elected(run=slow)
     elector.lead.gain()
-    town.advance(1)
-    town[0].operator.stop()
-    town.advance(1)
+    replica_group.advance(1)
+    replica_group[0].operator.stop()
+    replica_group.advance(1)
     elector.lead.lose()
     elector.lead.gain()
-    town.advance(1)
-    assert not town[0].operator.leads and len(seen) == 1
+    replica_group.advance(1)
+    assert not replica_group[0].operator.leads and len(seen) == 1

@@ -244,7 +244,7 @@ def test_nobody_is_called_once_the_time_is_over(event_injector, registry, is_del
     op.advance(1)
     before = list(called)
     assert before == (["reconcile", "finalizer"] if is_deleted else [])
-    lead = op._process.operator._assembly.runtime.lead
+    lead = op._process.operator._internals.manager.runtime.lead
     lead.is_elected = True
     lead.extend(lead.turn, lead.now())
     op.advance(10)

@@ -70,20 +70,20 @@ def play(replicas, mode):
     """One history."""
     settings = opkit.Settings()
     settings.leader_election.mode, settings.leader_election.lease_name = mode, "op"
-    town = replicas(operator(), settings=settings)
+    replica_group = replicas(operator(), settings=settings)
     numbers = itertools.count(2)
-    webs = [town.add("webapps", f"web-{number}", spec={"n": 1}) for number in range(3)]
+    webs = [replica_group.add("webapps", f"web-{number}", spec={"n": 1}) for number in range(3)]
 
     def change():
         number = next(numbers)
         if number % 7 == 0 and len(webs) > 1:
-            town.delete(webs.pop(0))
+            replica_group.delete(webs.pop(0))
         else:
-            town.modify(webs[number % len(webs)], {"spec": {"n": number}})
+            replica_group.modify(webs[number % len(webs)], {"spec": {"n": number}})
 
-    disturb(town, 120, change=change)
-    town.check_served()
-    wanted = {one.name: str(one.spec["n"]) for one in town.list("webapps")}
-    copies = {one.name: one["data"]["n"] for one in town.list("configmaps")}
+    disturb(replica_group, 120, change=change)
+    replica_group.check_served()
+    wanted = {one.name: str(one.spec["n"]) for one in replica_group.list("webapps")}
+    copies = {one.name: one["data"]["n"] for one in replica_group.list("configmaps")}
     assert len(wanted) == len(webs)
     assert copies == {f"{name}{suffix}": n for name, n in wanted.items() for suffix in ("", "-slow", "-thread")}

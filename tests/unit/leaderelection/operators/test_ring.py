@@ -46,49 +46,51 @@ def ring(replicas, request):
     def make(handlers=None, n=3, settings=None, count=COUNT):
         settings = settings or scoped()
         settings.leader_election.warm = request.param
-        town = replicas(handlers or registry(), n=n, settings=settings)
-        town.add("leases", "op")
+        replica_group = replicas(handlers or registry(), n=n, settings=settings)
+        replica_group.add("leases", "op")
         for number in range(count):
-            town.add("webapps", f"web-{number}", spec={"n": 1})
-        town.settle()
-        return town
+            replica_group.add("webapps", f"web-{number}", spec={"n": 1})
+        replica_group.settle()
+        return replica_group
 
     return make
 
 
-def owners(town):
+def owners(replica_group):
     """Which replicas may work on each object."""
-    webs = [one.uid for one in town.list("webapps")]
-    return {uid: [replica for replica in town if replica.is_running and replica.may_work_on(uid)] for uid in webs}
+    webs = [one.uid for one in replica_group.list("webapps")]
+    return {
+        uid: [replica for replica in replica_group if replica.is_running and replica.may_work_on(uid)] for uid in webs
+    }
 
 
-def is_whole(town):
+def is_whole(replica_group):
     """Whether each object has one replica."""
-    return all(len(found) == 1 for found in owners(town).values())
+    return all(len(found) == 1 for found in owners(replica_group).values())
 
 
-def parts(town):
+def parts(replica_group):
     """How many objects each replica has."""
-    return collections.Counter(replica.name for found in owners(town).values() for replica in found)
+    return collections.Counter(replica.name for found in owners(replica_group).values() for replica in found)
 
 
-def calls(town):
+def calls(replica_group):
     """By whom each object was reconciled, in order."""
     found = collections.defaultdict(list)
-    for replica in town:
+    for replica in replica_group:
         for call in replica.calls():
             found[call.name].append(replica.name)
     return found
 
 
-def web_of(town, replica):
+def web_of(replica_group, replica):
     """The name of an object that this replica has."""
-    uids = {uid for uid, found in owners(town).items() if found == [replica]}
-    return next(one.name for one in town.list("webapps") if one.uid in uids)
+    uids = {uid for uid, found in owners(replica_group).items() if found == [replica]}
+    return next(one.name for one in replica_group.list("webapps") if one.uid in uids)
 
 
-def touch(town, name, n=2):
-    town.modify(("webapps", name), {"spec": {"n": n}})
+def touch(replica_group, name, n=2):
+    replica_group.modify(("webapps", name), {"spec": {"n": n}})
 
 
 # Who has what.
@@ -96,64 +98,64 @@ def touch(town, name, n=2):
 
 def test_each_object_has_one_replica(ring):
     """And each replica as many parts as the others, but for one."""
-    town = ring()
-    assert is_whole(town) and set(map(len, calls(town).values())) == {1}
-    slots = [replica.operator.leadership().slots for replica in town]
+    replica_group = ring()
+    assert is_whole(replica_group) and set(map(len, calls(replica_group).values())) == {1}
+    slots = [replica.operator.leadership().slots for replica in replica_group]
     assert sum(slots) == 128 and max(slots) - min(slots) <= 1
 
 
 def test_a_new_replica_takes_its_part_and_no_more(ring):
     """Within two seconds; what stays where it is is not run again."""
-    town = ring()
-    before = owners(town)
-    new = town.join()
-    assert until(town, lambda: is_whole(town) and parts(town)[new.name]) < 2.5
-    town.settle()
-    moved = {uid for uid, found in owners(town).items() if found != before[uid]}
+    replica_group = ring()
+    before = owners(replica_group)
+    new = replica_group.join()
+    assert until(replica_group, lambda: is_whole(replica_group) and parts(replica_group)[new.name]) < 2.5
+    replica_group.settle()
+    moved = {uid for uid, found in owners(replica_group).items() if found != before[uid]}
     assert moved and new.operator.leadership().slots == 128 // 4
-    assert all(owners(town)[uid] == [new] for uid in moved)
-    assert sum(map(len, calls(town).values())) == COUNT + len(moved)
+    assert all(owners(replica_group)[uid] == [new] for uid in moved)
+    assert sum(map(len, calls(replica_group).values())) == COUNT + len(moved)
 
 
 def test_a_replica_that_stops_gives_its_part_to_the_others(ring):
     """At once, and nothing else moves."""
-    town = ring()
-    leaver = town[0]
-    before = owners(town)
+    replica_group = ring()
+    leaver = replica_group[0]
+    before = owners(replica_group)
     leaver.stop()
-    assert until(town, lambda: not leaver.is_running and is_whole(town)) < 1
-    assert all(found == before[uid] for uid, found in owners(town).items() if before[uid] != [leaver])
+    assert until(replica_group, lambda: not leaver.is_running and is_whole(replica_group)) < 1
+    assert all(found == before[uid] for uid, found in owners(replica_group).items() if before[uid] != [leaver])
 
 
 def test_a_replica_that_is_killed_is_missed_after_its_lease(ring):
     """The others go on meanwhile."""
-    town = ring()
-    victim, rest = town[0], town[1]
-    theirs, orphan = web_of(town, rest), web_of(town, victim)
+    replica_group = ring()
+    victim, rest = replica_group[0], replica_group[1]
+    theirs, orphan = web_of(replica_group, rest), web_of(replica_group, victim)
     victim.kill()
-    touch(town, orphan)
-    touch(town, theirs)
-    town.advance(1)
-    assert len(calls(town)[theirs]) == 2 and len(calls(town)[orphan]) == 1
-    assert 13 < until(town, lambda: is_whole(town), step=0.25) < 20
-    town.check_served()
+    touch(replica_group, orphan)
+    touch(replica_group, theirs)
+    replica_group.advance(1)
+    assert len(calls(replica_group)[theirs]) == 2 and len(calls(replica_group)[orphan]) == 1
+    assert 13 < until(replica_group, lambda: is_whole(replica_group), step=0.25) < 20
+    replica_group.check_served()
 
 
 def test_all_are_killed_at_once(ring):
     """Whoever comes has everything, when the Leases of the dead have run out."""
-    town = ring()
-    for replica in list(town):
+    replica_group = ring()
+    for replica in list(replica_group):
         replica.kill()
-    town.join()
-    assert until(town, lambda: is_whole(town), step=0.5) < 25
+    replica_group.join()
+    assert until(replica_group, lambda: is_whole(replica_group), step=0.5) < 25
 
 
 def test_containers_that_are_started_again_go_on_at_once(ring):
     """In the same pod, their predecessors are surely gone."""
-    town = ring()
-    for replica in town:
+    replica_group = ring()
+    for replica in replica_group:
         replica.restart()
-    assert until(town, lambda: is_whole(town)) < 4
+    assert until(replica_group, lambda: is_whole(replica_group)) < 4
 
 
 # Objects change hands.
@@ -168,17 +170,17 @@ def test_a_run_ends_where_it_began(ring):
             await asyncio.sleep(8)
             ended.set()
 
-    town = ring(registry(webs), n=1)
-    only = town[0]
-    for one in town.list("webapps"):
-        touch(town, one.name)
-    town.advance(0.1)  # as many as are allowed at once have begun
+    replica_group = ring(registry(webs), n=1)
+    only = replica_group[0]
+    for one in replica_group.list("webapps"):
+        touch(replica_group, one.name)
+    replica_group.advance(0.1)  # as many as are allowed at once have begun
     busy = {pending.key for pending in only.operator.pending() if pending.running}
-    new = town.join()
-    until(town, lambda: parts(town)[new.name] > 0)
-    assert busy and all(owners(town)[uid] == [only] for uid in busy)
-    town.advance(10)
-    town.check_served()
+    new = replica_group.join()
+    until(replica_group, lambda: parts(replica_group)[new.name] > 0)
+    assert busy and all(owners(replica_group)[uid] == [only] for uid in busy)
+    replica_group.advance(10)
+    replica_group.check_served()
     assert ended.is_set()
 
 
@@ -193,13 +195,13 @@ def test_a_run_that_takes_too_long_is_cancelled_for_the_next_owner(ring, caplog)
             await asyncio.sleep(10_000)
 
     settings = scoped(handover_grace=5)
-    town = ring(registry(webs), n=2, settings=settings, count=1)
-    (owner,) = next(iter(owners(town).values()))
-    touch(town, "web-0")
-    town.advance(0.1)
+    replica_group = ring(registry(webs), n=2, settings=settings, count=1)
+    (owner,) = next(iter(owners(replica_group).values()))
+    touch(replica_group, "web-0")
+    replica_group.advance(0.1)
     owner.operator.stop()  # asked to go: its part is another's as soon as nothing runs in it
-    town.advance(60)
-    town.check_served()
+    replica_group.advance(60)
+    replica_group.check_served()
     assert attempts[-1] == (2, 1, None)
 
 
@@ -212,22 +214,22 @@ def test_a_thread_holds_up_its_own_part_only(ring, caplog):
         if spec["n"] == 2:
             told.append(stopping)
 
-    town = ring(registry(webs), n=1)
+    replica_group = ring(registry(webs), n=1)
     release.set()
-    town.join()
-    until(town, lambda: is_whole(town) and len(parts(town)) == 2)
+    replica_group.join()
+    until(replica_group, lambda: is_whole(replica_group) and len(parts(replica_group)) == 2)
     assert not told
 
 
 def test_objects_stay_together_by_namespace(ring):
     """All of one namespace are with one replica."""
-    town = ring(settings=scoped(scope=opkit.Shards(by="namespace")), count=0)
+    replica_group = ring(settings=scoped(scope=opkit.Shards(by="namespace")), count=0)
     for number in range(24):
-        town.add("webapps", f"web-{number % 3}", namespace=f"team-{number // 3}")
-    town.settle()
+        replica_group.add("webapps", f"web-{number % 3}", namespace=f"team-{number // 3}")
+    replica_group.settle()
     where = collections.defaultdict(set)
-    for one in town.list("webapps"):
-        where[one.namespace].update(replica.name for replica in owners(town)[one.uid])
+    for one in replica_group.list("webapps"):
+        where[one.namespace].update(replica.name for replica in owners(replica_group)[one.uid])
     assert set(map(len, where.values())) == {1} and len(set.union(*where.values())) > 1
 
 
@@ -237,13 +239,13 @@ def test_objects_stay_together_by_a_function(ring):
     def by(namespace, name, uid):
         return name.split("-")[0]
 
-    town = ring(settings=scoped(scope=opkit.Shards(by=by, slots=16)), count=0)
+    replica_group = ring(settings=scoped(scope=opkit.Shards(by=by, slots=16)), count=0)
     for number in range(12):
-        town.add("webapps", f"{'abcdef'[number % 6]}-{number}")
-    town.settle()
+        replica_group.add("webapps", f"{'abcdef'[number % 6]}-{number}")
+    replica_group.settle()
     where = collections.defaultdict(set)
-    for one in town.list("webapps"):
-        where[slot_of_text(one.name[0], 16)].update(replica.name for replica in owners(town)[one.uid])
+    for one in replica_group.list("webapps"):
+        where[slot_of_text(one.name[0], 16)].update(replica.name for replica in owners(replica_group)[one.uid])
     assert set(map(len, where.values())) == {1}
 
 
@@ -288,33 +290,35 @@ def test_an_agreement_of_the_authors_own(event_injector):
 
 def test_a_trigger_for_an_object_elsewhere_is_refused(ring):
     """Only the one that has the object runs it."""
-    town = ring()
-    name = web_of(town, town[0])
-    here, there = (replica.operator.room_of("webapps") for replica in (town[0], town[1]))
+    replica_group = ring()
+    name = web_of(replica_group, replica_group[0])
+    here, there = (replica.operator._internals.resource("webapps") for replica in (replica_group[0], replica_group[1]))
     assert here.trigger(name, "default", 0, None, opkit.Trigger.MANUAL)
     assert not there.trigger(name, "default", 0, None, opkit.Trigger.MANUAL)
 
 
 def test_each_replica_knows_who_has_an_object(replicas):
     """`explain` says so, too."""
-    town = replicas(registry(), settings=scoped())
-    town.add("leases", "op")
-    town.add("webapps", "shop")
-    town.settle()
-    (owner,) = next(iter(owners(town).values()))
-    assert {one.operator.owner("webapps", "shop", "default") for one in town} == {owner.operator.leadership().identity}
+    replica_group = replicas(registry(), settings=scoped())
+    replica_group.add("leases", "op")
+    replica_group.add("webapps", "shop")
+    replica_group.settle()
+    (owner,) = next(iter(owners(replica_group).values()))
+    assert {one.operator.owner("webapps", "shop", "default") for one in replica_group} == {
+        owner.operator.leadership().identity
+    }
 
 
 def test_children_run_their_owner_wherever_it_is(ring):
     """Each replica sees all of them."""
     handlers = registry(owns=[("", "v1", "configmaps")])
-    town = ring(handlers, count=6)
-    for one in town.list("webapps"):
+    replica_group = ring(handlers, count=6)
+    for one in replica_group.list("webapps"):
         owner = {"apiVersion": one["apiVersion"], "kind": one["kind"], "name": one.name, "uid": one.uid}
-        town.add("configmaps", one.name)
-        town.modify(("configmaps", one.name), {"metadata": {"ownerReferences": [owner]}})
-    town.settle()
-    assert all(len(found) == 2 and len(set(found)) == 1 for found in calls(town).values())
+        replica_group.add("configmaps", one.name)
+        replica_group.modify(("configmaps", one.name), {"metadata": {"ownerReferences": [owner]}})
+    replica_group.settle()
+    assert all(len(found) == 2 and len(set(found)) == 1 for found in calls(replica_group).values())
 
 
 def test_each_is_polled_by_its_replica(ring):
@@ -326,10 +330,10 @@ def test_each_is_polled_by_its_replica(ring):
     async def look(name):
         polled[name] += 1
 
-    town = ring(handlers, count=12)
-    town.advance(30)
+    replica_group = ring(handlers, count=12)
+    replica_group.advance(30)
     before = dict(polled)
-    town.advance(60)
+    replica_group.advance(60)
     assert {name: polled[name] - count for name, count in before.items()} == dict.fromkeys(before, 1)
 
 
@@ -338,44 +342,44 @@ def test_each_is_polled_by_its_replica(ring):
 
 def test_a_replica_that_is_cut_off_is_missed_after_its_lease(ring):
     """It stops by its own clock before, and takes part again when it is back. The others never pause."""
-    town = ring()
-    lost = town[0]
-    orphan, theirs = web_of(town, lost), web_of(town, town[1])
+    replica_group = ring()
+    lost = replica_group[0]
+    orphan, theirs = web_of(replica_group, lost), web_of(replica_group, replica_group[1])
     lost.cut(40)
-    town.advance(11)
+    replica_group.advance(11)
     assert not lost.leads
-    touch(town, theirs)
-    touch(town, orphan)
-    town.advance(0.5)
-    assert len(calls(town)[theirs]) == 2 and len(calls(town)[orphan]) == 1
-    until(town, lambda: is_whole(town), step=0.5)
-    town.advance(40)
-    town.check_served()
-    assert is_whole(town) and parts(town)[lost.name]
+    touch(replica_group, theirs)
+    touch(replica_group, orphan)
+    replica_group.advance(0.5)
+    assert len(calls(replica_group)[theirs]) == 2 and len(calls(replica_group)[orphan]) == 1
+    until(replica_group, lambda: is_whole(replica_group), step=0.5)
+    replica_group.advance(40)
+    replica_group.check_served()
+    assert is_whole(replica_group) and parts(replica_group)[lost.name]
 
 
 def test_an_outage_of_the_api_moves_nothing(ring):
     """Nobody can be missed while nobody can tell so."""
-    town = ring()
-    before = owners(town)
-    town.api.down(60)
-    town.advance(75)
-    town.settle()
-    assert owners(town) == before
-    assert sum(map(len, calls(town).values())) == COUNT
+    replica_group = ring()
+    before = owners(replica_group)
+    replica_group.api.down(60)
+    replica_group.advance(75)
+    replica_group.settle()
+    assert owners(replica_group) == before
+    assert sum(map(len, calls(replica_group).values())) == COUNT
 
 
 def test_a_replica_that_wakes_takes_part_as_another_process(ring):
     """Its objects have been others' for long."""
-    town = ring()
-    name = town[0].operator.leadership().identity
-    town[0].pause(60)
-    town.advance(59)
-    assert is_whole(town)
-    town.advance(10)
-    town.check_served()
-    assert is_whole(town) and parts(town)[town[0].name]
-    assert town[0].operator.leadership().identity != name
+    replica_group = ring()
+    name = replica_group[0].operator.leadership().identity
+    replica_group[0].pause(60)
+    replica_group.advance(59)
+    assert is_whole(replica_group)
+    replica_group.advance(10)
+    replica_group.check_served()
+    assert is_whole(replica_group) and parts(replica_group)[replica_group[0].name]
+    assert replica_group[0].operator.leadership().identity != name
 
 
 def test_a_thread_that_wakes_writes_nothing(ring):
@@ -387,70 +391,70 @@ def test_a_thread_that_wakes_writes_nothing(ring):
                 cluster.get("webapps", name)
             cluster.apply(copy_of(name, 2))
 
-    town = ring(registry(webs), count=24)
-    name = web_of(town, town[0])
-    touch(town, name)
-    town.advance(0.03)
-    town[0].pause(20)
-    town.advance(40)
-    town.check_served()
-    assert len(calls(town)[name]) >= 3
+    replica_group = ring(registry(webs), count=24)
+    name = web_of(replica_group, replica_group[0])
+    touch(replica_group, name)
+    replica_group.advance(0.03)
+    replica_group[0].pause(20)
+    replica_group.advance(40)
+    replica_group.check_served()
+    assert len(calls(replica_group)[name]) >= 3
 
 
 @pytest.mark.parametrize("which", ["op", "op-pod-0", "all"])
 def test_leases_that_are_deleted_are_made_anew(ring, which):
     """Nobody works on an object of another meanwhile; that is what the judge looks at."""
-    town = ring()
-    names = [one.name for one in town.list("leases")] if which == "all" else [which]
+    replica_group = ring()
+    names = [one.name for one in replica_group.list("leases")] if which == "all" else [which]
     for name in names:
-        town.lease(name).delete()
-    town.advance(40)
-    town.check_served()
-    assert is_whole(town) and len(parts(town)) == 3
+        replica_group.lease(name).delete()
+    replica_group.advance(40)
+    replica_group.check_served()
+    assert is_whole(replica_group) and len(parts(replica_group)) == 3
 
 
 def test_a_member_that_is_given_away_by_hand_joins_anew(ring):
     """Whoever stands in its Lease is respected."""
-    town = ring()
-    town.lease("op-pod-0").edit(holderIdentity="somebody")
-    town.advance(60)
-    town.check_served()
-    assert is_whole(town) and len(parts(town)) == 3
+    replica_group = ring()
+    replica_group.lease("op-pod-0").edit(holderIdentity="somebody")
+    replica_group.advance(60)
+    replica_group.check_served()
+    assert is_whole(replica_group) and len(parts(replica_group)) == 3
 
 
 def test_a_map_that_was_edited_by_hand_is_written_anew(ring):
     """Nobody takes anything by a map in which a part is missing."""
-    town = ring()
-    before = owners(town)
-    town.modify(("leases", "op"), {"metadata": {"annotations": {"opkit/map": "{}"}}})
-    town.advance(5)
-    town.settle()
-    assert owners(town) == before
+    replica_group = ring()
+    before = owners(replica_group)
+    replica_group.modify(("leases", "op"), {"metadata": {"annotations": {"opkit/map": "{}"}}})
+    replica_group.advance(5)
+    replica_group.settle()
+    assert owners(replica_group) == before
 
 
 def test_replicas_that_divide_otherwise_wait(replicas):
     """Until the old ones are gone: what they agree on is not what we do."""
-    town = replicas(registry(), n=2, settings=scoped())
-    town.add("leases", "op")
-    town.add("webapps", "web")
-    town.settle()
-    town._settings = scoped(scope=opkit.Shards(slots=16))
-    new = town.join()
-    town.advance(30)
-    assert new.operator.leadership().slots in (0, None) and parts(town)[new.name] == 0
-    for replica in (town[0], town[1]):
+    replica_group = replicas(registry(), n=2, settings=scoped())
+    replica_group.add("leases", "op")
+    replica_group.add("webapps", "web")
+    replica_group.settle()
+    replica_group._settings = scoped(scope=opkit.Shards(slots=16))
+    new = replica_group.join()
+    replica_group.advance(30)
+    assert new.operator.leadership().slots in (0, None) and parts(replica_group)[new.name] == 0
+    for replica in (replica_group[0], replica_group[1]):
         replica.stop()
-    until(town, lambda: parts(town)[new.name] == 1, step=0.5)
+    until(replica_group, lambda: parts(replica_group)[new.name] == 1, step=0.5)
 
 
 def test_what_old_replicas_have_no_handlers_for_is_done_by_the_new_ones(replicas):
     """While an operator is rolled out, both versions share a ring."""
-    town = replicas(registry(), n=2, settings=scoped())
-    town.add("leases", "op")
+    replica_group = replicas(registry(), n=2, settings=scoped())
+    replica_group.add("leases", "op")
     for number in range(12):
-        town.add("webapps", f"web-{number}")
-        town.add("configmaps", f"map-{number}")
-    town.settle()
+        replica_group.add("webapps", f"web-{number}")
+        replica_group.add("configmaps", f"map-{number}")
+    replica_group.settle()
     seen = []
     newer = registry()
 
@@ -458,19 +462,19 @@ def test_what_old_replicas_have_no_handlers_for_is_done_by_the_new_ones(replicas
     async def maps(name):
         seen.append(name)
 
-    town._code.registry = newer
-    town.join()
-    town.advance(10)
+    replica_group._code.registry = newer
+    replica_group.join()
+    replica_group.advance(10)
     assert sorted(seen) == sorted(f"map-{number}" for number in range(12))
-    assert is_whole(town) and len(parts(town)) == 3
+    assert is_whole(replica_group) and len(parts(replica_group)) == 3
 
 
 def test_somebody_elses_change_is_never_lost_on_its_way(ring):
     """Changes while parts are on their way to another replica: the next owner looks at everything anew."""
-    town = ring()
+    replica_group = ring()
     for number in range(5):
-        town.join() if number % 2 else other(town, town[-1]).stop()
-        for one in town.list("webapps"):
-            touch(town, one.name, n=number + 10)
-        town.advance(0.7)
-    town.check_served()
+        replica_group.join() if number % 2 else other(replica_group, replica_group[-1]).stop()
+        for one in replica_group.list("webapps"):
+            touch(replica_group, one.name, n=number + 10)
+        replica_group.advance(0.7)
+    replica_group.check_served()

@@ -47,41 +47,41 @@ def led(replicas):
     """A town with one object whose Lease was free, so that somebody leads at once: `town = led(registry)`."""
 
     def make(registry=None, n=2, settings=None):
-        town = replicas(registry or operator(copies), n=n, settings=settings or single())
-        town.add("leases", "op")
-        town.add(*SHOP, spec={"n": 1})
-        town.advance(1)
-        assert town.leader is not None
-        return town
+        replica_group = replicas(registry or operator(copies), n=n, settings=settings or single())
+        replica_group.add("leases", "op")
+        replica_group.add(*SHOP, spec={"n": 1})
+        replica_group.advance(1)
+        assert replica_group.leader is not None
+        return replica_group
 
     return make
 
 
-def change(town, n):
-    town.modify(SHOP, {"spec": {"n": n}})
+def change(replica_group, n):
+    replica_group.modify(SHOP, {"spec": {"n": n}})
 
 
-def copied(town):
-    return town.get("configmaps", "shop")["data"]["n"]
+def copied(replica_group):
+    return replica_group.get("configmaps", "shop")["data"]["n"]
 
 
-def other(town, replica):
+def other(replica_group, replica):
     """Somebody else."""
-    return next(one for one in town if one is not replica)
+    return next(one for one in replica_group if one is not replica)
 
 
-def until(town, is_so, within=100.0, step=0.05):
+def until(replica_group, is_so, within=100.0, step=0.05):
     """The seconds until something is so."""
-    begin = town.now
+    begin = replica_group.now
     while not is_so():
-        assert town.now - begin < within, f"not within {within:g} s\n{town.timeline(40)}"
-        town.advance(step)
-    return town.now - begin
+        assert replica_group.now - begin < within, f"not within {within:g} s\n{replica_group.timeline(40)}"
+        replica_group.advance(step)
+    return replica_group.now - begin
 
 
-def runs(town):
+def runs(replica_group):
     """Who has run how often."""
-    return {replica.name: len(replica.calls()) for replica in town}
+    return {replica.name: len(replica.calls()) for replica in replica_group}
 
 
 # Who works.
@@ -89,52 +89,52 @@ def runs(town):
 
 def test_one_works_and_the_others_know_everything(led):
     """They have listed it, and run nothing."""
-    town = led(n=3)
-    town.settle()
-    assert sorted(runs(town).values()) == [0, 0, 1]
-    assert all(replica.operator.knows("webapps", "shop", "default") for replica in town)
+    replica_group = led(n=3)
+    replica_group.settle()
+    assert sorted(runs(replica_group).values()) == [0, 0, 1]
+    assert all(replica.operator.knows("webapps", "shop", "default") for replica in replica_group)
 
 
 def test_the_lease_names_process_and_term(led):
     """With something that no other process has; each term counts, and its number rises, by a deletion too."""
-    town = led()
+    replica_group = led()
     terms, names = [], []
     for number in range(3):
-        leader = town.leader
-        part, lease = leader.operator.leadership(), town.get("leases", "op").spec
+        leader = replica_group.leader
+        part, lease = leader.operator.leadership(), replica_group.get("leases", "op").spec
         assert part.identity == lease["holderIdentity"] and part.identity.startswith(f"{leader.name}_")
         assert lease["leaseTransitions"] == (number + 1 if number < 2 else 1)
         terms.append(part.term)
         names.append(part.identity)
         leader.stop()
-        until(town, lambda leader=leader: not leader.is_running)
+        until(replica_group, lambda leader=leader: not leader.is_running)
         leader.restart()
         if number == 1:
-            town.settle()
-            for replica in town:
+            replica_group.settle()
+            for replica in replica_group:
                 replica.kill()
-            town.lease("op").delete()
-            for replica in town:
+            replica_group.lease("op").delete()
+            for replica in replica_group:
                 replica.restart()
-        town.settle()
+        replica_group.settle()
     assert terms == sorted(set(terms)) and len(set(names)) == 3
 
 
 def test_a_given_name_is_made_unique_too(led):
     """Two replicas that were given one name are still two."""
-    town = led(settings=single(identity="the-one"))
-    town.settle()
-    names = {replica.operator.leadership().identity for replica in town}
+    replica_group = led(settings=single(identity="the-one"))
+    replica_group.settle()
+    names = {replica.operator.leadership().identity for replica in replica_group}
     assert len(names) == 2 and all(name.startswith("the-one_") for name in names)
-    assert sorted(runs(town).values()) == [0, 1]
+    assert sorted(runs(replica_group).values()) == [0, 1]
 
 
 def test_a_new_lease_is_made_by_one(replicas):
     """Nobody can know whether it was there a moment ago, so it takes as long as after a crash."""
-    town = replicas(operator(copies), n=3, settings=single())
-    town.add(*SHOP, spec={"n": 1})
-    town.settle()
-    assert town.now < DURATION + 1 and sorted(runs(town).values()) == [0, 0, 1]
+    replica_group = replicas(operator(copies), n=3, settings=single())
+    replica_group.add(*SHOP, spec={"n": 1})
+    replica_group.settle()
+    assert replica_group.now < DURATION + 1 and sorted(runs(replica_group).values()) == [0, 0, 1]
 
 
 # Standing by.
@@ -152,24 +152,24 @@ def test_a_standby_neither_polls_nor_posts_nor_triggers(led):
     async def looks(name):
         polled.append(asyncio.get_running_loop())
 
-    town = led(registry, n=3)
-    town.advance(35)
-    leader = town.leader
+    replica_group = led(registry, n=3)
+    replica_group.advance(35)
+    leader = replica_group.leader
     assert len(polled) >= 4 and set(polled) == {leader.loop}
-    for replica in town:
+    for replica in replica_group:
         replica.loop.call_soon(replica.operator.trigger, "webapps", "shop", "default")
-    town.settle()
-    assert runs(town) == {replica.name: 2 * (replica is leader) for replica in town}
-    assert [event["count"] for event in town.list("events")] == [2]
+    replica_group.settle()
+    assert runs(replica_group) == {replica.name: 2 * (replica is leader) for replica in replica_group}
+    assert [event["count"] for event in replica_group.list("events")] == [2]
 
 
 def test_a_standby_writes_nothing_into_the_lease(led):
     """It watches, and only the leader renews."""
-    town = led()
-    meter = other(town, town.leader).operator.meters.lease
-    before = sum(meter.renewals.counts), meter.looks
-    town.advance(300)
-    assert (sum(meter.renewals.counts), meter.looks) == before
+    replica_group = led()
+    stats = other(replica_group, replica_group.leader).operator._internals.counters.lease
+    before = sum(stats.renewals.counts), stats.looks
+    replica_group.advance(300)
+    assert (sum(stats.renewals.counts), stats.looks) == before
 
 
 # Changes of the leader.
@@ -177,14 +177,14 @@ def test_a_standby_writes_nothing_into_the_lease(led):
 
 def test_a_leader_that_stops_is_followed_at_once(led):
     """As in each rolling upgrade: its Lease is given back, and nobody has to wait for its end."""
-    town = led()
-    leader = town.leader
-    town.settle()
+    replica_group = led()
+    leader = replica_group.leader
+    replica_group.settle()
     leader.stop()
-    assert until(town, lambda: town.leader is other(town, leader)) < 0.3
-    change(town, 2)
-    town.settle()
-    assert copied(town) == "2" and not leader.is_running
+    assert until(replica_group, lambda: replica_group.leader is other(replica_group, leader)) < 0.3
+    change(replica_group, 2)
+    replica_group.settle()
+    assert copied(replica_group) == "2" and not leader.is_running
 
 
 def test_a_leader_that_stops_works_to_the_end_and_lets_go_then(led):
@@ -195,76 +195,76 @@ def test_a_leader_that_stops_works_to_the_end_and_lets_go_then(led):
     async def slow(name, cluster):
         await asyncio.sleep(20)
         await copies(name, {"n": 7}, cluster)
-        moments.append(town.now)
+        moments.append(replica_group.now)
 
     @opkit.shutdown(registry=registry)
     async def last_words():
         await asyncio.sleep(2)
-        moments.append(town.now)
+        moments.append(replica_group.now)
 
-    town = led(registry)
-    leader = town.leader
+    replica_group = led(registry)
+    leader = replica_group.leader
     leader.stop()
-    until(town, lambda: other(town, leader).leads)
+    until(replica_group, lambda: other(replica_group, leader).leads)
     ended, last = moments
-    assert copied(town) == "7" and ended > 20 and last == pytest.approx(ended + 2)
-    assert last < town.now < last + 0.3
+    assert copied(replica_group) == "7" and ended > 20 and last == pytest.approx(ended + 2)
+    assert last < replica_group.now < last + 0.3
 
 
 def test_who_stops_takes_nothing_any_more(led):
     """Though the Lease becomes free while its runs end."""
-    town = led()
-    leader = town.leader
-    standby = other(town, leader)
+    replica_group = led()
+    leader = replica_group.leader
+    standby = other(replica_group, leader)
     standby.stop()
     leader.kill()
-    town.advance(60)
-    assert town.leader is None and not standby.is_running
+    replica_group.advance(60)
+    assert replica_group.leader is None and not standby.is_running
 
 
 def test_a_leader_that_is_killed_is_followed_at_the_end_of_its_lease(led):
     """By one, within half a second."""
-    town = led(n=3)
-    town.settle()
-    town.leader.kill()
-    assert DURATION - 2.5 < until(town, lambda: town.leader) < DURATION + 0.6
+    replica_group = led(n=3)
+    replica_group.settle()
+    replica_group.leader.kill()
+    assert DURATION - 2.5 < until(replica_group, lambda: replica_group.leader) < DURATION + 0.6
 
 
 def test_a_container_that_is_started_again_leads_at_once(led):
     """Nobody else can be in its pod, so its predecessor is dead."""
-    town = led(n=3)
-    leader = town.leader
-    town.advance(30)
+    replica_group = led(n=3)
+    leader = replica_group.leader
+    replica_group.advance(30)
     leader.restart()
-    assert until(town, lambda: town.leader) < 0.5
-    assert town.leader is leader
+    assert until(replica_group, lambda: replica_group.leader) < 0.5
+    assert replica_group.leader is leader
 
 
 def test_all_are_killed_at_once(led):
     """Who comes back first in the pod of the last leader leads; any other has to wait."""
-    town = led(n=3)
-    leader = town.leader
-    for replica in town:
+    replica_group = led(n=3)
+    leader = replica_group.leader
+    for replica in replica_group:
         replica.kill()
-    for replica in town:
+    for replica in replica_group:
         if replica is not leader:
             replica.restart()
-    town.advance(10)
-    assert town.leader is None
+    replica_group.advance(10)
+    assert replica_group.leader is None
     leader.restart()
-    assert until(town, lambda: town.leader) < 0.5 and town.leader is leader
+    assert until(replica_group, lambda: replica_group.leader) < 0.5 and replica_group.leader is leader
 
 
 @pytest.mark.parametrize(("duration", "deadline", "period"), [(3, 2, 0.5), (60, 40, 5)])
 def test_the_times_can_be_set(led, duration, deadline, period):
     """All of them."""
-    town = led(settings=single(lease_duration=duration, renew_deadline=deadline, retry_period=period))
-    town.advance(duration)
-    assert town.get("leases", "op").spec["leaseDurationSeconds"] == duration
-    leader = town.leader
+    replica_group = led(settings=single(lease_duration=duration, renew_deadline=deadline, retry_period=period))
+    replica_group.advance(duration)
+    assert replica_group.get("leases", "op").spec["leaseDurationSeconds"] == duration
+    leader = replica_group.leader
     leader.cut()
-    assert deadline - 1.3 * period < until(town, lambda: not leader.leads) < deadline + 0.1
-    assert until(town, lambda: town.leader) < duration - deadline + 1
+    assert deadline - 1.3 * period < until(replica_group, lambda: not leader.leads) < deadline + 0.1
+    assert until(replica_group, lambda: replica_group.leader) < duration - deadline + 1
 
 
 # The leader is cut off.
@@ -272,18 +272,18 @@ def test_the_times_can_be_set(led, duration, deadline, period):
 
 def test_a_leader_that_hears_nothing_stops_by_its_own_clock(led):
     """Nobody has to tell it, and the others wait for longer."""
-    town = led()
-    town.advance(30)
-    leader = town.leader
+    replica_group = led()
+    replica_group.advance(30)
+    leader = replica_group.leader
     leader.cut()
-    begin = town.now
-    until(town, lambda: not leader.leads)
-    assert town.now - begin < DEADLINE + 0.1 and town.leader is None
-    until(town, lambda: town.leader)
-    assert DURATION - 3 < town.now - begin < DURATION + 0.6
+    begin = replica_group.now
+    until(replica_group, lambda: not leader.leads)
+    assert replica_group.now - begin < DEADLINE + 0.1 and replica_group.leader is None
+    until(replica_group, lambda: replica_group.leader)
+    assert DURATION - 3 < replica_group.now - begin < DURATION + 0.6
     leader.heal()
-    town.settle()
-    assert town.leader is not leader and leader.operator.leadership().state == "standby"
+    replica_group.settle()
+    assert replica_group.leader is not leader and leader.operator.leadership().state == "standby"
 
 
 def test_requeues_of_a_former_leader_end_with_its_lead(led):
@@ -293,62 +293,66 @@ def test_requeues_of_a_former_leader_end_with_its_lead(led):
         await copies(name, spec, cluster)
         return opkit.success(requeue_after=1)
 
-    town = led(operator(again))
-    leader = town.leader
+    replica_group = led(operator(again))
+    leader = replica_group.leader
     leader.cut(40)
-    town.advance(60)
-    count, follower = runs(town), town.leader
-    town.advance(60)
-    assert follower is not leader and runs(town)[leader.name] == count[leader.name]
-    assert runs(town)[follower.name] >= count[follower.name] + 58
+    replica_group.advance(60)
+    count, follower = runs(replica_group), replica_group.leader
+    replica_group.advance(60)
+    assert follower is not leader and runs(replica_group)[leader.name] == count[leader.name]
+    assert runs(replica_group)[follower.name] >= count[follower.name] + 58
 
 
 def test_answers_that_are_lost_cost_no_lead(led):
     """The Lease shows a renewal of ours that nobody has answered: so nobody else can have led."""
-    town = led()
-    town.advance(30)
-    leader = town.leader
+    replica_group = led()
+    replica_group.advance(30)
+    leader = replica_group.leader
     term = leader.operator.leadership().term
     leader.cut(8, requests=False)
-    town.advance(60)
-    assert leader.operator.leadership().term == term and runs(town)[leader.name] == 1
+    replica_group.advance(60)
+    assert leader.operator.leadership().term == term and runs(replica_group)[leader.name] == 1
 
 
 @pytest.mark.parametrize("seconds", [3, 8, 12, 60])
 def test_an_outage_of_the_api_ends_no_process_and_repeats_no_run(led, seconds):
     """The same leader goes on: nobody can have led without a server."""
-    town = led(n=3)
-    town.add("webapps", "other", spec={"n": 1})
-    town.settle()
-    leader, process, term = town.leader, town.leader.process, town.leader.operator.leadership().term
-    before = runs(town)
-    town.api.down(seconds)
-    town.advance(seconds + 10)
-    assert (town.leader, leader.process, leader.operator.leadership().term) == (leader, process, term)
-    assert runs(town) == before
-    change(town, 2)
-    town.settle()
-    assert copied(town) == "2" and runs(town)[leader.name] == before[leader.name] + 1
+    replica_group = led(n=3)
+    replica_group.add("webapps", "other", spec={"n": 1})
+    replica_group.settle()
+    leader, process, term = (
+        replica_group.leader,
+        replica_group.leader.process,
+        replica_group.leader.operator.leadership().term,
+    )
+    before = runs(replica_group)
+    replica_group.api.down(seconds)
+    replica_group.advance(seconds + 10)
+    assert (replica_group.leader, leader.process, leader.operator.leadership().term) == (leader, process, term)
+    assert runs(replica_group) == before
+    change(replica_group, 2)
+    replica_group.settle()
+    assert copied(replica_group) == "2" and runs(replica_group)[leader.name] == before[leader.name] + 1
 
 
 def test_somebody_leads_again_after_each_outage(led):
     """However long, and however many."""
-    town = led()
+    replica_group = led()
     for number, seconds in enumerate([1, 14, 15, 16, 40, 300, 9, 11], 2):
-        town.api.down(seconds)
-        change(town, number)
-        town.settle()
-        assert copied(town) == str(number)
+        replica_group.api.down(seconds)
+        change(replica_group, number)
+        replica_group.settle()
+        assert copied(replica_group) == str(number)
 
 
 def test_a_renewal_that_is_answered_late_costs_nothing(led):
     """Somebody's webhook may hold up each of them for seconds."""
-    town = led()
-    leader = town.leader
+    replica_group = led()
+    leader = replica_group.leader
     term = leader.operator.leadership().term
-    town.fail("update", "leases").delay(3)
-    town.advance(120)
-    assert town.leader is leader and leader.operator.leadership().term == term
+    replica_group.fail("update", "leases").delay(3)
+    replica_group.advance(120)
+    assert replica_group.leader is leader and leader.operator.leadership().term == term
 
 
 # While the lead is in doubt.
@@ -364,16 +368,16 @@ def test_an_interrupted_run_goes_on_with_its_attempt(led):
             raise opkit.TemporaryError("not yet", delay=0.1)
         await asyncio.sleep(20)
 
-    town = led(operator(slow))
-    town.advance(5)
+    replica_group = led(operator(slow))
+    replica_group.advance(5)
     assert attempts == [1, 2, 3]
-    leader = town.leader
-    town.api.down(20)
-    town.advance(19)
+    leader = replica_group.leader
+    replica_group.api.down(20)
+    replica_group.advance(19)
     assert [str(call.outcome) for call in leader.calls()] == ["failure", "failure", "cancelled"]
-    town.settle()
+    replica_group.settle()
     assert attempts == [1, 2, 3, 3] and str(leader.calls()[-1].outcome) == "success"
-    assert runs(town) == {leader.name: 4, other(town, leader).name: 0}
+    assert runs(replica_group) == {leader.name: 4, other(replica_group, leader).name: 0}
 
 
 def test_what_waits_keeps_its_time(led):
@@ -381,12 +385,12 @@ def test_what_waits_keeps_its_time(led):
     times = []
 
     async def dated():
-        times.append(town.now)
+        times.append(replica_group.now)
         return opkit.success(requeue_after=100)
 
-    town = led(operator(dated))
-    town.api.down(40)
-    town.advance(250)
+    replica_group = led(operator(dated))
+    replica_group.api.down(40)
+    replica_group.advance(250)
     assert times == pytest.approx([times[0], times[0] + 100, times[0] + 200], abs=0.1)
 
 
@@ -402,14 +406,14 @@ def test_a_thread_is_told_to_stop(led):
                 ended.append((bool(stopping), error.reason))
 
     registry = operator(looks)
-    town = led(registry)
-    town.fail("get", "webapps").delay(1, n=1000)
-    leader, process = town.leader, town.leader.process
+    replica_group = led(registry)
+    replica_group.fail("get", "webapps").delay(1, n=1000)
+    leader, process = replica_group.leader, replica_group.leader.process
     leader.cut(12)
-    town.advance(14)
+    replica_group.advance(14)
     assert ended == [(True, "NotLeading")] and leader.process is process
     assert [str(call.outcome) for call in leader.calls()][:1] == ["cancelled"]
-    for replica in town:
+    for replica in replica_group:
         replica.kill()  # it would go on for as long as it may
 
 
@@ -420,14 +424,18 @@ def test_a_write_of_a_thread_is_taken_back_with_the_lead(led):
         data = {"n": str(spec["n"])}
         cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data})
 
-    town = led(operator(writes))
-    leader, process = town.leader, town.leader.process
+    replica_group = led(operator(writes))
+    leader, process = replica_group.leader, replica_group.leader.process
     leader.cut(40, replies=False)
-    change(town, 2)
-    town.advance(5)
-    assert leader.calls()[-1].outcome is None and copied(town) == "1"
-    town.settle()
-    assert copied(town) == "2" and town.leader is other(town, leader) and leader.process is process
+    change(replica_group, 2)
+    replica_group.advance(5)
+    assert leader.calls()[-1].outcome is None and copied(replica_group) == "1"
+    replica_group.settle()
+    assert (
+        copied(replica_group) == "2"
+        and replica_group.leader is other(replica_group, leader)
+        and leader.process is process
+    )
 
 
 def test_nothing_is_written_while_in_doubt(led):
@@ -443,13 +451,13 @@ def test_nothing_is_written_while_in_doubt(led):
             try:
                 await copies(name, spec, cluster)
             except opkit.ApiError as error:
-                refused.append((error.status, town.now))
+                refused.append((error.status, replica_group.now))
             raise
 
-    town = led(operator(stubborn))
-    town.api.down(13)
-    town.settle()
-    assert [status for status, _ in refused] == [0] and not town.exists("configmaps", "shop")
+    replica_group = led(operator(stubborn))
+    replica_group.api.down(13)
+    replica_group.settle()
+    assert [status for status, _ in refused] == [0] and not replica_group.exists("configmaps", "shop")
 
 
 def test_a_delete_handler_that_was_owed_is_called_after_the_doubt(led):
@@ -465,17 +473,17 @@ def test_a_delete_handler_that_was_owed_is_called_after_the_doubt(led):
         await asyncio.sleep(5)
         told.append(name)
 
-    town = led(registry)
-    leader = town.leader
-    town.add("webapps", "second", spec={"n": 1})
-    town.settle()
-    town.delete(SHOP)
-    town.advance(0.1)
+    replica_group = led(registry)
+    leader = replica_group.leader
+    replica_group.add("webapps", "second", spec={"n": 1})
+    replica_group.settle()
+    replica_group.delete(SHOP)
+    replica_group.advance(0.1)
     leader.cut(12)  # in the middle of it
-    town.advance(0.1)
-    town.delete(("webapps", "second"))  # told only afterwards
-    town.settle()
-    assert town.leader is leader and sorted(told) == ["second", "shop"]
+    replica_group.advance(0.1)
+    replica_group.delete(("webapps", "second"))  # told only afterwards
+    replica_group.settle()
+    assert replica_group.leader is leader and sorted(told) == ["second", "shop"]
 
 
 def test_what_does_not_end_is_ended_before_another_begins(led):
@@ -488,16 +496,16 @@ def test_what_does_not_end_is_ended_before_another_begins(led):
             except asyncio.CancelledError:
                 continue
 
-    town = led(operator(stubborn))
-    town.advance(10)
-    leader, process = town.leader, town.leader.process
+    replica_group = led(operator(stubborn))
+    replica_group.advance(10)
+    leader, process = replica_group.leader, replica_group.leader.process
     leader.cut()
-    until(town, lambda: process.has_ended)
-    assert town.leader is None
-    assert "leaves with the status 70, since this does not end: stubborn on default/shop" in town.timeline()
-    assert until(town, lambda: town.leader) > 0.5
-    assert town.leader is not leader and leader.is_running and leader.process is not process
-    for replica in town:
+    until(replica_group, lambda: process.has_ended)
+    assert replica_group.leader is None
+    assert "leaves with the status 70, since this does not end: stubborn on default/shop" in replica_group.timeline()
+    assert until(replica_group, lambda: replica_group.leader) > 0.5
+    assert replica_group.leader is not leader and leader.is_running and leader.process is not process
+    for replica in replica_group:
         replica.kill()  # so that nothing stubborn is left
 
 
@@ -536,13 +544,13 @@ def test_a_leader_that_wakes_writes_nothing(led):
             refused.append(error)
             raise
 
-    town = led(operator(slow))
-    leader = town.leader
+    replica_group = led(operator(slow))
+    leader = replica_group.leader
     leader.pause(60)
-    town.advance(40)
-    assert copied(town) == "1" and town.leader is other(town, leader)
-    town.settle()
-    assert town.leader is not leader and leader.operator.leadership().state == "standby"
+    replica_group.advance(40)
+    assert copied(replica_group) == "1" and replica_group.leader is other(replica_group, leader)
+    replica_group.settle()
+    assert replica_group.leader is not leader and leader.operator.leadership().state == "standby"
     assert len(leader.calls()) == 1 and str(leader.calls()[0].outcome) != "success"
 
 
@@ -550,19 +558,19 @@ def test_a_leader_that_wakes_calls_nobody(led):
     """Its run had begun, and waited for the answer to its finalizer: the handler is somebody else's to call by now."""
     registry = operator(copies)
     opkit.finalizer(*WEBAPPS, registry=registry)(noop)
-    town = led(registry)
-    first = town.leader
-    town.settle()
-    town.modify(SHOP, {"metadata": {"finalizers": []}, "spec": {"n": 2}})
-    until(town, lambda: town.get(*SHOP).metadata.get("finalizers"), step=0.002)
+    replica_group = led(registry)
+    first = replica_group.leader
+    replica_group.settle()
+    replica_group.modify(SHOP, {"metadata": {"finalizers": []}, "spec": {"n": 2}})
+    until(replica_group, lambda: replica_group.get(*SHOP).metadata.get("finalizers"), step=0.002)
     calls = len(first.calls())
     first.pause()
-    until(town, lambda: other(town, first).leads)
-    town.settle()
+    until(replica_group, lambda: other(replica_group, first).leads)
+    replica_group.settle()
     first.resume()
-    town.advance(1)
+    replica_group.advance(1)
     assert len(first.calls()) == calls
-    town.check_served()
+    replica_group.check_served()
 
 
 def test_a_leader_that_wakes_polls_nothing(led):
@@ -573,44 +581,44 @@ def test_a_leader_that_wakes_polls_nothing(led):
     async def look(name):
         looks.append(name)
 
-    town = led(registry)
-    first = town.leader
+    replica_group = led(registry)
+    first = replica_group.leader
     first.pause()
-    until(town, lambda: other(town, first).leads)
-    town.advance(31)
+    until(replica_group, lambda: other(replica_group, first).leads)
+    replica_group.advance(31)
     count = len(looks)
     first.resume()
-    town.advance(1)
+    replica_group.advance(1)
     assert count > 1 and len(looks) == count
     assert first.operator.leadership().state == "standby"
 
 
 def test_the_time_of_day_does_not_matter(led):
     """Whoever is two hours ahead or behind."""
-    town = led(n=3)
-    leader, standbys = town.leader, [one for one in town if one is not town.leader]
+    replica_group = led(n=3)
+    leader, standbys = replica_group.leader, [one for one in replica_group if one is not replica_group.leader]
     for replica, seconds in zip([leader, *standbys], [-7200, 7200, 3600], strict=True):
         replica.set_clock(seconds)
-    town.advance(120)
-    assert town.leader is leader and leader.operator.leadership().since > 100
+    replica_group.advance(120)
+    assert replica_group.leader is leader and leader.operator.leadership().since > 100
     leader.set_clock(7200)
-    town.advance(120)
-    assert town.leader is leader and sum(runs(town).values()) == 1
+    replica_group.advance(120)
+    assert replica_group.leader is leader and sum(runs(replica_group).values()) == 1
 
 
 def test_clocks_may_run_at_other_rates(led):
     """A slow leader still stops before a fast standby begins."""
-    town = led()
-    leader = town.leader
+    replica_group = led()
+    leader = replica_group.leader
     leader.drift(0.86)
-    other(town, leader).drift(1.2)
-    change(town, 2)
+    other(replica_group, leader).drift(1.2)
+    change(replica_group, 2)
     leader.cut(40)
     for n in range(3, 60):
-        town.advance(0.7)
-        change(town, n)
-    town.settle()
-    assert copied(town) == "59"
+        replica_group.advance(0.7)
+        change(replica_group, n)
+    replica_group.settle()
+    assert copied(replica_group) == "59"
 
 
 # Somebody has the Lease in hand.
@@ -618,77 +626,77 @@ def test_clocks_may_run_at_other_rates(led):
 
 def test_a_lease_that_is_deleted_is_made_anew_by_its_holder(led):
     """In a moment, and nothing is run again."""
-    town = led(n=3)
-    town.settle()
-    leader, term = town.leader, town.leader.operator.leadership().term
-    town.lease("op").delete()
-    assert until(town, lambda: town.exists("leases", "op"), step=0.01) < 0.1
-    assert until(town, lambda: leader.leads, step=0.01) < 0.1
-    town.advance(60)
-    assert leader.operator.leadership().term == term and sum(runs(town).values()) == 1
+    replica_group = led(n=3)
+    replica_group.settle()
+    leader, term = replica_group.leader, replica_group.leader.operator.leadership().term
+    replica_group.lease("op").delete()
+    assert until(replica_group, lambda: replica_group.exists("leases", "op"), step=0.01) < 0.1
+    assert until(replica_group, lambda: leader.leads, step=0.01) < 0.1
+    replica_group.advance(60)
+    assert leader.operator.leadership().term == term and sum(runs(replica_group).values()) == 1
 
 
 def test_a_lease_that_vanishes_with_its_holder_is_not_free(led):
     """Who has seen a holder waits for as long as that may live."""
-    town = led(n=3)
-    town.settle()
-    leader = town.leader
+    replica_group = led(n=3)
+    replica_group.settle()
+    leader = replica_group.leader
     leader.cut()
-    town.lease("op").delete()
-    until(town, lambda: town.leader is not None and town.leader is not leader)
-    assert copied(town) == "1"
+    replica_group.lease("op").delete()
+    until(replica_group, lambda: replica_group.leader is not None and replica_group.leader is not leader)
+    assert copied(replica_group) == "1"
 
 
 def test_another_holder_by_hand_is_respected(led):
     """At once, and for as long as the Lease says."""
-    town = led()
-    leader = town.leader
-    town.lease("op").edit(holderIdentity="me")
-    assert until(town, lambda: not leader.leads, step=0.01) < 0.05
-    assert until(town, lambda: town.leader) == pytest.approx(DURATION, abs=0.7)
+    replica_group = led()
+    leader = replica_group.leader
+    replica_group.lease("op").edit(holderIdentity="me")
+    assert until(replica_group, lambda: not leader.leads, step=0.01) < 0.05
+    assert until(replica_group, lambda: replica_group.leader) == pytest.approx(DURATION, abs=0.7)
 
 
 def test_another_duration_by_hand_is_that_of_the_others(led):
     """The holder can't know what they have made of it, and lets go."""
-    town = led()
-    leader = town.leader
-    town.lease("op").edit(leaseDurationSeconds=40)
-    town.advance(0.1)
-    assert town.leader is None
-    assert until(town, lambda: town.leader) == pytest.approx(40, abs=1)
-    assert town.get("leases", "op").spec["leaseDurationSeconds"] == DURATION
+    replica_group = led()
+    leader = replica_group.leader
+    replica_group.lease("op").edit(leaseDurationSeconds=40)
+    replica_group.advance(0.1)
+    assert replica_group.leader is None
+    assert until(replica_group, lambda: replica_group.leader) == pytest.approx(40, abs=1)
+    assert replica_group.get("leases", "op").spec["leaseDurationSeconds"] == DURATION
     assert leader.is_running
 
 
 def test_labels_by_hand_do_no_harm(led):
     """And are kept, as all that others have written there."""
-    town = led()
-    leader, term = town.leader, town.leader.operator.leadership().term
+    replica_group = led()
+    leader, term = replica_group.leader, replica_group.leader.operator.leadership().term
     for number in range(5):
-        town.modify(("leases", "op"), {"metadata": {"labels": {"a": str(number)}, "annotations": {"b": "c"}}})
-        town.advance(3)
-    meta = town.get("leases", "op").metadata
+        replica_group.modify(("leases", "op"), {"metadata": {"labels": {"a": str(number)}, "annotations": {"b": "c"}}})
+        replica_group.advance(3)
+    meta = replica_group.get("leases", "op").metadata
     assert leader.operator.leadership().term == term and (meta["labels"], meta["annotations"]["b"]) == ({"a": "4"}, "c")
 
 
 def test_a_stranger_with_the_same_lease_keeps_it(replicas, caplog):
     """As long as it renews: then nobody of ours works, and people are told who does."""
-    town = replicas(operator(copies), settings=single())
-    town.add("leases", "op", spec={"holderIdentity": "stranger", "leaseDurationSeconds": 15})
+    replica_group = replicas(operator(copies), settings=single())
+    replica_group.add("leases", "op", spec={"holderIdentity": "stranger", "leaseDurationSeconds": 15})
     for number in range(20):
-        town.advance(5)
-        town.lease("op").edit(renewTime=f"2026-01-01T00:00:{number:02}.000000Z")
-    assert town.leader is None
-    assert {replica.operator.leadership().holder for replica in town} == {"stranger"}
+        replica_group.advance(5)
+        replica_group.lease("op").edit(renewTime=f"2026-01-01T00:00:{number:02}.000000Z")
+    assert replica_group.leader is None
+    assert {replica.operator.leadership().holder for replica in replica_group} == {"stranger"}
     assert "stranger still holds the Lease, and is no replica of an opkit operator" in caplog.text
-    until(town, lambda: town.leader, within=DURATION + 1)
+    until(replica_group, lambda: replica_group.leader, within=DURATION + 1)
 
 
 def test_two_replicas_of_one_name_are_told_apart_and_warned_of(led, caplog):
     """Only one works. Whoever looks at the Lease could not tell which."""
-    town = led(settings=single(identity="shop"))
-    town.advance(2 * DURATION + 1)
-    holder = town.leader.operator.leadership().identity
+    replica_group = led(settings=single(identity="shop"))
+    replica_group.advance(2 * DURATION + 1)
+    holder = replica_group.leader.operator.leadership().identity
     assert f"{holder} still holds the Lease, and has the name of this replica, shop" in caplog.text
 
 
@@ -714,18 +722,18 @@ def rights(monkeypatch):
 def test_missing_rights_end_the_start_with_the_rule_to_add(replicas, rights):
     """Nobody wants to learn of them when the leader has died."""
     rights |= {"create", "update"}
-    town = replicas(operator(copies), n=1, settings=single())
+    replica_group = replicas(operator(copies), n=1, settings=single())
     rule = r"verbs: \[get, create, update, list, watch\]"
     with pytest.raises(StartupError, match=rf"has no right to create, update the Lease default/op.*{rule}"):
-        town.advance(1)
+        replica_group.advance(1)
 
 
 def test_rights_that_are_taken_away_stop_the_work(led, caplog):
     """The Lease can't be renewed; when they are back, the same leader goes on. That is told once."""
-    town = led()
-    leader, term = town.leader, town.leader.operator.leadership().term
-    town.fail("update", "leases").times(5, status=403)
-    assert until(town, lambda: not leader.leads) < DEADLINE + 0.1
-    assert until(town, lambda: leader.leads) < 5
+    replica_group = led()
+    leader, term = replica_group.leader, replica_group.leader.operator.leadership().term
+    replica_group.fail("update", "leases").times(5, status=403)
+    assert until(replica_group, lambda: not leader.leads) < DEADLINE + 0.1
+    assert until(replica_group, lambda: leader.leads) < 5
     assert leader.operator.leadership().term == term
     assert caplog.text.count("rejects writes of the Lease default/op: 403") == 1

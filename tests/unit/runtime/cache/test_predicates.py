@@ -8,7 +8,7 @@ import pytest
 import opkit
 from opkit import ReconcileStrategy
 from opkit._registry.plan.parts import Filters
-from opkit._runtime.cache.predicates import Sieve
+from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
 
 BY_VERSION = ReconcileStrategy.BY_RESOURCE_VERSION
@@ -583,9 +583,9 @@ def moved_by_ten(new, old):
 
 
 @pytest.fixture
-def sieve():
+def predicates():
     """A sieve that accepts steps of ten, and a way to show it one body after the other."""
-    sieve = Sieve(
+    predicates = PredicateChain(
         controller="c", filters=Filters(update=opkit.filter.update(moved_by_ten)), strategy=BY_GENERATION, now=float
     )
 
@@ -596,19 +596,19 @@ def sieve():
         bodies = [body(*state) for state in states]
         return [Change(ChangeType.UPDATED, "u", new, old) for old, new in itertools.pairwise(bodies)]
 
-    return sieve, show
+    return predicates, show
 
 
-def test_several_refused_steps_are_measured_from_the_body_that_was_accepted_last(sieve):
+def test_several_refused_steps_are_measured_from_the_body_that_was_accepted_last(predicates):
     """Not from the last refused one: the next change, which is nothing by itself, brings what they add up to."""
-    one, show = sieve
+    one, show = predicates
     verdicts = [one.judge(change).accepted for change in show((0, 1), (6, 2), (12, 3), (12, 3))]
     assert verdicts == [False, False, True]
 
 
-def test_what_no_queue_took_is_measured_from_the_body_that_was_accepted_last(sieve):
+def test_what_no_queue_took_is_measured_from_the_body_that_was_accepted_last(predicates):
     """Also where a refused change came before it."""
-    one, show = sieve
+    one, show = predicates
     refused, accepted, later = show((0, 1), (6, 2), (16, 3), (14, 4))
     assert [one.judge(refused).accepted, one.judge(accepted).accepted] == [False, True]
     one.dropped(accepted)
@@ -630,9 +630,9 @@ def test_what_no_queue_took_is_measured_from_the_body_that_was_accepted_last(sie
 )
 def test_only_what_the_run_of_this_object_wrote_is_an_echo(origin, is_echo):
     """Of the same controller and the same object; or of opkit itself, which is nobody's business (semantics: 7.6)."""
-    sieve = Sieve(controller="c", filters=Filters(), strategy=BY_GENERATION, now=float)
+    predicates = PredicateChain(controller="c", filters=Filters(), strategy=BY_GENERATION, now=float)
     change = Change(ChangeType.UPDATED, "u", body_of(2), body_of(1), origin=origin)
-    verdict = sieve.judge(change)
+    verdict = predicates.judge(change)
     assert (verdict.accepted, verdict.by) == ((False, "write-echo") if is_echo else (True, ""))
 
 
@@ -683,19 +683,21 @@ def refuses_all(*bodies):
 )
 def test_only_what_the_author_refused_of_a_primary_is_kept_in_mind(filters, default_filters, generations, kept):
     """A body is kept for each object that is, so nothing else may be (semantics: 2.14)."""
-    sieve = Sieve(controller="c", filters=filters, strategy=BY_GENERATION, default_filters=default_filters, now=float)
+    predicates = PredicateChain(
+        controller="c", filters=filters, strategy=BY_GENERATION, default_filters=default_filters, now=float
+    )
     old, new = map(body_of, generations)
-    sieve.judge(Change(ChangeType.UPDATED, "u", new, old))
-    assert len(sieve.behind) == kept
-    sieve.forget("u")
-    assert not sieve.behind
+    predicates.judge(Change(ChangeType.UPDATED, "u", new, old))
+    assert len(predicates.behind) == kept
+    predicates.forget("u")
+    assert not predicates.behind
 
 
 def test_a_status_change_after_an_accepted_one_is_still_nothing():
     """It waits to be reconciled already; what comes meanwhile is judged by itself."""
-    sieve = Sieve(controller="c", filters=Filters(), strategy=BY_GENERATION, now=float)
-    assert sieve.judge(Change(ChangeType.UPDATED, "u", body_of(2), body_of(1))).accepted
-    assert sieve.judge(Change(ChangeType.UPDATED, "u", body_of(2, a="b"), body_of(2))).by == "default"
+    predicates = PredicateChain(controller="c", filters=Filters(), strategy=BY_GENERATION, now=float)
+    assert predicates.judge(Change(ChangeType.UPDATED, "u", body_of(2), body_of(1))).accepted
+    assert predicates.judge(Change(ChangeType.UPDATED, "u", body_of(2, a="b"), body_of(2))).by == "default"
 
 
 def test_a_conditional_finalizer_is_not_missed_on_what_is_being_deleted(registry, event_injector):

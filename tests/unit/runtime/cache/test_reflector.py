@@ -12,7 +12,7 @@ from opkit._core.api.protocol import Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.timing.backoff import backoff
 from opkit._core.timing.clock import LoopClock
-from opkit._runtime.cache.reflector import Stream
+from opkit._runtime.cache.reflector import Reflector
 from opkit.errors import ApiError
 from opkit.settings import WatchSettings
 
@@ -77,7 +77,7 @@ def play(loop):
         cluster.taken = []
 
         async def main():
-            cluster.stream = Stream(
+            cluster.stream = Reflector(
                 SCOPE,
                 cluster=cluster,
                 clock=LoopClock(),

@@ -8,7 +8,7 @@ import pytest
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.shards import Shards
 from opkit._core.sharding import slot_of
-from opkit._runtime.cache.shard_filter import Portion, shard_selector
+from opkit._runtime.cache.shard_filter import ShardFilter, shard_selector
 
 CHANCE = random.Random(7)
 UIDS = [str(uuid.UUID(int=CHANCE.getrandbits(128))) for _ in range(500)]
@@ -65,7 +65,9 @@ def test_what_proxies_would_refuse_is_not_asked():
 
 
 def portion(**options):
-    found = Portion(16, lambda raw: 3 if raw["metadata"]["name"] == "three" else 4, by_uid=options.pop("by_uid", True))
+    found = ShardFilter(
+        16, lambda raw: 3 if raw["metadata"]["name"] == "three" else 4, by_uid=options.pop("by_uid", True)
+    )
     for name, value in options.items():
         setattr(found, name, value)
     return found

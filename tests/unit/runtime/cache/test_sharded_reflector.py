@@ -6,8 +6,8 @@ import pytest
 
 from opkit._core.api.protocol import Mark
 from opkit._core.timing.clock import LoopClock
-from opkit._runtime.cache.shard_filter import Portion
-from opkit._runtime.cache.sharded_reflector import PartialStream
+from opkit._runtime.cache.shard_filter import ShardFilter
+from opkit._runtime.cache.sharded_reflector import ShardedReflector
 from opkit._runtime.cache.store import Store
 from opkit.errors import ApiError
 from opkit.settings import WatchSettings
@@ -28,9 +28,9 @@ def start(loop):
 
     def run(*parts, wanted=()):
         cluster, store = Cluster(loop, *parts), Store()
-        portion = Portion(16, lambda raw: int(raw["metadata"]["name"].partition("-")[2]), by_uid=False)
+        portion = ShardFilter(16, lambda raw: int(raw["metadata"]["name"].partition("-")[2]), by_uid=False)
         portion.has_primaries, portion.wanted = True, frozenset(wanted)
-        stream = PartialStream(
+        stream = ShardedReflector(
             SCOPE,
             portion=portion,
             store=store,

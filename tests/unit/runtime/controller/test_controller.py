@@ -153,7 +153,7 @@ def test_nothing_is_left_of_an_object_that_is_gone(webapps):
     left = {
         "waiting": served.coordinator.statistics().waiting,
         "memos": len(served.kind.memos),
-        "decisions": len(served.kind.journal),
+        "decisions": len(served.kind.decision_log),
         "failing": len(served.failing()),
         "runs": len(controller.results.last_run),
         "objects": controller.store.statistics().objects,
@@ -191,11 +191,11 @@ def test_what_was_noted_of_changes_goes_with_the_object(webapps):
         op.trigger(web)
         op.modify(web, {"spec": {"n": 2}})
         op.drain()
-        assert controller.sieve.lost() and controller._loops._first
+        assert controller.predicates.lost() and controller._loops._first
         op.delete(web)
         op.drain()
     op.settle()
-    assert not controller.sieve.lost() and not controller._loops._first
+    assert not controller.predicates.lost() and not controller._loops._first
 
 
 # Requeue.

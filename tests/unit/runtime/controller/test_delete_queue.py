@@ -7,12 +7,12 @@ import pytest
 
 import opkit
 from opkit._core.api.resource import ServedAs
-from opkit._core.counters import ControllerMeter
+from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.timing.clock import LoopClock
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.store import Change, ChangeType
-from opkit._runtime.controller.delete_queue import DeleteLane
+from opkit._runtime.controller.delete_queue import DeleteQueue
 from opkit._workqueue.coordinator import Coordinator
 
 PRIMARY = ("example.com", "v1", "webs")
@@ -357,12 +357,12 @@ class Farewell:
     async def _build(self):
         clock = LoopClock()
         self.coordinator = Coordinator(clock=clock, limit=1)
-        self.goodbyes = DeleteLane(
+        self.goodbyes = DeleteQueue(
             types.SimpleNamespace(
-                name="web", meter=ControllerMeter("web", "web"), note_run=lambda *_: None, note_told=self.over.append
+                name="web", stats=ControllerCounters("web", "web"), note_run=lambda *_: None, note_told=self.over.append
             ),
             resource=ServedAs(None),
-            runtime=types.SimpleNamespace(clock=clock, lead=Lead()),
+            runtime=types.SimpleNamespace(clock=clock, lead=LeaderState()),
             coordinator=self.coordinator,
             reconciler=self,
             results=self,

@@ -8,7 +8,7 @@ from opkit._core.api.resource import Resource, ServedAs
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.controller import finalizers as room
 from opkit._runtime.controller.finalizers import Cleanups, Finalizers
-from opkit._runtime.writer.writer import Gone
+from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, NotFound
 
 WEBAPPS = Resource("example.com", "v1", "webapps")
@@ -115,7 +115,7 @@ def test_stripping_ends_with_the_object():
 
 def test_an_object_that_is_gone_is_told_as_such_when_one_is_attached():
     """A missing path is a failure instead."""
-    with pytest.raises(Gone):
+    with pytest.raises(ObjectGone):
         asyncio.run(ours(Writer(GONE)).attach(webapp(), lambda raw: [FIRST], "me"))
     with pytest.raises(NotFound) as raised:
         asyncio.run(ours(Writer(NO_PATH)).attach(webapp(), lambda raw: [FIRST], "me"))

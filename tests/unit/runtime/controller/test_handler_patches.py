@@ -10,8 +10,8 @@ from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.controller.results import Results
-from opkit._runtime.controller.retry_policy import Policy
-from opkit._runtime.writer.writer import Gone
+from opkit._runtime.controller.retry_policy import RetryPolicy
+from opkit._runtime.writer.writer import ObjectGone
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, NotFound
 
@@ -44,7 +44,7 @@ def room():
     results = Results(
         controller="controller",
         resource=ServedAs(WEBAPPS),
-        policy=Policy(Retry(jitter=0), resync=None),
+        policy=RetryPolicy(Retry(jitter=0), resync=None),
         writer=writes,
         manager="me",
         now=lambda: 100.0,
@@ -149,7 +149,7 @@ def test_an_object_of_a_kind_that_has_lost_its_namespaces_is_gone(room):
     """Its name may be that of something else by now."""
     results, writes = room
     results._resource.move(Resource("example.com", "v1", "webapps", namespaced=False))
-    with pytest.raises(Gone):
+    with pytest.raises(ObjectGone):
         asyncio.run(results.deliver(report()))
     assert settle(results, done := report()) is None
     assert not writes.sent and done.outcome is Outcome.SUCCESS

@@ -7,7 +7,7 @@ import pytest
 import opkit
 from opkit import Settings
 from opkit._core.timing.clock import LoopClock
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.controller.kind import Kind
 from opkit._runtime.observers.observer import Observer
 
@@ -25,7 +25,7 @@ class Member:
 
 @pytest.fixture
 def kind(loop):
-    runtime = types.SimpleNamespace(settings=Settings(), clock=LoopClock(loop), observer=Observer(), lead=Lead())
+    runtime = types.SimpleNamespace(settings=Settings(), clock=LoopClock(loop), observer=Observer(), lead=LeaderState())
 
     async def make():
         return Kind(runtime)
@@ -39,7 +39,7 @@ def kind(loop):
 
 def kept(kind):
     """Whether the memo, the cleanups and the decisions of the object are kept as those of a living one."""
-    return ["u" in kind.memos, bool(kind.cleanups.succeeded), len(kind.journal) == 1]
+    return ["u" in kind.memos, bool(kind.cleanups.succeeded), len(kind.decision_log) == 1]
 
 
 @pytest.mark.parametrize(
@@ -67,7 +67,7 @@ def test_nothing_is_kept_of_what_nobody_knows(kind):
     kind.join(Member())
     kind.forget("u", "default/a")
     assert kept(kind) == [False, False, False]
-    assert kind.journal.explain_gone("default/a")
+    assert kind.decision_log.explain_gone("default/a")
 
 
 def test_the_memo_is_kept_for_the_last_goodbye(kind):

@@ -7,7 +7,7 @@ import pytest
 
 import opkit
 from opkit import Settings
-from opkit._core.counters import ControllerMeter
+from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.retry import Retry
 from opkit._core.timing.clock import LoopClock
@@ -47,13 +47,13 @@ def reconcile(loop):
                 steps=Steps(one(name="handler", typed=()), None, None, "manager", auto_attach=False),
                 store=one(get=lambda uid: raw, outdated={}),
                 view=one(matches_all=False, matches=lambda raw: matches),
-                sieve=None,
+                predicates=None,
                 finalizers=None,
                 results=None,
                 interrupts=one(is_cancelling=lambda uid: interrupted),
                 invoker=one(call=lambda *_: call()),
                 observer=Observer(),
-                meter=ControllerMeter("c", "handler"),
+                stats=ControllerCounters("c", "handler"),
                 clock=LoopClock(),
             )
             return await reconciler.run(Request("1", 0.0, frozenset())), asyncio.current_task().cancelling()

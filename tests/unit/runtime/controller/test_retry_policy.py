@@ -13,7 +13,7 @@ from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.controller.results import Results
-from opkit._runtime.controller.retry_policy import Policy
+from opkit._runtime.controller.retry_policy import RetryPolicy
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, describe
 
@@ -31,7 +31,7 @@ def with_resync(resync):
     return Results(
         controller="controller",
         resource=ServedAs(Resource("example.com", "v1", "webapps")),
-        policy=Policy(Retry(initial=10, factor=2, maximum=30, attempts=4), resync=resync),
+        policy=RetryPolicy(Retry(initial=10, factor=2, maximum=30, attempts=4), resync=resync),
         writer=None,
         manager="me",
         now=lambda: NOW,

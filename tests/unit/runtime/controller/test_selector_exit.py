@@ -13,8 +13,8 @@ from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.controller.finalizers import Finalizers
-from opkit._runtime.controller.selector_exit import Leaving
-from opkit._runtime.writer.writer import Gone
+from opkit._runtime.controller.selector_exit import SelectorExit
+from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError
 
 WEBAPPS = Resource("example.com", "v1", "webapps")
@@ -45,7 +45,7 @@ class Server:
         if self.failure is not None:
             raise self.failure
         if name not in self.bodies:
-            raise Gone.was(raw)
+            raise ObjectGone.was(raw)
         return self.bodies[name]
 
     async def patch(self, resource, name, namespace, patch, *, type, manager):
@@ -71,7 +71,7 @@ class Room:
         self.waiting, self.finalized = [], []
         self.outcome = outcome
         self.served_as = ServedAs(WEBAPPS)
-        self.leaving = Leaving(
+        self.leaving = SelectorExit(
             self,
             resource=self.served_as,
             runtime=runtime,

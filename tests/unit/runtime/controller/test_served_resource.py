@@ -8,7 +8,7 @@ from opkit import Settings, Trigger
 from opkit._core.api.protocol import Mark, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.config.settings import OnLeave, WatchStrategy
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import ControllerPlan, Finalizer, Handler, ResourcePlan
 from opkit._runtime.cache.store import ChangeType
 from opkit._runtime.controller import served_resource as room
@@ -93,7 +93,7 @@ class Kind:
 
     def __init__(self):
         self.cleanups, self.memos, self.members, self.forgotten = None, {}, [], []
-        self.journal, self.coordinator, self.observer = self, self, Observer()
+        self.decision_log, self.coordinator, self.observer = self, self, Observer()
         self.held, self.notes = True, []
         self.unknown_finalizers = UnknownFinalizers()
 
@@ -142,7 +142,7 @@ class Dependents:
 @pytest.fixture(autouse=True)
 def small_rooms(monkeypatch):
     monkeypatch.setattr(room, "Controller", Controller)
-    monkeypatch.setattr(room, "Leaving", Leaving)
+    monkeypatch.setattr(room, "SelectorExit", Leaving)
 
 
 HANDLER = Handler(lambda: None, "reconcile", "", 0, True)
@@ -161,7 +161,7 @@ def serve(
     """A served resource with a controller for each pair of a label selector and a field selector."""
     settings = Settings()
     settings.watch.strategy, settings.finalizers.on_leave = strategy, on_leave
-    lead = Lead()
+    lead = LeaderState()
     if not leads:
         lead.lose()
     clock = types.SimpleNamespace(now=lambda: 5.0)

@@ -10,7 +10,7 @@ import pytest
 import opkit
 from opkit._core.api.body import Body
 from opkit._core.api.resource import Resource
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.handlers.cluster import Calls, Cluster
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.writer.writer import Writer
@@ -482,7 +482,7 @@ def look():
     """Get an object that way: what came of it."""
 
     def get(discovery, resource, name="shop"):
-        access = Cluster(discovery, Writer(discovery, Observer(), Lead()), manager="m", namespace="default")
+        access = Cluster(discovery, Writer(discovery, Observer(), LeaderState()), manager="m", namespace="default")
         return asyncio.run(access.get(resource, name))
 
     return get

@@ -363,9 +363,9 @@ def test_what_works_in_a_thread_is_named_by_its_handler_and_its_object(webapps, 
     op.fail("list", kind).delay(10, n=10)
     op.add(kind, "shop")
     op.advance(1)
-    assert op._process.operator._assembly.stuck() == [f"handler on {name}"]
+    assert op._process.operator._internals.manager.stuck() == [f"handler on {name}"]
     op.settle()
-    assert op._process.operator._assembly.stuck() == []
+    assert op._process.operator._internals.manager.stuck() == []
 
 
 def test_where_there_is_no_server_there_is_no_client_of_another_library():

@@ -8,7 +8,7 @@ import opkit
 from opkit._core.api.protocol import WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.timing.clock import LoopClock
-from opkit._runtime.manager.cache_sync import Gates
+from opkit._runtime.manager.cache_sync import CacheSync
 
 MAINS = ("example.com", "v1", "mains")
 GADGETS = ("example.com", "v1", "gadgets")
@@ -211,7 +211,7 @@ class Room:
 
     def __init__(self, loop, namespaced=True):
         self.clock = LoopClock(loop)
-        self.gates = Gates(types.SimpleNamespace(clock=self))
+        self.gates = CacheSync(types.SimpleNamespace(clock=self))
         self.gates.add_source(self.primary, self.source)
         self.closed = frozenset()
         self.timers = []

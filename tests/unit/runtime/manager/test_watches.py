@@ -12,7 +12,7 @@ import pytest
 from opkit import Settings
 from opkit._core.api.protocol import Topology, WatchScope
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.counters import Meters
+from opkit._core.counters import Counters
 from opkit._core.timing.clock import LoopClock
 from opkit._registry.plan.parts import ControllerPlan, Handler, Poll, ResourcePlan
 from opkit._registry.plan.plan import Plan
@@ -69,7 +69,7 @@ class ServedResource:
         self.polls.remove(poll)
 
 
-class Stream:
+class Reflector:
     """It streams until it is cancelled, and takes a moment to end then."""
 
     def __init__(self, scope, *, on_progress, **_):
@@ -111,7 +111,7 @@ class Poller:
             OPEN.remove(self.name)
 
 
-class Gates:
+class CacheSync:
     """What the gates are told."""
 
     def __init__(self, runtime):
@@ -150,7 +150,7 @@ class Room:
             settings=Settings(),
             cluster=self.cluster,
             observer=types.SimpleNamespace(on_bug=None),
-            meters=Meters(),
+            counters=Counters(),
         )
 
         async def make():
@@ -190,7 +190,7 @@ class Room:
 
 @pytest.fixture
 def watch(loop, monkeypatch):
-    for fake in (ServedResource, Stream, Poller, Gates):
+    for fake in (ServedResource, Reflector, Poller, CacheSync):
         monkeypatch.setattr(room, fake.__name__, fake)
     monkeypatch.setattr(room, "Kind", lambda runtime: object())
     monkeypatch.setattr(room, "links_of", links_of)

@@ -9,7 +9,7 @@ import pytest
 import opkit
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._core.api.resource import ResourceSelector
-from opkit._runtime.cache.reflector import Stream
+from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.sources.polling import Poller
 from opkit.testing._crds import permissive
 
@@ -116,7 +116,7 @@ def test_all_is_listed_when_every_stream_has_listed_all(event_injector, registry
 # What runs.
 
 
-@pytest.mark.parametrize("room, name", [(Stream, "stream of "), (Poller, "poll fetch")], ids=["stream", "poll"])
+@pytest.mark.parametrize("room, name", [(Reflector, "stream of "), (Poller, "poll fetch")], ids=["stream", "poll"])
 def test_what_has_ended_by_itself_is_known(op, registry, monkeypatch, room, name):
     """Nothing else is: only a fault of opkit's own ends it."""
 
@@ -187,7 +187,7 @@ def test_what_goes_on_is_left_alone_when_other_things_come_and_go(event_injector
 def test_a_stream_begins_when_those_before_it_have_ended(op, monkeypatch):
     """Also if they take their time; and the operator ends when all of them have."""
     order = []
-    original = Stream.run
+    original = Reflector.run
 
     async def run(self):
         order.append("begins")
@@ -197,7 +197,7 @@ def test_a_stream_begins_when_those_before_it_have_ended(op, monkeypatch):
             await asyncio.sleep(1)
             order.append("has ended")
 
-    monkeypatch.setattr(Stream, "run", run)
+    monkeypatch.setattr(Reflector, "run", run)
     op.drain()
     webs = ("customresourcedefinitions", "webs.example.com")
     spec = op.get(*webs).spec

@@ -2,7 +2,7 @@
 
 import opkit
 from opkit._core.reconcile.report import Report, skipped
-from opkit._runtime.observers.observer import Guarded, Observer, Observers, Write
+from opkit._runtime.observers.observer import GuardedObserver, Observer, Observers, Write
 
 
 class Warned(Observer):
@@ -91,7 +91,7 @@ def test_an_observer_that_fails_is_told_nothing_any_more(caplog):
         def on_event(self, uid, *_):
             runs.append(uid)
 
-    observers = Observers(*map(Guarded, (failing, Good())))
+    observers = Observers(*map(GuardedObserver, (failing, Good())))
     for uid in "a", "b":
         observers.on_event(uid, "ADDED", "c", True, "")
         observers.on_next(uid, "c", 0.0, frozenset(), 1)

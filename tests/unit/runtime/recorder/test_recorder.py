@@ -8,7 +8,7 @@ import pytest
 
 import opkit
 from opkit._core.timing.clock import LoopClock
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.recorder import recorder
 from opkit._runtime.recorder.recorder import EventRecorder
@@ -63,7 +63,7 @@ class Desk:
     def __init__(self, loop, server):
         self.loop = loop
         self.server = server
-        self.lead = Lead()
+        self.lead = LeaderState()
         writer = Writer(server, Observer(), self.lead)
         self.poster = EventRecorder(writer, LoopClock(loop), "opkit", random=random.Random(1))
 

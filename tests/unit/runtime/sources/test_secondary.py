@@ -7,7 +7,7 @@ import pytest
 import opkit
 from opkit._core.api.resource import Resource, ServedAs
 from opkit._registry.plan.parts import Filters
-from opkit._runtime.cache.predicates import Sieve
+from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import Store
 from opkit._runtime.sources.secondary import Dependents
 
@@ -405,7 +405,7 @@ def widgets(store, asked):
         store=store,
         controller=controller,
         relate=lambda raw: [raw["owner"]] if raw["owner"] else [],
-        sieve=Sieve(
+        predicates=PredicateChain(
             controller="c",
             filters=Filters(),
             strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION,

@@ -6,7 +6,7 @@ import pytest
 
 from opkit._core.api.resource import Resource
 from opkit._runtime.writer.delivery import Delivery
-from opkit._runtime.writer.writer import Gone
+from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, NotFound
 
 WITH = Resource("example.com", "v1", "webs", subresources=frozenset({"status"}))
@@ -158,5 +158,5 @@ def test_a_patch_of_the_status_goes_where_the_status_is(deliver, patch):
 
 def test_a_patch_for_an_object_that_has_been_replaced_is_not_tried_elsewhere(deliver):
     """Who answers that it is gone has looked for that very object."""
-    gone = Gone.was(OBJECT)
+    gone = ObjectGone.was(OBJECT)
     assert deliver(WITH, TAKEN, status=gone) == ([("status", TAKEN)], gone)

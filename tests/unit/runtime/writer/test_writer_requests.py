@@ -6,11 +6,11 @@ import contextlib
 import pytest
 
 from opkit._core.api.resource import Resource
-from opkit._leaderelection.leader_state import Lead
+from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.store import EVERYONE
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.writer.field_managers import field_manager
-from opkit._runtime.writer.writer import Gone, Writer
+from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import AlreadyExists, ApiError, Forbidden, NotFound
 
 WEBAPPS = Resource("example.com", "v1", "webapps")
@@ -42,7 +42,7 @@ class Room(Observer):
         self.requests, self.told, self.begun, self.ended, self.met = [], [], [], [], []
         self.observer = Notes()
         self.notes = self.observer.written
-        self.lead = Lead()
+        self.lead = LeaderState()
         self.writer = Writer(self, self, self.lead)
         self.writer.look_into(lambda resource: self if is_watched else None)
 
@@ -206,7 +206,7 @@ def test_a_patch_for_one_object_is_not_sent_to_its_namesake(shown, looks, is_sen
     if is_sent:
         assert room.send(LABEL, only=webapp("u1")) is LABELLED
     else:
-        with pytest.raises(Gone):
+        with pytest.raises(ObjectGone):
             room.send(LABEL, only=webapp("u1"))
     assert bool(room.sent()) is is_sent
     assert [verb for verb, _ in room.requests].count("get") == bool(looks)
@@ -278,7 +278,7 @@ def test_a_refusal_that_is_about_the_patch_itself_is_given_as_it_is(refusal, loo
 def test_an_object_that_ended_while_it_was_patched_is_gone(look):
     """The patch was refused since it was not for its namesake."""
     room = Room(ApiError(status=409), LABELLED, looks=[look])
-    with pytest.raises(Gone):
+    with pytest.raises(ObjectGone):
         room.send(LABEL, only=webapp())
     assert len(room.sent()) == 1
 
@@ -299,7 +299,7 @@ def test_a_look_at_an_object_tells_whether_it_is_still_the_same():
 
     assert fresh(now := webapp(version="2")) is now
     for look in (GONE, webapp("u2")):
-        with pytest.raises(Gone):
+        with pytest.raises(ObjectGone):
             fresh(look)
     with pytest.raises(NotFound) as raised:
         fresh(NO_PATH)

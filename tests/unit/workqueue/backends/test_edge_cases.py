@@ -225,7 +225,7 @@ def test_a_process_that_stood_still_ends_its_runs_and_goes_on(group, runs):
     add(group, 1)
     worker = group.start("a")
     group.advance(1)
-    worker.operator.exchange._doubt(group.now - 5)
+    worker.operator._internals.queue_client._doubt(group.now - 5)
     group.advance(10)
     assert not worker.has_ended
     assert runs.names == ["s000"] * 2, "cancelled, and begun again"
@@ -260,9 +260,9 @@ def test_successful_reads_do_not_end_an_outage_of_writes(group, runs, caplog):
     add(group, 1)
     for _ in range(300):
         group.advance(0.3)
-        assert group.operator.exchange.error == "the disk is full"
+        assert group.operator._internals.queue_client.error == "the disk is full"
     assert caplog.text.count("the disk is full") == 1 and "works again" not in caplog.text
     del group.watcher.put
     group.advance(3)
-    assert not group.operator.exchange.error and runs.names == ["s000"]
+    assert not group.operator._internals.queue_client.error and runs.names == ["s000"]
     assert caplog.text.count("works again") == 1

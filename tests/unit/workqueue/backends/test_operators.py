@@ -106,7 +106,7 @@ def test_more_than_the_limit_is_put_again(registry, runs):
         group.start("a")
         names = add(group, 10)
         group.advance(100)
-        assert len(group.operator.exchange.outbox) == 3
+        assert len(group.operator._internals.queue_client.outbox) == 3
         group.watcher.is_cut = False
         group.advance(10)
         assert sorted(set(runs.names)) == names

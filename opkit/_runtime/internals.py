@@ -1,0 +1,50 @@
+"""Give the endpoints and the test tools read access to a running operator, outside its public API."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
+from opkit._core.api.resource import ResourceSelector
+from opkit._core.crd.objects import words_of
+
+if TYPE_CHECKING:
+    from opkit._core.counters import Counters
+    from opkit._runtime.controller.served_resource import ServedResource
+    from opkit._runtime.manager.manager import Manager
+    from opkit._workqueue.queue_client import QueueClient
+
+ResourceName = str | Collection[str] | type
+"""A resource as decorators name it: a string, a tuple such as `("apps", "v1", "deployments")`, or a typed class."""
+
+
+class Internals:
+    """Expose an operator's components. Read them in the event loop's thread, and don't modify them."""
+
+    def __init__(self, counters: Counters) -> None:
+        self.counters = counters
+        self.manager: Manager | None = None
+        """`None` until the operator runs."""
+
+    @property
+    def queue_client(self) -> QueueClient | None:
+        """Return the client of the shared queue, if one is configured."""
+        runtime = self.manager.runtime if self.manager is not None else None
+        return runtime.queue_client if runtime is not None else None
+
+    def resources(self) -> list[ServedResource]:
+        """Return the resources that are being watched."""
+        return list(self.manager.watches or ()) if self.manager is not None else []
+
+    def resource(self, name: ResourceName) -> ServedResource | None:
+        """Return the watched resource with this name. Raises `TypeError` if it is not a valid resource name."""
+        selector = selector_of(name)
+        watches = self.manager.watches if self.manager is not None else None
+        return watches.find(selector) if watches is not None else None
+
+
+def selector_of(resource: ResourceName) -> ResourceSelector:
+    """Parse a resource name, in any form that the decorators accept."""
+    if isinstance(resource, type):
+        return ResourceSelector.parse(*words_of(resource))
+    return ResourceSelector.parse(*((resource,) if isinstance(resource, str) else resource))
