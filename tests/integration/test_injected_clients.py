@@ -106,6 +106,7 @@ def trial(request):
     return Trial(request.param)
 
 
+@pytest.mark.rule("13.8")
 @pytest.mark.parametrize("is_async", [False, True])
 def test_writes_are_seen_at_once(trial, is_async):
     def step():
@@ -159,6 +160,7 @@ def test_an_unknown_outcome_raises_until_it_is_checked(trial):
     assert isinstance(error, opkit.NotSynced) and labels == ["1"]
 
 
+@pytest.mark.rule("13.8")
 def test_a_deleted_collection_is_seen_by_the_next_run(trial):
     assert trial.run(lambda: trial.api.create(), lambda: trial.api.delete_all(), trial.labels)[-1] == []
 
@@ -190,6 +192,7 @@ def test_a_streamed_response_can_still_be_read():
     assert trial.run(step) == [("ConfigMap", ["1"])]
 
 
+@pytest.mark.rule("7.14")
 def test_a_delete_is_not_repeated_after_a_lost_response(trial):
     def step():
         name = trial.api.create()

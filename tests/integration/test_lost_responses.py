@@ -68,6 +68,7 @@ def errors_of(write, name, inject, tmp_path):
     return errors
 
 
+@pytest.mark.rule("7.14")
 @pytest.mark.parametrize("write, name", [*((write, "other") for write in WRITES), ("json patch", "parent")])
 def test_a_write_does_not_conflict_with_its_own_first_attempt(write, name, tmp_path):
     errors = errors_of(WRITES[write], name, lambda failure: failure.reply_lost(), tmp_path)

@@ -64,6 +64,7 @@ def serve(registry, done):
         watched(main)
 
 
+@pytest.mark.rule("5.8")
 def test_a_handler_that_blocks_is_named_with_its_object_and_line(told):
     """Once, however long it blocks: the handler waits here until it was told, and then some."""
     told.about = "stubborn"

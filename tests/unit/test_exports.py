@@ -27,6 +27,7 @@ def test_unknown_name():
         _ = opkit.reconcil
 
 
+@pytest.mark.rule("10.10")
 @pytest.mark.parametrize("module", ["opkit", "opkit._registry.plan.compiler", "opkit._registry.plan.printing"])
 def test_importing_is_light(module):
     """Importing opkit, and compiling a plan, loads no event loop, no client, no server and no test tool."""

@@ -46,6 +46,7 @@ def url(request, tmp_path):
             yield server.url
 
 
+@pytest.mark.rule("19.9")
 def test_clocks_may_differ_and_workers_die(url):
     """What is due in a second is due in a second, and what a killed worker had comes back when its time is over."""
 

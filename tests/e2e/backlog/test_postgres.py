@@ -74,6 +74,7 @@ async def another_identity(client, before):
 class TestFailures(PostgresSuite):
     """What happens to servers, and what their clients see of it."""
 
+    @pytest.mark.rule("19.2")
     @two_clients
     async def test_a_restart_loses_nothing(self, one, other):
         """Neither entries nor holds. While it is away it says so, and who waits does not wait on in ignorance."""

@@ -82,6 +82,7 @@ def answer_otherwise(page, change):
     page.route(lambda url: "/api/v1/" in url and "/stream" not in url, answer)
 
 
+@pytest.mark.rule("16.11")
 @pytest.mark.parametrize("view", VIEWS)
 def test_markup_is_text(page, shop, expect, view):
     """Nothing that the operator tells becomes an element, or runs."""
@@ -137,6 +138,7 @@ def test_a_replica_without_objects_says_so(page, shop, expect):
     expect(page.get_by_role("status")).to_contain_text("No object is worked on here yet")
 
 
+@pytest.mark.rule("16.11")
 def test_what_is_old_says_so(page, shop, complaints, expect):
     """It stays on the screen, and is brought up to date as soon as the operator answers again."""
     page.goto(shop.url)

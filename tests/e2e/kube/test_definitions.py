@@ -120,6 +120,7 @@ def test_a_new_version_takes_over(running, registry, defined, old_stays):
     assert runs == [("v1", 1, False), ("v1", 2, False), ("v2", 3, False)]
 
 
+@pytest.mark.rule("14.4")
 def test_two_versions_by_name_share_the_lock(running, registry, defined):
     """Each change is run once by each, one after the other; the cleanup is done once."""
     one = defined(version("v1", storage=True), version("v2"))

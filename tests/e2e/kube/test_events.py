@@ -41,6 +41,7 @@ def events(things, group="api/v1", namespace=None):
     return things.api.get(f"/{group}/namespaces/{namespace or things.namespace}/events").ok(200)["items"]
 
 
+@pytest.mark.rule("17.4")
 def test_an_operator_name_and_a_reason_may_have_spaces(kube, things, registry):
     @opkit.startup(registry=registry)
     def configure(settings):
@@ -60,6 +61,7 @@ def test_an_operator_name_and_a_reason_may_have_spaces(kube, things, registry):
     assert event["reportingComponent"] == "shop-operator"
 
 
+@pytest.mark.rule("17.1")
 def test_ten_thousand_equal_events_are_hardly_any_writes(kube, things, registry, kubectl):
     """And their exact count is there when the operator has stopped, for readers of both APIs and for people."""
 

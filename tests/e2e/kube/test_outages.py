@@ -30,6 +30,7 @@ def names(registry):
     return seen
 
 
+@pytest.mark.rule("1.15")
 def test_a_definition_that_comes_after_the_start_goes_and_comes_back(running, registry, api, namespace, caplog):
     """It is waited for, served without a restart, and its end is the end of its objects."""
     seen = []
@@ -63,6 +64,7 @@ def test_a_definition_that_comes_after_the_start_goes_and_comes_back(running, re
             assert seen == [f"x{round_}", f"x{round_} is gone"]
 
 
+@pytest.mark.rule("1.15")
 def test_namespaces_by_pattern_come_and_go(running, registry, api, namespace, names):
     """A namespace that matches is served from its creation on."""
     with running(registry, namespaces=[f"{namespace}-*"]) as operator:

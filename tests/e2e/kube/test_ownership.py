@@ -15,6 +15,7 @@ THINGS = (GROUP, "v1", "things")
 CHILDREN = [("v1", "ConfigMap", "data", "/api/v1"), (f"{GROUP}/v1", "Thing", "spec", f"/apis/{GROUP}/v1")]
 
 
+@pytest.mark.rule("7.16")
 @pytest.mark.parametrize("force", [False, True])
 @pytest.mark.parametrize("version, kind, field, root", CHILDREN)
 def test_a_child_has_one_owner_and_follows_a_rename(api, things, running, version, kind, field, root, force):
@@ -41,6 +42,7 @@ def test_a_child_has_one_owner_and_follows_a_rename(api, things, running, versio
     assert run("old", size="1", debug="on") == run("new", size="2")
 
 
+@pytest.mark.rule("7.15")
 def test_a_new_service_gets_one_owner(api, things, running):
     registry, winners = opkit.Registry(), []
 
@@ -61,6 +63,7 @@ def test_a_new_service_gets_one_owner(api, things, running):
     assert not any(call.error for call in operator.watcher.calls)
 
 
+@pytest.mark.rule("8.12")
 def test_only_the_installation_that_attached_a_finalizer_removes_it(things, running, caplog):
     def installation(tier):
         registry = opkit.Registry()

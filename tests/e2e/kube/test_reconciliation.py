@@ -99,6 +99,7 @@ def test_changes_during_a_run_make_one_more(running, registry, things):
     assert seen == [0, 20]
 
 
+@pytest.mark.rule("5.2")
 def test_no_overlap_and_no_more_than_the_limit(running, registry, things):
     """Whatever is thrown at it, one object is run once at a time, and not more than the limit at once."""
     active, most, overlaps = set(), [0], []

@@ -57,6 +57,7 @@ def refused(kube, api, namespace):
     return refused
 
 
+@pytest.mark.rule("20.6")
 def test_an_apply_that_lacks_create(refused, namespace):
     """An older server does not say what is missing."""
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "shop"}}

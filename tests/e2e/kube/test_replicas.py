@@ -46,6 +46,7 @@ def test_a_lease_that_is_deleted_costs_the_leader_nothing(site):
     assert site.holder() == leader.name and len(site.notes()) == 2
 
 
+@pytest.mark.rule("11.6")
 @pytest.mark.parametrize("way", ["requests", "replies"])
 def test_a_leader_that_is_cut_off_is_followed_and_writes_nothing_afterwards(kube, site, tmp_path, way):
     """In either direction: what it has sent by then does not arrive when the network is whole again."""

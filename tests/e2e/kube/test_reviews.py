@@ -41,6 +41,7 @@ def allow(api, namespace, account, role):
     ).ok(201)
 
 
+@pytest.mark.rule("16.5")
 def test_the_server_decides_who_may_see_the_state(kube, api, namespace, caplog):
     """Asked by an operator that has the role for it and stands by; without that role it says what is missing."""
     operator, viewer, stranger = (token_of(api, namespace, name) for name in ("operator", "viewer", "stranger"))

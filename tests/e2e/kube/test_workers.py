@@ -5,6 +5,8 @@ import json
 import subprocess
 import sys
 
+import pytest
+
 from benchmarks.workers import working
 from tests.e2e.backlog.postgres_server import postgres_server
 
@@ -14,6 +16,7 @@ def look(url, *arguments):
     return subprocess.run(command, check=True, capture_output=True, text=True, timeout=60).stdout
 
 
+@pytest.mark.rule("19.1")
 def test_killed_workers_lose_nothing(kube, tmp_path):
     """Each change is run at least once after it, and never two at once on one object."""
 

@@ -30,6 +30,7 @@ def credentials(api):
     return types.SimpleNamespace(current=lambda: info)
 
 
+@pytest.mark.rule("21.1")
 @pytest.mark.parametrize(
     "fields",
     [BAD_ANNOTATION, {"data": {"b": "sword!"}}, {"stringData": "sword"}, {"stringData": {"b": {"c": "sword"}}}],

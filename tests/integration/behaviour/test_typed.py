@@ -134,6 +134,7 @@ def judged(api, path, spec):
 GOOD = {"title": "shop", "nothing": None}
 
 
+@pytest.mark.rule("18.1")
 def test_defaults_are_those_of_the_model(api, typeds):
     """An object that says little is completed as its model completes it."""
     stored = judged(api, typeds, GOOD).ok(201)["spec"]
@@ -157,6 +158,7 @@ def test_defaults_are_those_of_the_model(api, typeds):
     assert Spec(**stored) == Spec(**GOOD)
 
 
+@pytest.mark.rule("18.1")
 @pytest.mark.parametrize(
     "fields",
     [
@@ -176,6 +178,7 @@ def test_what_fits(api, typeds, fields):
     judged(api, typeds, {**GOOD, **fields}).ok(201)
 
 
+@pytest.mark.rule("18.1")
 @pytest.mark.parametrize(
     "fields",
     [

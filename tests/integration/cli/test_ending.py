@@ -94,6 +94,7 @@ def stopped(folder, source, signals=1):
         return status, time.monotonic() - begun, (folder / "output").read_text()
 
 
+@pytest.mark.rule("10.9")
 @pytest.mark.parametrize("kind", BLOCKS)
 def test_what_blocks_the_loop_is_named_and_ends_with_the_process(tmp_path, kind):
     """A loop that does not turn can't stop in order; a few seconds after the grace the process ends, and says why."""
@@ -106,6 +107,7 @@ def test_what_blocks_the_loop_is_named_and_ends_with_the_process(tmp_path, kind)
         assert "by go on default/w1" in last
 
 
+@pytest.mark.rule("10.9")
 @pytest.mark.parametrize("kind", ["handler", "deaf-handler"])
 @pytest.mark.parametrize("loop", LOOPS)
 def test_the_second_signal_ends_what_blocks_the_loop(tmp_path, loop, kind):
@@ -116,6 +118,7 @@ def test_the_second_signal_ends_what_blocks_the_loop(tmp_path, loop, kind):
     assert "Stopped immediately by a second signal." in said
 
 
+@pytest.mark.rule("10.9")
 @pytest.mark.parametrize("loop", LOOPS)
 def test_signals_of_the_authors_own_are_heard_beside_the_stop(tmp_path, loop):
     """`loop.add_signal_handler` takes what wakes Python on a signal; the operator shares it."""
@@ -147,6 +150,7 @@ async def go(name):
     assert (tmp_path / "output").read_text().count("Stopping on SIGTERM") == 1
 
 
+@pytest.mark.rule("10.9")
 def test_the_second_signal_does_not_wait_for_who_reads_the_output(tmp_path):
     """A pipe that nobody empties blocks whoever writes, and holds what flushing needs."""
     (tmp_path / "handlers.py").write_text(f"{HEAD}{WHERE})\nasync def go(name):\n    print('x' * 10**6)\n")

@@ -88,6 +88,7 @@ def replica(folder, environment, options):
     assert "Traceback" not in log.read_text()
 
 
+@pytest.mark.rule("16.3")
 @pytest.mark.parametrize("mode", MODES)
 def test_every_endpoint_responds(tmp_path, mode):
     (tmp_path / "handlers.py").write_text(HANDLERS)

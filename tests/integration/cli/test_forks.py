@@ -96,6 +96,7 @@ def outcome(folder, source):
     return said
 
 
+@pytest.mark.rule("10.11")
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("loop", ["usual", "asyncio"])
 def test_signals_of_a_child_are_the_childs(tmp_path, kind, loop):
@@ -183,6 +184,7 @@ def go(name):
 """
 
 
+@pytest.mark.rule("10.11")
 @pytest.mark.parametrize("function", ["def", "async def"])
 def test_a_forked_child_ends_where_its_handler_ends(tmp_path, function):
     """Nothing that leaves a handler in a child makes a second operator of it: it ends, as a program would."""
@@ -192,6 +194,7 @@ def test_a_forked_child_ends_where_its_handler_ends(tmp_path, function):
     assert said.count("RESULT") == 1 and "go failed" not in said and said.count("go succeeded") == 1
 
 
+@pytest.mark.rule("10.11")
 @pytest.mark.parametrize(("function", "wait"), [("def", ""), ("async def", "await")])
 def test_a_forked_child_ends_where_any_function_ends(tmp_path, function, wait):
     """The same for functions that are not called for one object."""

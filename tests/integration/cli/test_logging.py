@@ -64,6 +64,7 @@ def said(tmp_path):
     return run
 
 
+@pytest.mark.rule("16.10")
 @pytest.mark.parametrize(
     "where",
     [
@@ -82,6 +83,7 @@ def test_each_line_is_told_once(said, where):
     assert text.count("WORDS") == 1 and text.count("go failed (attempt 1): ValueError: boom") == 1
 
 
+@pytest.mark.rule("16.10")
 def test_a_line_says_which_run_it_is_about(said):
     """The handler's own lines as well as opkit's, so that all of one run can be found."""
     lines = [json.loads(line) for line in said(options=["--log-format", "json"]).splitlines() if line[:1] == "{"]

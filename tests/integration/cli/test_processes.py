@@ -136,6 +136,7 @@ def get(url, method="GET", **headers):
             return error.code, error.read().decode()
 
 
+@pytest.mark.rule("10.12")
 def test_they_work_as_one(tmp_path):
     """They share the objects, a server and its doors; one that is killed comes back, and the end is in order."""
     (tmp_path / "token").write_text("t")
@@ -223,6 +224,7 @@ def test_a_second_signal_ends_all_at_once(tmp_path, cluster, api):
     api.delete(f"{CONFIGMAPS}/slow").ok(200)
 
 
+@pytest.mark.rule("10.12")
 def test_they_end_with_their_parent(tmp_path, cluster):
     """Also if it was killed, and can't tell them."""
     with running(tmp_path, cluster.kubeconfig) as group:
@@ -239,6 +241,7 @@ def _is_running(pid):
         return False
 
 
+@pytest.mark.rule("10.12")
 def test_mistakes_in_handlers_are_told_once(tmp_path, cluster):
     """And end them all, with the status that one process would have."""
     handlers = "import opkit\n@opkit.reconcile('pods')\ndef f(old): pass\n"
@@ -247,6 +250,7 @@ def test_mistakes_in_handlers_are_told_once(tmp_path, cluster):
         assert [line for line in group.lines if line.strip()] == group.said("handlers.py:")
 
 
+@pytest.mark.rule("10.12")
 def test_credentials_that_are_refused_end_them_all(tmp_path, cluster):
     """Nobody would be let in the next time."""
     config = tmp_path / "kubeconfig"

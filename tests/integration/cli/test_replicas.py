@@ -41,6 +41,7 @@ def test_a_thread_that_outlives_the_lead_ends_its_process(site):
     assert site.moment(standby, "a begins") > ended
 
 
+@pytest.mark.rule("11.14")
 def test_a_handler_that_blocks_the_loop_keeps_the_lease(site):
     """For longer than that lasts: renewals come from another thread."""
     site.ask("a", "blocks", 4)
@@ -49,6 +50,7 @@ def test_a_handler_that_blocks_the_loop_keeps_the_lease(site):
     assert site.holder() == leader.name and leader.process.poll() is None
 
 
+@pytest.mark.rule("11.14")
 def test_a_loop_that_never_turns_again_loses_the_lease(site):
     """Somebody else has to work. The process ends before that one begins."""
     site.ask("a", "blocks", 60)

@@ -108,6 +108,7 @@ def kubeconfig_for(folder, server, token="wrong"):
     return path
 
 
+@pytest.mark.rule("16.5")
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
@@ -171,6 +172,7 @@ def test_a_kubeconfig_that_cant_be_read_is_told(folder, content):
     assert len(result.stderr.strip().splitlines()) == 1
 
 
+@pytest.mark.rule("10.4")
 def test_a_server_that_cant_be_reached_is_tried_on(folder):
     """It says so once, keeps trying, and ends in order when it is told to."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
@@ -318,6 +320,7 @@ SLOW = textwrap.dedent(
 )
 
 
+@pytest.mark.rule("10.5")
 @pytest.mark.parametrize(
     ("grace", "handler", "expected"),
     [
@@ -361,6 +364,7 @@ def test_the_first_signal_stops_in_order(folder, grace, handler, expected):
         assert text in said
 
 
+@pytest.mark.rule("10.9")
 def test_the_second_signal_ends_it_at_once(folder):
     """Two signals: no grace, no shutdown handler, and the signal's exit status."""
     handler = "async def reconcile(name):\n    print('in', flush=True)\n    await asyncio.sleep(60)"
@@ -374,6 +378,7 @@ def test_the_second_signal_ends_it_at_once(folder):
     assert "shut down" not in (folder / "output").read_text()
 
 
+@pytest.mark.rule("10.2")
 def test_a_startup_handler_that_fails_ends_it(folder):
     """The failure is told in one line with the handler's place, exit status 1."""
     (folder / "handlers.py").write_text(HANDLERS + "\n@opkit.startup()\ndef start():\n    raise ValueError('no')\n")
@@ -429,6 +434,7 @@ def test_a_signal_counts_during_an_import(folder):
     assert result.returncode == 0
 
 
+@pytest.mark.rule("12.7")
 def test_liveness_and_triggers(folder):
     """The health is served where it is asked for, and so are triggers, with their token."""
     import urllib.error
@@ -477,6 +483,7 @@ def test_liveness_and_triggers(folder):
         assert process.wait(20) == 0
 
 
+@pytest.mark.rule("16.2")
 def test_doors_are_open_until_the_last_run_has_ended(folder):
     """One port for all that name it; whoever asks while the operator stops is told so."""
     import urllib.error
@@ -561,6 +568,7 @@ HANGING = {
 }
 
 
+@pytest.mark.rule("10.8")
 @pytest.mark.parametrize("what", HANGING)
 def test_whatever_hangs_the_process_ends(folder, what):
     """A second after the grace at most (and some, on a busy machine), named, with exit status 0."""

@@ -171,6 +171,7 @@ def planned(second):
     return decision("next", second, controller="webapps", due_in=5.0, trigger=["RETRY"], attempt=2)
 
 
+@pytest.mark.rule("16.7")
 def test_a_failure_that_goes_on_is_told_once():
     """Until its message is another one, or a run succeeds; and only the newest plan counts."""
     failures = [one for n in range(1, 6) for one in (run(n, "failure", "no", n), planned(n))]

@@ -42,6 +42,7 @@ def run(tmp_path):
     return run
 
 
+@pytest.mark.rule("10.13")
 @pytest.mark.parametrize(
     ("options", "body"),
     [
@@ -76,6 +77,7 @@ def test_repetition_is_no_reason_to_wait(run):
     assert run(HANDLER.format(options="", body="return opkit.success(requeue_after=1)")).returncode == 0
 
 
+@pytest.mark.rule("10.13")
 def test_missing_definition_is_named(run):
     """Handlers for what is not served do nothing: that is no success."""
     result = run(MISSING)
@@ -94,6 +96,7 @@ def test_timeout_names_what_was_due(run):
     assert result.returncode == 1 and "Failed: not idle within 8 s: go of default/a is due in" in result.stdout
 
 
+@pytest.mark.rule("10.13")
 def test_what_can_not_be_listed_ends_it(run):
     """A stream that is refused for all its life is named."""
     with EmbeddedCluster() as cluster:

@@ -97,6 +97,7 @@ def client(request, server):
         made.rest_client.pool_manager.clear()
 
 
+@pytest.mark.rule("20.2")
 def test_a_client_takes_the_token_of_the_moment(client, server):
     """Though it was made long before."""
     source, ask = client
@@ -107,6 +108,7 @@ def test_a_client_takes_the_token_of_the_moment(client, server):
     assert server.shown == ["Bearer one", "Bearer two", "Bearer three"] and source.refusals == 0
 
 
+@pytest.mark.rule("20.2")
 def test_a_client_that_is_refused_is_sent_again_with_another_token(client, server):
     """Before the operator itself has noticed anything."""
     source, ask = client

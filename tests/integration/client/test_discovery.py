@@ -47,18 +47,21 @@ def resolve(monkeypatch):
     return run
 
 
+@pytest.mark.rule("14.1")
 def test_a_kind_that_only_another_version_serves_is_found_there(resolve):
     """The preferred version of the group does not have it."""
     groups = {"e.io": {"v1": [resource("gadgets", "Gadget")], "v1alpha1": [resource("widgets", "Widget")]}}
     assert resolve(("e.io", "widgets"), groups).version == "v1alpha1"
 
 
+@pytest.mark.rule("14.1")
 def test_the_preferred_version_is_taken_where_it_serves_the_kind(resolve):
     """Never two versions of one kind."""
     groups = {"e.io": {"v2": [resource("widgets", "Widget")], "v1": [resource("widgets", "Widget")]}}
     assert resolve(("widgets",), groups).version == "v2"
 
 
+@pytest.mark.rule("14.1")
 def test_an_explicit_version_is_used_as_it_is(resolve):
     """Whatever is preferred."""
     groups = {"e.io": {"v2": [resource("widgets", "Widget")], "v1": [resource("widgets", "Widget")]}}

@@ -96,6 +96,7 @@ async def has_come(event):
     assert await asyncio.to_thread(event.wait, 10)
 
 
+@pytest.mark.rule("11.7")
 @pytest.mark.parametrize("is_fenced", [True, False])
 def test_a_write_under_way_does_not_arrive_after_the_partition(run, lead, certificate, by_road, is_fenced):
     """Once it is given up: else the kernel would deliver it, when somebody else has led for long."""
@@ -225,6 +226,7 @@ def test_reads_pass_the_fence(run, lead):
     assert run(main()) == ["GET"]
 
 
+@pytest.mark.rule("16.5")
 def test_questions_pass_the_fence_though_they_are_posted(run, lead):
     """Whose a token is, and who may do what: nothing changes by that. What is only named like one is a write."""
     lead.is_held = False

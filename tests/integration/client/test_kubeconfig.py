@@ -60,6 +60,7 @@ def config(user=None, cluster=None, context="c"):
     }
 
 
+@pytest.mark.rule("20.4")
 def test_files_are_merged_and_the_first_value_of_a_name_wins(write):
     """The context of one file may name the cluster of another; a missing file is skipped, a null is empty."""
     second = config(cluster={"server": "https://two"})
@@ -68,6 +69,7 @@ def test_files_are_merged_and_the_first_value_of_a_name_wins(write):
     assert (found.server, found.token, found.namespace) == ("https://one", "secret-token", "ns")
 
 
+@pytest.mark.rule("20.4")
 def test_relative_paths_start_at_their_own_file(write):
     """Each file's certificates lie beside that file."""
     folder = write(
@@ -83,6 +85,7 @@ def test_relative_paths_start_at_their_own_file(write):
     assert found.key_path == str(folder / "b" / "keys/me.key")
 
 
+@pytest.mark.rule("21.1")
 def test_one_scheme_only(write):
     """With a token, name and password are left out."""
     write(a=config({"token": "t", "username": "u", "password": "p"}))
@@ -90,6 +93,7 @@ def test_one_scheme_only(write):
     assert (found.token, found.username, found.password) == ("t", None, None)
 
 
+@pytest.mark.rule("21.1")
 def test_a_user_without_anything_is_anonymous(write):
     """An empty user entry is no error."""
     write(a=config({}))
@@ -141,6 +145,7 @@ def plugin(tmp_path, body):
     return {"command": sys.executable, "args": [str(script)], "env": [{"name": "EXTRA", "value": "given"}]}
 
 
+@pytest.mark.rule("20.3")
 def test_a_credential_plugin_gives_a_certificate_and_its_expiry(write, tmp_path):
     """It is told what is asked for, and what it gives is used a little shorter than it is valid."""
     status = {"clientCertificateData": "CERT", "clientKeyData": "KEY", "expirationTimestamp": "2030-01-01T00:00:10Z"}
@@ -154,6 +159,7 @@ def test_a_credential_plugin_gives_a_certificate_and_its_expiry(write, tmp_path)
     assert found.expiration == datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 
 
+@pytest.mark.rule("20.3")
 @pytest.mark.parametrize(
     ("body", "expected"),
     [
@@ -178,6 +184,7 @@ def test_impersonation_needs_a_user(write, user):
         kubeconfig.load()
 
 
+@pytest.mark.rule("20.3")
 def test_a_plugin_that_is_not_there(write):
     """A missing command is told by its name."""
     write(a=config({"exec": {"command": "no-such-plugin"}}))
@@ -200,6 +207,7 @@ def with_plugin(**fields):
     return config({"exec": {"apiVersion": version, "command": "plug", "interactiveMode": "Never", **fields}})
 
 
+@pytest.mark.rule("20.4")
 @pytest.mark.parametrize(
     ("content", "expected"),
     [
@@ -257,6 +265,7 @@ def test_a_field_of_another_type_is_refused(write, content, expected):
     assert "secret" not in str(caught.value) and "\n" not in str(caught.value)
 
 
+@pytest.mark.rule("20.4")
 @pytest.mark.parametrize(
     ("content", "expected"),
     [
@@ -335,6 +344,7 @@ def test_what_can_not_be_used_is_named(write, content, expected):
     assert "c2VjcmV0" not in str(caught.value) and "\n" not in str(caught.value)
 
 
+@pytest.mark.rule("20.4")
 def test_the_file_of_the_entry_is_named(write):
     """Of several files that one in which it is wrong."""
     folder = write(a={"current-context": "c"}, b=config({"client-certificate": "/nope"}))
@@ -459,6 +469,7 @@ def ask(write, tmp_path):
     return ask
 
 
+@pytest.mark.rule("20.3")
 def test_a_plugin_is_told_of_its_cluster_if_it_is_to_be(ask):
     """What it needs for a connection of its own, and the settings that are meant for it."""
     told, _ = ask(
@@ -509,6 +520,7 @@ def test_a_plugin_is_told_nothing_of_its_cluster_otherwise(ask):
     assert (found.token, found.from_plugin) == ("t", True)
 
 
+@pytest.mark.rule("20.3")
 @pytest.mark.parametrize("command, found", [("./plug", True), ("sub/../plug", True), ("plug", False)])
 def test_where_a_plugin_is_looked_for(write, monkeypatch, command, found):
     """A path starts at the kubeconfig's folder, wherever the process is; a bare name is looked up in PATH."""
@@ -613,6 +625,7 @@ def test_a_stamp_without_a_zone_is_utc(ask):
 ENCRYPTED = ["-----BEGIN ENCRYPTED PRIVATE KEY-----\nMIIB", "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n"]
 
 
+@pytest.mark.rule("20.4")
 @pytest.mark.parametrize("key", ENCRYPTED, ids=["pkcs8", "traditional"])
 @pytest.mark.parametrize("place", ["file", "data", "plugin"])
 def test_a_key_that_needs_a_password_is_refused(write, tmp_path, place, key):

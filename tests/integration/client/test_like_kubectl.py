@@ -115,11 +115,13 @@ def trusting(pem):
     return {"certificate-authority-data": base64.b64encode(pem).decode()}
 
 
+@pytest.mark.rule("20.5")
 def test_a_ca_without_key_identifiers_is_accepted(connect):
     authority = certificate("kubernetes")
     assert connect(certificate("api", authority, LOOPBACK), trusting(authority.pem))["Authorization"] == "Bearer secret"
 
 
+@pytest.mark.rule("20.5")
 def test_an_intermediate_ca_is_a_trust_anchor(connect):
     authority = certificate("kubernetes", certificate("root"))
     assert connect(certificate("api", authority, LOOPBACK), trusting(authority.pem))
@@ -135,12 +137,14 @@ def test_everything_else_in_a_ca_bundle_is_skipped(connect, tmp_path, as_file):
     assert connect(certificate("api", authority, LOOPBACK), cluster)
 
 
+@pytest.mark.rule("20.5")
 def test_the_certificate_is_checked_against_tls_server_name(connect):
     authority = certificate("kubernetes")
     serving = certificate("api", authority, x509.DNSName("api.internal"))
     assert connect(serving, {**trusting(authority.pem), "tls-server-name": "api.internal"})
 
 
+@pytest.mark.rule("20.5")
 @pytest.mark.usefixtures("no_retries")
 @pytest.mark.parametrize("fault", ["other CA", "other host", "other server name"])
 def test_verification_stays_on(connect, fault):
@@ -153,6 +157,7 @@ def test_verification_stays_on(connect, fault):
         connect(serving, cluster)
 
 
+@pytest.mark.rule("20.4")
 def test_impersonation_headers_are_sent(connect):
     user = {"token": "t", "as": "ops", "as-uid": "7", "as-groups": ["a", "ü€"], "as-user-extra": {"x.io/k": ["1", "2"]}}
     headers = connect(user=user)
@@ -166,6 +171,7 @@ def test_impersonation_headers_are_sent(connect):
     ]
 
 
+@pytest.mark.rule("20.4")
 def test_websockets_get_no_credentials_that_would_bypass_impersonation(tmp_path):
     async def main():
         config = kubeconfig(tmp_path / "config", {"server": "http://127.0.0.1:1"}, {"token": "t", "as": "ops"})
@@ -226,6 +232,7 @@ def test_a_tunnel_keeps_the_credentials_of_proxy_and_server_apart(connect):
     assert "Proxy-Authorization" not in headers and headers["Authorization"] == "Bearer secret"
 
 
+@pytest.mark.rule("20.1")
 def test_connections_use_tcp_keepalive(connect, monkeypatch):
     options, close = [], socket.socket.close
 
@@ -240,6 +247,7 @@ def test_connections_use_tcp_keepalive(connect, monkeypatch):
     assert 5 in options
 
 
+@pytest.mark.rule("20.6")
 def test_each_warning_is_logged_once(connect, caplog):
     warnings = ['299 - "v1 is \\"old\\", use v2"', '299 - "second"', '110 cache "stale"']
     connect(headers=[("Warning", one) for one in warnings], times=2)
@@ -275,6 +283,7 @@ def pod(tmp_path, monkeypatch):
     )
 
 
+@pytest.mark.rule("20.4")
 @pytest.mark.parametrize(
     ("host", "server"),
     [("10.96.0.1", "https://10.96.0.1:6443"), ("fd00::1", "https://[fd00::1]:6443"), ("", logins._SERVICE)],
@@ -285,6 +294,7 @@ def test_a_pod_connects_to_the_service_host(pod, monkeypatch, host, server):
     assert pod() == server
 
 
+@pytest.mark.rule("20.4")
 def test_an_explicit_kubeconfig_wins_in_a_pod_unless_it_is_missing_or_empty(pod, monkeypatch, tmp_path):
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
     assert pod() == logins._SERVICE
@@ -294,6 +304,7 @@ def test_an_explicit_kubeconfig_wins_in_a_pod_unless_it_is_missing_or_empty(pod,
     assert pod() == "https://workload.example"
 
 
+@pytest.mark.rule("20.4")
 def test_an_auth_provider_does_not_bypass_impersonation(monkeypatch, tmp_path):
     user = {"auth-provider": {"name": "oidc"}, "as": "ops"}
     monkeypatch.setenv("KUBECONFIG", str(kubeconfig(tmp_path / "config", {"server": "https://one"}, user)))
@@ -302,6 +313,7 @@ def test_an_auth_provider_does_not_bypass_impersonation(monkeypatch, tmp_path):
     assert (info.token, info.impersonation) == ("t", (("Impersonate-User", "ops"),))
 
 
+@pytest.mark.rule("20.5")
 @pytest.mark.parametrize(("no_proxy", "count"), [("", 1), ("127.0.0.0/8", 0)])
 def test_a_failed_connection_names_the_ignored_proxy_variable(tmp_path, monkeypatch, caplog, no_proxy, count):
     monkeypatch.setenv("HTTP_PROXY", "http://u:secret@127.0.0.1:2")
@@ -320,6 +332,7 @@ def test_a_failed_connection_names_the_ignored_proxy_variable(tmp_path, monkeypa
     assert caplog.text.count("HTTP_PROXY is ignored") == count and "secret" not in caplog.text
 
 
+@pytest.mark.rule("20.1")
 @pytest.mark.parametrize("verb", ["get", "list"])
 def test_a_request_without_a_response_is_sent_again(monkeypatch, verb):
     monkeypatch.setattr(connection, "_RESPONSE", 0.2)

@@ -36,6 +36,7 @@ def delete(resource, namespace="default"):
     return lambda cluster: cluster.delete(resource, "a", namespace)
 
 
+@pytest.mark.rule("7.18")
 @pytest.mark.parametrize(
     "call, broken, cls, message",
     [

@@ -18,6 +18,7 @@ def said(message, method="patch", path=SHOP, **request):
     return str(explained(Forbidden(message), method, path, **request))
 
 
+@pytest.mark.rule("20.6")
 @pytest.mark.parametrize(
     "message",
     [

@@ -20,6 +20,7 @@ def test_a_proxy_that_can_be_used(url):
     assert checked_proxy(url, "it") == url
 
 
+@pytest.mark.rule("20.5")
 @pytest.mark.parametrize(
     "url, expected",
     [

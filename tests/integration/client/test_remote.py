@@ -99,6 +99,7 @@ def names(taken):
 # Lists.
 
 
+@pytest.mark.rule("1.16")
 def test_all_pages_of_a_list_are_one_list(served):
     """Five objects by two, with the same selection; an empty token ends it."""
 
@@ -112,6 +113,7 @@ def test_all_pages_of_a_list_are_one_list(served):
     assert all(one.query["limit"] == "2" for one in asked)
 
 
+@pytest.mark.rule("1.16")
 @pytest.mark.parametrize(
     ("items", "tokens"),
     [
@@ -177,6 +179,7 @@ def test_the_items_of_a_list_say_what_they_are(served):
     assert (pod["apiVersion"], pod["kind"]) == ("v1", "Pod")
 
 
+@pytest.mark.rule("1.13")
 @pytest.mark.parametrize("fields", [{"items": None}, {"items": []}], ids=["null", "empty"])
 def test_items_that_are_null_are_an_empty_list(served, fields):
     """And the list is complete."""
@@ -212,6 +215,7 @@ def test_a_watch_lists_first_and_goes_on_from_the_version_of_the_list(served):
     assert (query["resourceVersion"], query["allowWatchBookmarks"]) == ("900", "true")
 
 
+@pytest.mark.rule("1.16")
 def test_a_watch_goes_on_from_the_version_of_the_first_page(served):
     """Some servers read each page anew: what changed between the first and the last is in neither."""
 
@@ -270,6 +274,7 @@ def test_a_cached_list_is_asked_for_at_any_version(served):
     assert (cached, page, watch, fresh) == (("0", None), (None, "t1"), ("100", None), (None, None))
 
 
+@pytest.mark.rule("1.16")
 def test_a_list_that_comes_at_once_is_given_in_parts(served):
     """A server's cache knows no pages; what is complete is worked on while the rest is on its way."""
     names_ = [f"pod-{number}" for number in range(20_000)]
@@ -334,6 +339,7 @@ def test_others_get_their_turns_while_a_list_arrives(served):
         assert later - turns >= count // 2
 
 
+@pytest.mark.rule("1.13")
 @pytest.mark.parametrize(
     ("answer", "status"),
     [
@@ -357,6 +363,7 @@ def test_a_list_that_is_none_is_an_error(served, answer, status):
     assert failure.status == status and Mark.END_LIST not in before
 
 
+@pytest.mark.rule("1.16")
 def test_an_expired_token_ends_a_list_without_its_end_mark(served):
     """410 at the second page: nothing is taken for a complete list; the next one starts at the first page."""
 
@@ -394,6 +401,7 @@ def test_characters_cut_by_chunk_borders_are_whole(watched, size):
     assert [raw["note"] for _, raw in taken] == [TEXT, TEXT]
 
 
+@pytest.mark.rule("1.13")
 @pytest.mark.parametrize("size", [16 * 2**10, 64 * 2**10, 128 * 2**10 + 1, 512 * 2**10 - 1, 2**20])
 def test_lines_of_any_length_arrive(watched, size):
     """Objects can be megabytes; the small one behind it arrives too."""
@@ -402,6 +410,7 @@ def test_lines_of_any_length_arrive(watched, size):
     assert len(taken[0][1]["data"]) == size
 
 
+@pytest.mark.rule("1.13")
 def test_a_fragment_at_the_end_is_thrown_away(watched):
     """The connection was cut in the middle of an object: it comes again."""
     assert names(watched(event("ADDED", "a"), event("ADDED", "b")[:30])) == [("ADDED", "a")]
@@ -489,6 +498,7 @@ def test_an_unknown_type_of_event_is_ignored(watched, caplog):
 # Errors of watches.
 
 
+@pytest.mark.rule("1.9")
 @pytest.mark.parametrize("shape", ["http", "event"])
 def test_410_is_the_same_in_both_shapes(watched, shape):
     """HTTP 410, or HTTP 200 and an ERROR event: the version is too old."""
@@ -525,6 +535,7 @@ def test_a_cut_connection_is_an_error(watched):
     assert names(taken[:1]) == [("ADDED", "a")] and isinstance(taken[-1], Unreachable)
 
 
+@pytest.mark.rule("1.11")
 @pytest.mark.parametrize("steps", [(pause(5),), (event("ADDED", "a"), pause(5))], ids=["at once", "later"])
 def test_silence_beyond_patience_is_an_error(watched, steps):
     """A half-open connection: nothing comes any more."""
@@ -532,6 +543,7 @@ def test_silence_beyond_patience_is_an_error(watched, steps):
     assert isinstance(taken[-1], Unreachable) and "silent" in str(taken[-1])
 
 
+@pytest.mark.rule("10.7")
 def test_a_watch_that_waits_for_its_headers_can_be_stopped(served):
     """The server accepts it and says nothing."""
 
@@ -699,6 +711,7 @@ def sent(served):
     return sent
 
 
+@pytest.mark.rule("20.6")
 @pytest.mark.parametrize("status", [400, 401, 403, 404, 405, 409, 413, 415, 422])
 @pytest.mark.parametrize("verb", VERBS)
 def test_what_is_refused_for_good_is_sent_once(sent, verb, status):
@@ -780,6 +793,7 @@ def test_429_with_odd_details_is_a_429(sent, details):
 # Credentials.
 
 
+@pytest.mark.rule("10.4")
 def test_401_leads_to_a_new_login(served):
     """The token has changed meanwhile; the request is repeated with the new one."""
     logins = []
@@ -821,6 +835,7 @@ def test_a_login_handler_is_called_with_what_it_asks_for():
     assert asyncio.run(main())["metadata"]["name"] == "a"
 
 
+@pytest.mark.rule("20.2")
 def test_many_requests_that_meet_401_make_one_login(served):
     """The others wait for it and are repeated."""
     logins = []
@@ -918,6 +933,7 @@ def connected(test, **options):
     return main
 
 
+@pytest.mark.rule("20.2")
 def test_a_token_file_that_changes_is_read_before_the_server_refuses(kubeconfig):
     """Rotation costs no refused request."""
     good, seen = {"one"}, []
@@ -1003,6 +1019,7 @@ def test_a_kubeconfig_that_leads_elsewhere_later_is_not_followed(kubeconfig, cap
     assert "now points to another server" in caplog.text
 
 
+@pytest.mark.rule("20.3")
 @pytest.mark.parametrize("seconds", [3600, 5, -60])
 def test_a_plugin_whose_token_expires_at_once_is_used(kubeconfig, tmp_path, seconds):
     """Also one whose clock is behind; it is asked again when the server refuses what it gave, and not before."""
@@ -1083,6 +1100,7 @@ def test_a_watch_goes_on_while_the_token_is_replaced(kubeconfig):
     assert asyncio.run(connected(test)(before)) == ([("ADDED", "a"), ("ADDED", "b")], [])
 
 
+@pytest.mark.rule("20.2")
 def test_a_service_account_is_read_again(monkeypatch, tmp_path):
     """The kubelet writes a new token every hour."""
     token = tmp_path / "token"
@@ -1203,6 +1221,7 @@ def test_an_apply_is_in_the_operators_name(served):
     assert served(test) == [{"fieldManager": "me", "force": "false"}, {"fieldManager": "me", "force": "true"}]
 
 
+@pytest.mark.rule("1.16")
 def test_a_list_continues_through_empty_pages(served):
     async def test(server, cluster):
         server.on("GET", PATH, *(pod_list(token=f"t{number}") for number in range(50)), pod_list("a"))
@@ -1211,6 +1230,7 @@ def test_a_list_continues_through_empty_pages(served):
     assert served(test) == ["a"]
 
 
+@pytest.mark.rule("1.16")
 @pytest.mark.parametrize("is_watch", [False, True])
 def test_a_list_is_not_paged_after_its_continue_token_expired(served, is_watch):
     async def answer(request):
@@ -1229,6 +1249,7 @@ def test_a_list_is_not_paged_after_its_continue_token_expired(served, is_watch):
     assert served(test) == ["a", "b"]
 
 
+@pytest.mark.rule("1.11")
 def test_the_server_is_asked_to_end_a_watch_before_silence_counts_as_a_failure(served):
     """The API promises no bookmarks. The accepted request is a sign of life as well."""
 

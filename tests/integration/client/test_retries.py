@@ -36,6 +36,7 @@ async def disconnect(request):
     return aiohttp.web.Response()
 
 
+@pytest.mark.rule("7.14")
 @pytest.mark.parametrize("own_session", [False, True])
 @pytest.mark.parametrize("failure", ["disconnect", 504, 429])
 @pytest.mark.parametrize("write", UNSAFE | SAFE)

@@ -98,11 +98,13 @@ def test_it_is_skipped_in_a_list(bad, others, caplog):
     assert "Skipping ConfigMap default/bad, which can't be decoded: it " in caplog.text and "s3cret" not in caplog.text
 
 
+@pytest.mark.rule("1.12")
 def test_the_events_around_it_arrive_on_the_same_connection(bad):
     events = line("ADDED", "a", 11) + line("ADDED", "bad", 12, bad) + line("ADDED", "b", 13)
     assert run([listed()], [stream(events, *LAST), stream(pause(30))]) == (["a", "b", "last"], 1)
 
 
+@pytest.mark.rule("1.12")
 def test_it_is_not_deleted_by_a_relist_and_is_reconciled_once_it_is_fixed(bad):
     lists = [listed(item("one", 1)), listed(item("one", 2, bad))]
     watches = [stream(pause(0.2), EXPIRED), stream(pause(0.2), line("MODIFIED", "one", 11, b"1"), *LAST)]

@@ -15,6 +15,7 @@ from opkit._cli.logs import configure
 SIZE = 2**20
 
 
+@pytest.mark.rule("1.13")
 def test_a_body_of_a_megabyte_and_a_thousand_labels_is_an_object_like_any_other(registry, event_injector):
     """It is selected by a label, handled, patched, changed and deleted."""
     seen = []
@@ -38,6 +39,7 @@ def test_a_body_of_a_megabyte_and_a_thousand_labels_is_an_object_like_any_other(
     assert not op.trigger(("webapps", "large"))
 
 
+@pytest.mark.rule("5.2")
 def test_ten_thousand_events_of_one_object_are_a_run_or_two(webapps):
     """A storm of one object is the run under way and one more, which sees the last state; others are not delayed."""
     seen = []
@@ -59,6 +61,7 @@ def test_ten_thousand_events_of_one_object_are_a_run_or_two(webapps):
     assert seen == [("hot", 0), ("calm", 0), ("hot", 10_000)]
 
 
+@pytest.mark.rule("5.8")
 def test_a_handler_that_never_returns_holds_up_its_object_only(webapps):
     """Its slot is taken; the others of the budget go on, and the stop gives up on it after its grace."""
 
@@ -78,6 +81,7 @@ def test_a_handler_that_never_returns_holds_up_its_object_only(webapps):
     assert op.calls(ref=("webapps", "stuck"))[0].outcome == "cancelled"
 
 
+@pytest.mark.rule("10.8")
 def test_the_error_of_a_forgotten_task_is_told(capsys):
     """Nobody waits for it, so it is in the logs of the command line, without any debugging."""
 
@@ -104,6 +108,7 @@ def test_the_error_of_a_forgotten_task_is_told(capsys):
     assert "ValueError: from a forgotten task" in capsys.readouterr().err
 
 
+@pytest.mark.rule("9.7")
 def test_nothing_holds_the_bodies_of_what_is_gone(webapps):
     """Neither of runs that are over, nor of objects that are gone, nor of requests that were cancelled."""
     bodies = []
@@ -142,6 +147,7 @@ def test_a_handler_that_holds_bodies_holds_nothing_of_opkits(webapps):
     assert set(seen) == {1}
 
 
+@pytest.mark.rule("6.3")
 def test_a_thousand_failures_do_not_come_back_together(webapps):
     """Jitter spreads the retries: in no twentieth of their time is more than a fair share and a half again."""
 
@@ -162,6 +168,7 @@ def test_a_thousand_failures_do_not_come_back_together(webapps):
     assert max(share) < 1.5 * 1000 / 20 + 10
 
 
+@pytest.mark.rule("6.3")
 def test_a_thousand_objects_that_meet_429_leave_the_server_its_time(webapps):
     """None of them is sent again before the server wants it, nor all at one moment, and no attempt is spent."""
 
@@ -208,6 +215,7 @@ async def patches_with_a_set(patch):
     patch.status["set"] = {1, 2}
 
 
+@pytest.mark.rule("6.1")
 @pytest.mark.parametrize(
     "nonsense",
     [raises_unspeakable, patches_metadata_with_a_text, patches_in_a_circle, patches_with_a_set],
@@ -230,6 +238,7 @@ def test_nonsense_of_a_handler_is_its_own_failure(webapps, nonsense):
     assert [call.attempt for call in op.calls(ref=bad)] == [1, 2]
 
 
+@pytest.mark.rule("1.12")
 @pytest.mark.parametrize("strategy", list(opkit.WatchStrategy), ids=str)
 @pytest.mark.parametrize("odd", [{"labels": ["a"]}, {"labels": "a"}, {"uid": ["x"]}], ids=str)
 def test_odd_metadata_of_one_object_ends_no_stream(registry, event_injector, strategy, odd, caplog):

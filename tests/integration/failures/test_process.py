@@ -6,6 +6,8 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 HANDLERS = """
 import asyncio
 import opkit
@@ -33,6 +35,7 @@ async def reconcile():
 """
 
 
+@pytest.mark.rule("10.8")
 def test_what_refuses_to_be_cancelled_is_named_and_left_behind(tmp_path):
     """A handler and a forgotten task that swallow every cancellation: the process ends all the same, in order."""
     (tmp_path / "stubborn.py").write_text(HANDLERS)

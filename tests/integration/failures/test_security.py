@@ -103,6 +103,7 @@ def secrets_operator():
     return registry
 
 
+@pytest.mark.rule("15.2")
 def test_the_bodies_of_secrets_are_in_no_log(everything):
     """Handled, failed, refused by the server, cleaned up, told as gone, with broken streams: at debug level."""
     with FakeEventInjector(secrets_operator()) as op:
@@ -129,6 +130,7 @@ def test_the_bodies_of_secrets_are_in_no_log(everything):
     assert_nowhere([*everything, explained], SECRET, OTHER)
 
 
+@pytest.mark.rule("1.12")
 def test_an_unusable_secret_is_named_and_not_shown(everything):
     """A body without the parts that every object has is reported without its content."""
     registry = secrets_operator()
@@ -142,6 +144,7 @@ def test_an_unusable_secret_is_named_and_not_shown(everything):
     assert_nowhere(everything, SECRET)
 
 
+@pytest.mark.rule("21.1")
 def test_no_credential_is_in_any_log(everything, tmp_path, monkeypatch):
     """A real connection over HTTP, debugging of the loop included: it works, is refused, is cut, and is gone."""
 
@@ -170,6 +173,7 @@ def test_no_credential_is_in_any_log(everything, tmp_path, monkeypatch):
     assert_nowhere(everything, TOKEN, SECRET, OTHER)
 
 
+@pytest.mark.rule("21.1")
 def test_a_failure_of_the_embedded_server_does_not_log_its_token(everything):
     """kubectl sends the token as a part of the path: the log of a request leaves it out."""
 
@@ -186,6 +190,7 @@ def test_a_failure_of_the_embedded_server_does_not_log_its_token(everything):
     assert_nowhere(everything, TOKEN)
 
 
+@pytest.mark.rule("21.1")
 @pytest.mark.parametrize(
     "server",
     [f"http://127.0.0.1:1/{TOKEN}", f"https://user:{TOKEN}@api:6443", f"https://api/?token={TOKEN}"],
@@ -200,6 +205,7 @@ def test_credentials_show_where_they_lead_and_nothing_else(server):
     assert TOKEN not in shown and ("127.0.0.1:1" in shown or "api" in shown)
 
 
+@pytest.mark.rule("21.1")
 def test_a_login_that_fails_shows_no_credential(everything):
     """An author's login handler that gives what the server refuses."""
 
@@ -225,6 +231,7 @@ def test_a_login_that_fails_shows_no_credential(everything):
 # Doors.
 
 
+@pytest.mark.rule("12.7", "16.1")
 def test_nothing_listens_beyond_loopback_unless_told():
     """The embedded server and every door: their defaults are this machine only."""
     assert inspect.signature(ApiServer).parameters["host"].default == "127.0.0.1"
@@ -276,6 +283,7 @@ def open_umask():
     os.umask(before)
 
 
+@pytest.mark.rule("21.3")
 def test_a_kubeconfig_is_readable_by_its_owner_only(tmp_path, open_umask):
     """Also where a file was there before, for all to read."""
     path = tmp_path / "kubeconfig"
@@ -286,6 +294,7 @@ def test_a_kubeconfig_is_readable_by_its_owner_only(tmp_path, open_umask):
     assert mode(path) == 0o600
 
 
+@pytest.mark.rule("21.3")
 def test_the_state_is_readable_by_its_owner_only(tmp_path, open_umask):
     """It holds whatever Secrets the embedded server holds."""
     path = tmp_path / "state"
@@ -302,6 +311,7 @@ def test_the_state_is_readable_by_its_owner_only(tmp_path, open_umask):
     assert mode(path) == 0o600
 
 
+@pytest.mark.rule("21.3")
 def test_key_files_for_other_clients_are_readable_by_their_owner_only(open_umask, monkeypatch, write_pair, tmp_path):
     """pykube and kubernetes want certificates and keys as files."""
     written = []
@@ -320,6 +330,7 @@ def test_key_files_for_other_clients_are_readable_by_their_owner_only(open_umask
     assert all(mode(name) == 0o600 for name in written if os.path.exists(name))
 
 
+@pytest.mark.rule("10.10")
 def test_loading_puts_the_handlers_folder_on_the_path_and_nothing_else(tmp_path):
     """Neither its parents, nor the current folder."""
     (tmp_path / "inner").mkdir()
@@ -333,6 +344,7 @@ def test_loading_puts_the_handlers_folder_on_the_path_and_nothing_else(tmp_path)
         sys.path[:] = before
 
 
+@pytest.mark.rule("21.4")
 def test_yaml_is_loaded_safely_everywhere():
     """No loader of PyYAML that makes objects: only safe ones, and one of opkit's own that is derived from them."""
     safe = {"json_yaml.py": "Loader=_Loader", "kubeconfig_fields.py": "Loader=safe_loader"}
@@ -348,6 +360,7 @@ def test_yaml_is_loaded_safely_everywhere():
     assert ours and all(name in safe and safe[name] in line for name, line in ours)
 
 
+@pytest.mark.rule("21.4")
 def test_nothing_of_what_comes_in_is_evaluated():
     """
     No eval, exec, pickle or shell anywhere in the package.
@@ -364,6 +377,7 @@ def test_nothing_of_what_comes_in_is_evaluated():
 ELSEWHERE = ["", None, ".", "..", "../../kube-system/secrets/admin", "a/b", "a%2Fb"]
 
 
+@pytest.mark.rule("21.5")
 @pytest.mark.parametrize("name", ELSEWHERE, ids=repr)
 @pytest.mark.parametrize("verb", ["get", "delete", "patch", "patch_status"])
 def test_a_name_that_leads_elsewhere_is_refused(event_injector, verb, name):
@@ -392,6 +406,7 @@ def test_a_name_that_leads_elsewhere_is_refused(event_injector, verb, name):
     assert op.exists("secrets", "one")
 
 
+@pytest.mark.rule("21.5")
 @pytest.mark.parametrize("namespace", ["", "..", "kube-system/secrets"], ids=repr)
 def test_a_namespace_that_leads_elsewhere_is_refused(event_injector, namespace):
     """Also where only the namespace comes from an object."""

@@ -126,6 +126,7 @@ def test_module_option(write, opkit_command):
     assert opkit_command("check", "-m", "pkg.handlers").exit_code == 0
 
 
+@pytest.mark.rule("10.1")
 def test_works_without_a_network(write, folder):
     """Checking opens no socket and loads neither an event loop's client nor kopf."""
     write(handlers=GOOD)

@@ -28,12 +28,14 @@ def test_file(write):
     assert sys.modules["handlers"].apples.__module__ == "handlers"
 
 
+@pytest.mark.rule("10.10")
 def test_neighbours_can_be_imported(write):
     """The folder of the file is where it imports from, as for a script."""
     write(app__handlers="from lib.names import NAME\n" + APPLES, app__lib__names="NAME = 1")
     assert loaded(["app/handlers.py"]) == ["apples"]
 
 
+@pytest.mark.rule("10.10")
 def test_equal_basenames(write):
     """Two files of one name both load, as modules of different names."""
     write(a__handlers=APPLES, b__handlers=PEARS)
@@ -80,6 +82,7 @@ def test_files_that_import_each_other_run_once(write):
     assert sorted(loaded(["a.py", "b.py"])) == ["apples", "pears"]
 
 
+@pytest.mark.rule("10.10")
 def test_module_from_the_current_folder(write):
     """`-m` finds modules in the current folder."""
     write(pkg__handlers=APPLES)
@@ -114,6 +117,7 @@ def test_path_is_extended_once(folder, write):
     assert sys.path == [str(folder), *before]
 
 
+@pytest.mark.rule("10.10")
 @pytest.mark.parametrize("path", ["nofile.py", "nofolder/", "a/b/c.py"])
 def test_no_such_file(folder, path):
     """A path that does not exist is the caller's mistake."""

@@ -14,6 +14,7 @@ from opkit._core.reconcile.report import Call
 UNSAFE, ESCAPED = "é\x1b[2J\r\x9b\u202e", r"é\x1b[2J\r\x9b\u202e"
 
 
+@pytest.mark.rule("21.2")
 @pytest.mark.parametrize("log_format", [logs.LogFormat.PLAIN, logs.LogFormat.FULL])
 def test_text_logs_escape_control_characters(capsys, monkeypatch, log_format):
     monkeypatch.setattr(logging.getLogger(), "handlers", [])
@@ -29,6 +30,7 @@ def test_json_logs_keep_the_message(capsys):
     assert line.isprintable() and json.loads(line)["message"] == f"{UNSAFE}\nmore"
 
 
+@pytest.mark.rule("21.2")
 def test_explain_escapes_the_names_of_owners(opkit_command, monkeypatch):
     found = dict.fromkeys(("namespace", "generation", "finalizers", "deleted", "gone", "elsewhere"))
     found |= {"resource": "pods", "name": "web", "owners": [f"{UNSAFE}\nforged"], "decisions": [], "controllers": []}
@@ -36,6 +38,7 @@ def test_explain_escapes_the_names_of_owners(opkit_command, monkeypatch):
     assert rf"owned by {ESCAPED}\nforged" in opkit_command("explain", "pods", "web", "--url", "127.0.0.1").stdout
 
 
+@pytest.mark.rule("21.1")
 @pytest.mark.parametrize(
     ("command", "address", "message"),
     [
@@ -55,6 +58,7 @@ def test_a_rejected_address_is_shown_without_its_password(opkit_command, write, 
     assert result.exit_code == 2 and message in result.output and "hunter2" not in result.output
 
 
+@pytest.mark.rule("21.1")
 @pytest.mark.parametrize(
     ("text", "message"),
     [

@@ -47,6 +47,7 @@ def plain(spec):
     fail(spec)
 
 
+@pytest.mark.rule("16.10")
 @pytest.mark.parametrize("handler", [awaited, plain])
 def test_a_failure_is_shown_without_the_frames_of_opkit(shown, handler):
     """Nor those of the loop or of a thread's pool; the author's are all there, and those of the cause."""

@@ -168,6 +168,7 @@ def test_a_renewal_that_fails_leaves_what_was_there(login, caplog):
     assert caplog.text.count("the plugin is broken") == 1
 
 
+@pytest.mark.rule("20.3")
 @pytest.mark.parametrize("gives", ["token", "new"], ids=["same", "another"])
 def test_while_all_is_refused_a_plugin_is_run_a_few_times_a_minute_at_most(login, gives):
     """Whether it gives another token each time or not; with pauses that grow."""

@@ -39,6 +39,7 @@ def changed(what):
     return f"kopf {kopf.__version__ if hasattr(kopf, '__version__') else ''} has changed: {what}"
 
 
+@pytest.mark.rule("10.10")
 @pytest.mark.parametrize("module, name", [(module, name) for module, names in USED.items() for name in names])
 def test_kopf_has(module, name):
     """The module is there, and the name in it."""

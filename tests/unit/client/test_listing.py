@@ -111,6 +111,7 @@ def test_a_large_object_is_looked_at_a_few_times(monkeypatch):
     assert len(looks) < 20
 
 
+@pytest.mark.rule("1.16")
 @pytest.mark.parametrize("shape", [thing, lambda name, **fields: {"metadata": {"name": name}, **fields}])
 def test_an_object_full_of_what_looks_like_borders_costs_no_more_than_another(monkeypatch, shape):
     """Anybody who may create an object may create this one: it must not stop the loop for a minute."""

@@ -16,6 +16,7 @@ async def host_of(server):
     return sessions.current[0].host
 
 
+@pytest.mark.rule("21.1")
 def test_the_host_label_has_no_password():
     assert asyncio.run(host_of("http://me:hunter2@fish@127.0.0.1:6443")) == "127.0.0.1:6443"
 

@@ -92,6 +92,7 @@ def follow(monkeypatch):
     return run
 
 
+@pytest.mark.rule("1.15")
 @pytest.mark.parametrize(
     "get_error",
     [
@@ -133,6 +134,7 @@ def test_what_is_gone_is_gone(follow, definitions):
     follow(scenario)
 
 
+@pytest.mark.rule("1.15")
 def test_what_comes_later_is_found(follow):
     """A resource that is missing is looked for, and told once."""
 
@@ -187,6 +189,7 @@ def test_namespaces_by_pattern(follow):
     follow(scenario, frozenset({"shop-*"}), False)
 
 
+@pytest.mark.rule("14.7")
 def test_a_broken_group_does_not_matter_to_others(follow, caplog):
     """A bare name is looked for in all groups; one that can't be discovered is skipped, and told."""
 

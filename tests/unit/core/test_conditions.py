@@ -24,6 +24,7 @@ def conditions_of(*stored, generation=1, **status):
     return opkit.Conditions(body, lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC))
 
 
+@pytest.mark.rule("17.7")
 @pytest.mark.parametrize(
     "status, reason, message, generation", [*itertools.product((True, False), ("Up", "Down"), ("all", ""), (1, 2))]
 )
@@ -45,6 +46,7 @@ def test_a_new_one_comes_last():
     assert conditions.get("Synced") == opkit.Condition("Synced", "Unknown", "Waiting", "", NOW, 1)
 
 
+@pytest.mark.rule("17.8")
 def test_what_nobody_here_knows_stays():
     """Conditions of others, and fields that only others have."""
     foreign = {"type": "Other", "since": 1}

@@ -36,6 +36,7 @@ def test_an_unknown_setting_is_told_with_those_that_there_are():
         opkit.Settings().parallel.limits = 3
 
 
+@pytest.mark.rule("10.2")
 @pytest.mark.parametrize(
     ("group", "name", "value"),
     [
@@ -122,6 +123,7 @@ def test_frozen_settings_say_where_to_change_them():
         settings.parallel.limit = 3
 
 
+@pytest.mark.rule("5.1")
 def test_defaults():
     """What holds for an operator that sets nothing."""
     settings = opkit.Settings()

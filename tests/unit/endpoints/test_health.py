@@ -36,6 +36,7 @@ def empty_store():
     return Store(lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), random.Random(0))
 
 
+@pytest.mark.rule("16.3")
 def test_it_is_ready_once_everything_is_listed(registry):
     """Not while startup handlers run, nor while a list is missing; and not while it stops."""
     loop, seen = VirtualLoop(), []
@@ -61,6 +62,7 @@ def test_it_is_ready_once_everything_is_listed(registry):
     assert [one.is_ready for one in seen] == [False, True, False]
 
 
+@pytest.mark.rule("16.3")
 def test_what_is_not_listed_yet_is_named(registry):
     """With the stream that is still to list it."""
 
@@ -81,6 +83,7 @@ def test_what_is_not_listed_yet_is_named(registry):
     assert (now.phase, now.is_ready, now.reason) == (Phase.LISTING, False, "not listed yet: configmaps.v1")
 
 
+@pytest.mark.rule("16.3")
 def test_a_replica_on_standby_is_ready(registry):
     """Else a rollout would wait for it for ever."""
     with FakeEventInjector(registry) as op:
@@ -90,6 +93,7 @@ def test_a_replica_on_standby_is_ready(registry):
         assert (now.phase, now.is_ready) == (Phase.STANDBY, True)
 
 
+@pytest.mark.rule("16.3")
 def test_probes_are_told_as_json(registry):
     """`/readyz` stands beside the path of the health, whatever that is; 503 comes with the reason."""
     operator = opkit.Operator(registry=registry)
@@ -127,6 +131,7 @@ def healthz(op):
     return answer.status, json.loads(answer.text, parse_constant=pytest.fail)
 
 
+@pytest.mark.rule("16.3")
 def test_an_api_server_outage_does_not_fail_liveness(registry):
     """A restart would not cure it, and would lose the cache."""
     with FakeEventInjector(registry) as op:
@@ -218,6 +223,7 @@ def elected(mode, namespace="default"):
     return settings
 
 
+@pytest.mark.rule("16.3")
 @pytest.mark.parametrize("mode", ["single", "scoped"])
 def test_a_missing_lease_namespace_fails_readiness_until_it_is_created(registry, replicas, caplog, mode):
     group = replicas(registry, n=1, settings=elected(mode, "not-created"))
@@ -234,6 +240,7 @@ def test_a_missing_lease_namespace_fails_readiness_until_it_is_created(registry,
     assert readiness(group[0].operator).phase is Phase.READY
 
 
+@pytest.mark.rule("16.3")
 def test_a_shard_map_in_a_newer_format_fails_readiness_while_its_writers_run(registry, replicas, caplog):
     group = replicas(registry, n=0, settings=elected("scoped"))
     labels, newer = lease_metadata.labels("op"), {"holderIdentity": "newer", "leaseDurationSeconds": 3600}

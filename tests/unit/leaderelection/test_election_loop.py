@@ -126,6 +126,7 @@ def test_a_free_lease_is_taken_and_renewed_once_a_period(field):
     assert field.server.times("get") == [] and len(field.server.times("list")) == 1
 
 
+@pytest.mark.rule("11.12")
 @pytest.mark.parametrize("status", [0, 429, 500])
 def test_a_server_that_fails_is_asked_once_a_period(field, status, caplog):
     """It has trouble enough. People are told once, and once more when it is over."""
@@ -149,6 +150,7 @@ def test_a_server_that_fails_is_asked_once_a_period(field, status, caplog):
     assert len(told) == 2 and "tried every 2 s" in told[0] and "again" in told[1]
 
 
+@pytest.mark.rule("11.12")
 def test_who_stands_by_asks_as_rarely(field):
     """And looks at the Lease before it takes it: its holder was as blind."""
     field.enter("a")
@@ -287,6 +289,7 @@ def test_a_campaign_ends_when_the_lease_is_given_back(field):
     assert not asyncio.all_tasks(field.loop)
 
 
+@pytest.mark.rule("11.8")
 def test_a_lease_that_can_not_be_given_back_holds_up_nobody(field):
     """Three tries of a second."""
     campaign = field.enter()

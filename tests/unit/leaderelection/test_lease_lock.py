@@ -104,6 +104,7 @@ def test_a_write_whose_answer_was_lost_is_known_again(replica_group):
 # For how long.
 
 
+@pytest.mark.rule("11.6")
 def test_a_renewal_counts_from_its_sending_however_late_the_answer_is():
     keeper = keepers(TIMES)(World().random)
     keeper.listed([], 0)
@@ -139,6 +140,7 @@ def test_an_outage_of_the_server_suspends_the_leader_and_gives_nobody_else_the_l
     assert (replica_group.leader, first.standing().turn) == (first, turn)
 
 
+@pytest.mark.rule("11.6")
 def test_who_is_cut_off_stops_before_another_one_begins(replica_group):
     first = replica_group.leader
     replica_group.cut(first)

@@ -40,6 +40,7 @@ def change_during_a_run(op, web):
         op.drain()
 
 
+@pytest.mark.rule("5.4")
 def test_wait_runs_the_last_state_right_after(event_injector, registry, specs):
     """WAIT keeps the change, and runs it at the end of the run."""
     op, web = start(event_injector, registry, opkit.ConflictStrategy.WAIT)
@@ -48,6 +49,7 @@ def test_wait_runs_the_last_state_right_after(event_injector, registry, specs):
     assert specs == [0, 1, 2]
 
 
+@pytest.mark.rule("5.6")
 def test_requeue_after_delay_runs_it_later(event_injector, registry, specs):
     """REQUEUE_AFTER_DELAY puts it back for the delay, and keeps its attempt."""
     op, web = start(event_injector, registry, opkit.ConflictStrategy.REQUEUE_AFTER_DELAY)
@@ -70,6 +72,7 @@ def test_a_change_that_is_put_back_says_until_when(event_injector, registry, spe
     assert requests[-1]["due_in"] == 5
 
 
+@pytest.mark.rule("5.5")
 def test_discard_drops_it(event_injector, registry, specs):
     """DISCARD does not run the change, and counts it."""
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
@@ -80,6 +83,7 @@ def test_discard_drops_it(event_injector, registry, specs):
     assert served.coordinator.statistics().discarded == 1
 
 
+@pytest.mark.rule("2.15")
 def test_what_was_discarded_comes_back_with_a_later_event(event_injector, registry, specs):
     """The dropped change stays unseen: even an event that changes no spec brings it back."""
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
@@ -93,6 +97,7 @@ def test_what_was_discarded_comes_back_with_a_later_event(event_injector, regist
     assert specs == [0, 1, 2]
 
 
+@pytest.mark.rule("2.15")
 def test_what_was_discarded_comes_back_with_a_relist(event_injector, registry, specs):
     """A list that shows the same version again brings it back, too."""
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
@@ -106,6 +111,7 @@ def test_what_was_discarded_comes_back_with_a_relist(event_injector, registry, s
     assert specs == [0, 1, 2]
 
 
+@pytest.mark.rule("5.5")
 def test_what_was_discarded_comes_back_with_the_resync(event_injector, registry, specs):
     """The resync reads the newest body, whatever was dropped."""
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
@@ -115,6 +121,7 @@ def test_what_was_discarded_comes_back_with_the_resync(event_injector, registry,
     assert specs[-1] == 2
 
 
+@pytest.mark.rule("2.14")
 @pytest.mark.parametrize("comes_back", ["event", "status", "relist"])
 def test_the_echo_of_the_runs_own_write_hides_nothing_that_was_discarded(event_injector, registry, comes_back):
     """The run that was in the way writes the status; the dropped change is still unseen, and comes back once."""
@@ -141,6 +148,7 @@ def test_the_echo_of_the_runs_own_write_hides_nothing_that_was_discarded(event_i
         assert seen == [0, 1, 2]
 
 
+@pytest.mark.rule("2.15")
 def test_a_discarded_change_meets_an_update_filter_as_if_it_came_only_now(event_injector, registry):
     """The filter looks for one difference, which the later event does not have by itself."""
     seen = []
@@ -184,6 +192,7 @@ def test_an_object_that_comes_back_during_a_run_is_not_lost(event_injector, regi
     assert seen == [1]
 
 
+@pytest.mark.rule("6.5")
 @pytest.mark.parametrize("strategy", list(opkit.ConflictStrategy))
 def test_the_start_of_a_deletion_is_never_dropped(event_injector, registry, strategy):
     """It comes during a run: the cleanup follows that run at once."""

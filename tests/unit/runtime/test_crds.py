@@ -109,6 +109,7 @@ def widgets(registry, event_injector, runs, deleted):
     return make
 
 
+@pytest.mark.rule("14.1")
 @MOVES
 @pytest.mark.parametrize("strategy", ["by-generation", "by-resource-version"])
 def test_a_new_preferred_version_takes_over(widgets, runs, deleted, old_stays, strategy):
@@ -128,6 +129,7 @@ def test_a_new_preferred_version_takes_over(widgets, runs, deleted, old_stays, s
     assert runs == [("v2", "v2", 2)] and not deleted
 
 
+@pytest.mark.rule("14.1")
 def test_a_move_is_told_and_nothing_else_is(widgets, caplog):
     """Another version is; a definition that only has changed is not."""
     op = widgets()
@@ -140,6 +142,7 @@ def test_a_move_is_told_and_nothing_else_is(widgets, caplog):
     assert len(caplog.messages) == 1 and "is now served as" in caplog.messages[0]
 
 
+@pytest.mark.rule("14.2")
 @MOVES
 def test_a_run_under_way_ends_in_its_version(widgets, runs, old_stays):
     """Its status arrives, nothing runs beside it, and the change that came meanwhile is run in the new version."""
@@ -159,6 +162,7 @@ def test_a_run_under_way_ends_in_its_version(widgets, runs, old_stays):
     assert runs == [("v1", "v1", 1), ("v2", "v2", 2)] and op.get("widgets", "a").status == {"n": 2}
 
 
+@pytest.mark.rule("14.1")
 @MOVES
 def test_what_waits_survives(widgets, runs, old_stays):
     """A requeue comes when it was due, in the new version."""
@@ -179,6 +183,7 @@ def test_what_waits_survives(widgets, runs, old_stays):
     assert len(runs) == 2, "the memo says that this was the second run"
 
 
+@pytest.mark.rule("14.1")
 @MOVES
 def test_a_backoff_survives_with_its_attempts(widgets, old_stays):
     """The retry comes when it was due, and is counted on."""
@@ -199,6 +204,7 @@ def test_a_backoff_survives_with_its_attempts(widgets, old_stays):
     assert attempts == [1, 2, 3]
 
 
+@pytest.mark.rule("14.8")
 @MOVES
 def test_finalizers_stay_and_clean_up_once(widgets, registry, runs, deleted, old_stays):
     """The cleanup is run once, in the new version, and the end is told once."""
@@ -218,6 +224,7 @@ def test_finalizers_stay_and_clean_up_once(widgets, registry, runs, deleted, old
     assert cleaned == ["v2"] and deleted == [("a", "DELETED")] and not op.exists("widgets", "a")
 
 
+@pytest.mark.rule("1.2")
 @MOVES
 def test_the_list_after_a_move_is_of_the_newest_state(widgets, monkeypatch, old_stays):
     """Only the very first one may come from a cache: what a later one lacks counts as deleted."""
@@ -237,6 +244,7 @@ def test_the_list_after_a_move_is_of_the_newest_state(widgets, monkeypatch, old_
     assert lists == [("v1", True), ("v2", False)]
 
 
+@pytest.mark.rule("14.1")
 def test_there_and_back_again(widgets, runs, deleted):
     """A version that is taken back leads back to the first one, as often as it happens."""
     op = widgets()
@@ -254,6 +262,7 @@ def test_there_and_back_again(widgets, runs, deleted):
     assert not deleted
 
 
+@pytest.mark.rule("14.1")
 def test_what_changes_during_the_move_is_run(widgets, runs, deleted):
     """Also what is added or deleted while no stream is open."""
     op = widgets()
@@ -301,6 +310,7 @@ def test_a_finalizer_is_attached_by_hand_in_the_version_that_is_served(registry,
     assert op.get(a).metadata["finalizers"] == ["example.com/clean"] and len(op.calls()) == 1
 
 
+@pytest.mark.rule("14.5")
 @pytest.mark.parametrize("when", ["before", "during", "after-a-change"])
 @pytest.mark.parametrize("gains", [True, False], ids=["gains", "loses"])
 def test_a_status_subresource_that_comes_or_goes(widgets, runs, deleted, gains, when):
@@ -372,6 +382,7 @@ def write_status(registry, directly):
             patch.status["n"] = spec["n"]
 
 
+@pytest.mark.rule("14.5")
 @pytest.mark.parametrize("gains", [True, False], ids=["gains", "loses"])
 @DIRECTLY
 def test_a_status_on_its_way_is_not_lost(registry, event_injector, gains, directly):
@@ -391,6 +402,7 @@ def test_a_status_on_its_way_is_not_lost(registry, event_injector, gains, direct
     assert op.get("widgets", "a").status == {"n": 2}
 
 
+@pytest.mark.rule("14.5")
 @DIRECTLY
 def test_a_status_that_nobody_takes_for_a_moment_is_written_later(registry, event_injector, directly):
     """A server that is about to lose the subresource refuses it there already, and still drops it on the object."""
@@ -410,6 +422,7 @@ def test_a_status_that_nobody_takes_for_a_moment_is_written_later(registry, even
 ITEM = {"type": "object", "properties": {"text": {"type": "string"}, "state": {"type": "string", "default": "new"}}}
 
 
+@pytest.mark.rule("14.5")
 @pytest.mark.parametrize("loses", [False, True], ids=["without", "loses-it"])
 @pytest.mark.parametrize("item", [{"text": "a"}, {"text": "a", "junk": 1}], ids=["default", "pruned"])
 @pytest.mark.parametrize("type", ["merge", "json"])
@@ -577,6 +590,7 @@ def test_a_name_that_is_taken_away_keeps_those_who_used_it(event_injector, tmp_p
     assert op.get("widgets", "a").status == {"runs": 2, "gone": 0}
 
 
+@pytest.mark.rule("14.6")
 def test_another_scope_is_another_resource(widgets, runs, deleted):
     """A definition that is made anew with another scope: the old objects are gone, and the new ones are served."""
     op = widgets()
@@ -593,6 +607,7 @@ def test_another_scope_is_another_resource(widgets, runs, deleted):
     assert runs == [("v1", "v1", 1), ("v1", "v1", 2)]
 
 
+@pytest.mark.rule("14.6")
 def test_a_run_that_saw_another_scope_writes_nothing(widgets, runs):
     """Its object is gone, and the one of the same name in the new scope is another."""
 
@@ -614,6 +629,7 @@ def test_a_run_that_saw_another_scope_writes_nothing(widgets, runs):
     assert op.get("widgets", "a").status == {"n": 2}
 
 
+@pytest.mark.rule("14.8")
 @MOVES
 def test_secondary_objects_move_as_well(registry, event_injector, old_stays):
     """Owned objects, and those of a mapper, are still known, and their changes still lead to runs."""
@@ -651,6 +667,7 @@ def test_secondary_objects_move_as_well(registry, event_injector, old_stays):
     assert runs == [("m", [("example.com/v2", 2)]), ("other", [("example.com/v2", 3)])]
 
 
+@pytest.mark.rule("14.8")
 @MOVES
 def test_polls_move_as_well(widgets, registry, runs, old_stays):
     """A value that changes leads to a run in the new version, and the poll was not begun anew."""
@@ -711,6 +728,7 @@ def two_versions(event_injector, tmp_path, monkeypatch):
     return event_injector(tmp_path / "handlers.py"), rows
 
 
+@pytest.mark.rule("14.4")
 def test_two_versions_that_are_named_share_the_lock(two_versions):
     """Each controller sees its version, one run at a time for each object, and the cleanup is done once."""
     op, rows = two_versions
@@ -728,6 +746,7 @@ def test_two_versions_that_are_named_share_the_lock(two_versions):
     assert sorted(what for what, *_ in rows[1:]) == ["first gone", "second gone"]
 
 
+@pytest.mark.rule("8.10")
 def test_a_cleanup_is_done_once_though_the_other_stream_lags(two_versions):
     """The other version's stream may show the finalizer long after it was taken off."""
     op, rows = two_versions
@@ -745,6 +764,7 @@ def test_a_cleanup_is_done_once_though_the_other_stream_lags(two_versions):
     assert sorted(what for what, *_ in rows) == ["clean", "first gone", "second gone"]
 
 
+@pytest.mark.rule("14.3")
 def test_a_named_version_that_is_withdrawn_leaves_the_other_alone(two_versions):
     """For those who named it, its objects are gone; the others go on."""
     op, rows = two_versions
@@ -775,6 +795,7 @@ def test_a_write_concerns_those_who_are_served_in_its_version(two_versions):
     assert {one.resource.version: watches.get(one.resource) is one for one in watches} == {"v1": True, "v2": True}
 
 
+@pytest.mark.rule("14.3")
 def test_who_names_the_version_stays_when_the_others_move(registry, event_injector):
     """The same kind as primary by its version, and as secondary by its name alone: each sees what it asked for."""
     rows = []

@@ -15,6 +15,7 @@ def told(op, web, what):
     return [line for line in op.explain(web) if line["what"] == what]
 
 
+@pytest.mark.rule("15.1")
 def test_accepted_and_refused_events_say_by_whom(webapps):
     """All filters have accepted it, or one has not."""
     op = webapps()
@@ -47,6 +48,7 @@ def test_an_object_without_a_namespace_is_explained_by_its_name(event_injector, 
     ]
 
 
+@pytest.mark.rule("4.9", "15.1")
 def test_a_request_says_when_it_is_due_and_never_in_the_past(webapps):
     """Those of events are due at once."""
 
@@ -62,6 +64,7 @@ def test_a_request_says_when_it_is_due_and_never_in_the_past(webapps):
     assert (again["due_in"], again["trigger"]) == (30, ["REQUEUE"])
 
 
+@pytest.mark.rule("15.4")
 def test_a_request_that_a_running_object_drops_is_told_as_discarded(webapps):
     """With that strategy, nothing waits for the end of the run."""
     settings = Settings()
@@ -78,6 +81,7 @@ def test_a_request_that_a_running_object_drops_is_told_as_discarded(webapps):
     assert [line["added"] for line in told(op, web, "request")] == ["scheduled", "discarded"]
 
 
+@pytest.mark.rule("15.4")
 def test_a_run_that_had_nothing_to_do_is_told_as_dropped(webapps):
     """With the reason, and as no run."""
     op = webapps(when=lambda body: body.spec.get("on", True))
@@ -90,6 +94,7 @@ def test_a_run_that_had_nothing_to_do_is_told_as_dropped(webapps):
     assert {line["why"].partition(" <")[0] for line in told(op, web, "dropped")} == {"refused by"}
 
 
+@pytest.mark.rule("4.9", "11.4")
 def test_nothing_is_accepted_from_outside_without_the_lead(webapps):
     """Whoever asks is told so."""
     op = webapps()
@@ -104,6 +109,7 @@ def test_nothing_is_accepted_from_outside_without_the_lead(webapps):
     assert op.trigger(web) is True
 
 
+@pytest.mark.rule("2.8")
 @pytest.mark.parametrize("strategy", [None, ReconcileStrategy.BY_RESOURCE_VERSION])
 def test_the_strategy_of_the_settings_holds_where_a_controller_names_none(webapps, strategy):
     """A change of the status is a reason only by resource version."""
@@ -118,6 +124,7 @@ def test_the_strategy_of_the_settings_holds_where_a_controller_names_none(webapp
     assert len(op.calls()) == (1 if strategy is None else 2)
 
 
+@pytest.mark.rule("2.8")
 def test_the_strategy_of_a_controller_precedes_that_of_the_settings(webapps):
     """As do its other options."""
     settings = Settings()
@@ -130,6 +137,7 @@ def test_the_strategy_of_a_controller_precedes_that_of_the_settings(webapps):
     assert len(op.calls()) == 1
 
 
+@pytest.mark.rule("7.12")
 @pytest.mark.parametrize(("pause", "warned"), [(0.9, True), (1.0, False)])
 def test_changes_right_after_runs_look_like_their_doing(webapps, caplog, pause, warned):
     """Those that come a second later, or more, do not."""

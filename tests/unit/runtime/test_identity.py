@@ -32,6 +32,7 @@ WRITES = {
 }
 
 
+@pytest.mark.rule("7.9")
 @pytest.mark.parametrize("what", WRITES)
 def test_a_late_patch_does_not_land_on_the_namesake(event_injector, registry, what):
     """The server refuses it, the run is over with that, and the namesake gets its own."""
@@ -62,6 +63,7 @@ CALLS = {
 }
 
 
+@pytest.mark.rule("7.10")
 def test_an_apply_does_not_bring_back_the_object_that_is_run(event_injector, registry):
     """It was deleted meanwhile: what its handler applies to it is refused, and makes no new one."""
 
@@ -79,6 +81,7 @@ def test_an_apply_does_not_bring_back_the_object_that_is_run(event_injector, reg
     assert not op.exists("webs", "a")
 
 
+@pytest.mark.rule("7.10")
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "sync"])
 @pytest.mark.parametrize("call", CALLS)
 def test_a_handler_that_writes_its_own_object_by_name_means_that_very_one(event_injector, registry, call, is_async):
@@ -104,6 +107,7 @@ def test_a_handler_that_writes_its_own_object_by_name_means_that_very_one(event_
     assert refused[0] in (404, 409)
 
 
+@pytest.mark.rule("7.9")
 def test_a_status_patch_on_a_busy_object_arrives(event_injector, registry):
     """Somebody else has written meanwhile: the version in the patch is old, and it is sent again for the new one."""
 
@@ -193,6 +197,7 @@ def test_the_cleanup_of_the_former_takes_no_finalizer_off_the_namesake(event_inj
     assert op.get(second).metadata["finalizers"] == ["other.io/keep"]
 
 
+@pytest.mark.rule("7.11")
 def test_writes_carry_the_name_of_the_controller(event_injector, registry):
     """Patches, finalizers, and all that `cluster` does: the operator's name and the controller's."""
 
@@ -225,6 +230,7 @@ def test_writes_carry_the_name_of_the_controller(event_injector, registry):
     assert op.get("configmaps", "a-applied")["data"] == {"a": "b", "c": "d"}
 
 
+@pytest.mark.rule("7.11")
 def test_two_controllers_keep_their_applied_fields(event_injector, registry):
     """Each applies in a name of its own, so neither takes the other's fields away."""
     for controller in ("one", "two"):
@@ -242,6 +248,7 @@ def test_two_controllers_keep_their_applied_fields(event_injector, registry):
     assert op.get("configmaps", "a")["data"] == {"one": "x", "two": "x"}
 
 
+@pytest.mark.rule("7.10")
 @pytest.mark.parametrize("subresource", [True, False], ids=["status", "object"])
 def test_the_authors_own_version_is_held_against_the_object(event_injector, registry, subresource):
     """A patch of the handled object with an old version in it is a conflict, and not sent again for the new one."""

@@ -44,6 +44,7 @@ def seen(registry):
     return calls
 
 
+@pytest.mark.rule("3.7")
 @BOTH
 def test_each_controller_sees_what_its_selector_matches(event_injector, registry, seen, strategy):
     """An object that matches both selectors is reconciled by both, one that matches none by nobody."""
@@ -55,6 +56,7 @@ def test_each_controller_sees_what_its_selector_matches(event_injector, registry
     assert sorted(seen) == [("configured", "both"), ("configured", "one"), ("managed", "both")]
 
 
+@pytest.mark.rule("3.5")
 @BOTH
 def test_entering_a_selector_is_an_addition(event_injector, registry, seen, strategy):
     """A label that makes an object match leads to a run, though its generation has not changed."""
@@ -67,6 +69,7 @@ def test_entering_a_selector_is_an_addition(event_injector, registry, seen, stra
     assert op.calls("managed")[0].trigger == {opkit.Trigger.ADDED}
 
 
+@pytest.mark.rule("3.5", "9.1")
 @BOTH
 def test_leaving_a_selector_is_a_deletion_with_its_reason(event_injector, registry, seen, strategy):
     """The delete handler is told that the object left the selector, and lives on."""
@@ -90,6 +93,7 @@ def test_a_real_deletion_is_told_as_one(event_injector, registry, seen, strategy
     assert seen == [("managed", "a"), ("DELETED", "a")]
 
 
+@pytest.mark.rule("3.5")
 @BOTH
 def test_transitions_across_a_relist(event_injector, registry, seen, strategy):
     """What entered and left while the stream was down is seen by the next list."""
@@ -106,6 +110,7 @@ def test_transitions_across_a_relist(event_injector, registry, seen, strategy):
     assert sorted(seen) == [("LEFT_SELECTOR", "left"), ("managed", "entered")]
 
 
+@pytest.mark.rule("3.6")
 @BOTH
 def test_what_left_while_it_waited_is_dropped(event_injector, registry, strategy):
     """After waiting in the queue the selector is checked again."""
@@ -129,6 +134,7 @@ def test_what_left_while_it_waited_is_dropped(event_injector, registry, strategy
     assert op.scheduled(web) == []
 
 
+@pytest.mark.rule("3.1", "3.2")
 def test_shared_uses_one_watch_and_per_controller_one_for_each_selector(event_injector, registry, seen):
     """Two label selectors need two connections under PER_CONTROLLER, and one under SHARED."""
     counts = {}
@@ -139,6 +145,7 @@ def test_shared_uses_one_watch_and_per_controller_one_for_each_selector(event_in
     assert counts == {WatchStrategy.PER_CONTROLLER: 2, WatchStrategy.SHARED: 1}
 
 
+@pytest.mark.rule("3.2", "3.4")
 @pytest.mark.parametrize(
     "strategy, controllers, policy, cleans, narrowed",
     [
@@ -172,6 +179,7 @@ def test_the_server_narrows_a_watch_unless_others_or_the_finalizers_need_more(
     assert set(served.stores) == ({(f"a{n}", None) for n in range(controllers)} if narrowed else {(None, None)})
 
 
+@pytest.mark.rule("3.1")
 def test_equal_selectors_share_a_watch(event_injector, registry):
     """Controllers whose selectors mean the same share one watch."""
 
@@ -190,6 +198,7 @@ def test_equal_selectors_share_a_watch(event_injector, registry):
     assert {call.controller for call in op.calls()} == {"one", "two"}
 
 
+@pytest.mark.rule("3.3")
 def test_a_field_selector_keeps_a_watch_of_its_own_under_shared(event_injector, registry, seen):
     """The server applies field selectors, under SHARED too."""
 
@@ -205,6 +214,7 @@ def test_a_field_selector_keeps_a_watch_of_its_own_under_shared(event_injector, 
     assert len(list(op._faults.streams("widgets"))) == 2
 
 
+@pytest.mark.rule("3.8", "5.2")
 @BOTH
 def test_controllers_never_run_one_object_at_once(event_injector, registry, strategy):
     """One lock per object for all controllers of its resource."""
@@ -228,6 +238,7 @@ def test_controllers_never_run_one_object_at_once(event_injector, registry, stra
     assert max(most) == 1
 
 
+@pytest.mark.rule("3.7")
 @BOTH
 def test_a_failure_of_one_controller_does_not_touch_the_other(event_injector, registry, strategy):
     """Each controller has its own attempts."""
@@ -247,6 +258,7 @@ def test_a_failure_of_one_controller_does_not_touch_the_other(event_injector, re
     assert [call.attempt for call in op.calls("bad")] == [1, 2, 3, 4, 5]
 
 
+@pytest.mark.rule("7.7")
 @BOTH
 def test_one_controllers_write_is_an_event_for_the_other(event_injector, registry, strategy):
     """Controllers never suppress each other's events; only the writer's own echo is none."""
@@ -286,6 +298,7 @@ def cleaning(registry, calls):
         calls.append("clean")
 
 
+@pytest.mark.rule("8.11")
 @BOTH
 @pytest.mark.parametrize(
     ("policy", "expected_calls", "is_held"),
@@ -313,6 +326,7 @@ def test_finalizers_of_what_left_the_last_selector(event_injector, registry, str
     assert calls == [*expected_calls, *(["clean"] if is_held else [])]
 
 
+@pytest.mark.rule("8.11")
 @BOTH
 @pytest.mark.parametrize("policy", ["detach", "finalize"])
 @pytest.mark.parametrize("conflict", ["wait", "discard", "requeue-after-delay"])
@@ -394,6 +408,7 @@ def test_nobody_asks_about_what_a_selector_still_matches(event_injector, registr
     assert "can't be removed yet" not in caplog.text
 
 
+@pytest.mark.rule("8.11")
 @BOTH
 def test_finalizers_stay_while_another_selector_matches(event_injector, registry, strategy):
     """Leaving one of two selectors takes no finalizer off."""
@@ -411,6 +426,7 @@ def test_finalizers_stay_while_another_selector_matches(event_injector, registry
     assert not op.exists(web)
 
 
+@pytest.mark.rule("8.12")
 @BOTH
 def test_finalizers_of_what_left_while_the_operator_was_down(event_injector, registry, strategy):
     """A start looks once for objects that carry our finalizers and match no selector."""
@@ -426,6 +442,7 @@ def test_finalizers_of_what_left_while_the_operator_was_down(event_injector, reg
     assert calls == ["reconcile"]
 
 
+@pytest.mark.rule("8.12")
 @BOTH
 @pytest.mark.parametrize("narrowed", [True, False])
 def test_what_has_left_is_looked_for_once(event_injector, registry, strategy, narrowed, monkeypatch):
@@ -452,6 +469,7 @@ def test_what_has_left_is_looked_for_once(event_injector, registry, strategy, na
     assert len(lists) == narrowed
 
 
+@pytest.mark.rule("3.8", "8.10")
 @BOTH
 def test_with_several_controllers_a_finalizer_runs_once(event_injector, registry, strategy):
     """Finalizers belong to the object, not to a controller."""
@@ -524,6 +542,7 @@ def test_a_patch_of_a_run_from_a_late_stream_is_not_for_the_namesake(namesake):
     assert op.get(new).status == {"plain": 2, "selected": 2}
 
 
+@pytest.mark.rule("7.4")
 @pytest.mark.parametrize("position", [0, 1])
 def test_a_late_stream_makes_no_patch_superfluous(lagging, position):
     """It shows the status as it was before somebody changed it; by the other stream, it has to be written again."""
@@ -561,6 +580,7 @@ def test_leaving_a_field_selector_is_no_deletion(event_injector, registry):
     assert told == [str(opkit.DeleteReason.LEFT_SELECTOR)]
 
 
+@pytest.mark.rule("8.11")
 @BOTH
 @pytest.mark.parametrize("other", [None, "no", "yes"], ids=["alone", "no other matches", "another matches"])
 def test_finalizers_of_what_left_a_field_selector(event_injector, registry, strategy, other):
@@ -658,6 +678,7 @@ def test_what_leaves_one_watch_and_stays_in_another_is_not_forgotten(event_injec
     assert memos == ["managed"]
 
 
+@pytest.mark.rule("3.6", "12.7")
 @BOTH
 def test_what_no_selector_matches_is_not_triggered(event_injector, registry, seen, strategy):
     """Whoever asks for its run is told that there is nothing to run."""

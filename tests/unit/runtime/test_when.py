@@ -49,6 +49,7 @@ REASONS = {
 }
 
 
+@pytest.mark.rule("2.17", "2.18")
 @pytest.mark.parametrize("reason", REASONS)
 def test_while_it_is_false_nothing_runs_whatever_the_reason(op, calls, reason):
     """An event, a child, a person, a wish of the run before, the resync: refused by the condition's name."""
@@ -64,6 +65,7 @@ def test_while_it_is_false_nothing_runs_whatever_the_reason(op, calls, reason):
     assert any("is_paused" in str(one) for one in op.explain(web)[-2:])
 
 
+@pytest.mark.rule("2.17")
 def test_a_retry_is_a_reason_like_any_other(event_injector, registry):
     """An object that fails and is paused is not tried again until it is not paused any more."""
 
@@ -82,6 +84,7 @@ def test_a_retry_is_a_reason_like_any_other(event_injector, registry):
     assert [call.attempt for call in op.calls()] == [1, 1]
 
 
+@pytest.mark.rule("2.9")
 @pytest.mark.parametrize(
     "pause, resume",
     [
@@ -115,6 +118,7 @@ def test_a_change_that_makes_it_true_passes_the_default_filters(event_injector, 
     assert seen == [1, 2]
 
 
+@pytest.mark.rule("2.17")
 def test_one_that_is_new_and_paused_waits(op, calls):
     """Its first run comes with the change that lets it go."""
     web = op.add("webs", "a", spec={"n": 1, "paused": True})
@@ -125,6 +129,7 @@ def test_one_that_is_new_and_paused_waits(op, calls):
     assert calls == [1]
 
 
+@pytest.mark.rule("2.17")
 def test_finalizers_are_excepted(event_injector, registry, calls):
     """A paused object can be deleted like any other; a finalizer is not put on while nothing runs."""
     cleaned = []
@@ -145,6 +150,7 @@ def test_finalizers_are_excepted(event_injector, registry, calls):
     assert cleaned == ["a"] and not op.exists(paused) and not op.exists(never)
 
 
+@pytest.mark.rule("2.17")
 def test_one_that_raises_lets_the_object_run(event_injector, registry, caplog):
     """As with filters: a spare run is cheap, a lost one is not."""
 
@@ -176,6 +182,7 @@ def test_the_plan_shows_it(registry, calls):
     assert plan.as_dict()["resources"][0]["controllers"][0]["when"] == "~is_paused"
 
 
+@pytest.mark.rule("2.17")
 def test_what_the_condition_refuses_is_resynced(event_injector, registry):
     """A condition that looks at more than the object is asked again at each resync."""
     state = {"open": False}
@@ -193,6 +200,7 @@ def test_what_the_condition_refuses_is_resynced(event_injector, registry):
     assert [call.trigger for call in op.calls()] == [{opkit.Trigger.RESYNC}]
 
 
+@pytest.mark.rule("2.9")
 @pytest.mark.parametrize("paused", [False, True])
 @pytest.mark.parametrize("change", ["status", "label"])
 def test_a_condition_that_stays_as_it_is_makes_no_reason_of_what_is_none(op, calls, change, paused):
@@ -207,6 +215,7 @@ def test_a_condition_that_stays_as_it_is_makes_no_reason_of_what_is_none(op, cal
     assert calls == ([] if paused else [1]) and op.refused(web)[-1].by == "default"
 
 
+@pytest.mark.rule("2.17")
 def test_a_refusal_says_what_the_run_was_to_be_for(op, calls):
     """The event, if there was one; and what ran was refused by nobody."""
     web = op.add("webs", "a", spec={"n": 1})

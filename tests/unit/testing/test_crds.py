@@ -75,6 +75,7 @@ def test_definitions_are_used(injector, name):
         assert size(injector({name: DEFINITION})) == 3
 
 
+@pytest.mark.rule("10.13")
 @pytest.mark.parametrize(
     ("name", "content"),
     [

@@ -274,6 +274,7 @@ def test_scheduled_tells_what_waits(event_injector):
     assert len(op.scheduled(("webapps", "a"))) == 1
 
 
+@pytest.mark.rule("15.2")
 def test_refused_writes_and_explain_are_data(event_injector):
     """Why there was no run, what was written and what was not."""
 
@@ -358,6 +359,7 @@ def test_a_kill_finishes_nothing(event_injector):
     assert op.get(web).status == {"n": 1}
 
 
+@pytest.mark.rule("11.1")
 def test_leadership_comes_and_goes(op):
     """Without it nothing runs; with it everything known does."""
     op.add("webapps", "a")
@@ -557,6 +559,7 @@ def test_a_bug_that_nobody_saw_fails_the_end(monkeypatch):
         op.close()
 
 
+@pytest.mark.rule("10.8")
 def test_a_task_that_is_left_running_is_told_by_name():
     """A handler has started and forgotten it."""
     kept = []

@@ -93,6 +93,7 @@ def make(loop, limit=2, takes=1.0, clock=LoopClock, **options):
     return Workshop(loop, task.result(), lead, takes)
 
 
+@pytest.mark.rule("5.2")
 def test_no_two_runs_of_one_object(workshop):
     """The lock of an object is held for the whole run; what comes meanwhile runs right after."""
     shop = workshop(limit=4)
@@ -134,6 +135,7 @@ def test_a_lane_that_joins_late_respects_the_locks(workshop):
     assert [(at, name) for at, name, _ in shop.started] == [(0, "a"), (1, "b")]
 
 
+@pytest.mark.rule("5.1")
 def test_the_budget_is_never_exceeded(workshop):
     """No more than the limit run at once, and the budget is used."""
     shop = workshop(limit=3)
@@ -145,6 +147,7 @@ def test_the_budget_is_never_exceeded(workshop):
     assert shop.coordinator.statistics().most_running == 3
 
 
+@pytest.mark.rule("3.8", "5.1")
 def test_controllers_share_the_budget(workshop):
     """The limit is the resource's, not each controller's."""
     shop = workshop(limit=2)
@@ -156,6 +159,7 @@ def test_controllers_share_the_budget(workshop):
     assert shop.most == 2 and len(shop.ended) == 10
 
 
+@pytest.mark.rule("5.2")
 def test_no_slot_is_held_by_one_who_waits(workshop):
     """A hot object with a long run does not cost the others anything but its own slot."""
     shop = workshop(limit=2, takes=lambda key: 100.0 if key == "hot" else 1.0)
@@ -172,6 +176,7 @@ def test_no_slot_is_held_by_one_who_waits(workshop):
     assert sum(key == "hot" for _, _, key in shop.ended) == 2
 
 
+@pytest.mark.rule("5.3")
 def test_controllers_take_turns(workshop):
     """A controller with a long queue does not starve another with a short one."""
     shop = workshop(limit=1)
@@ -184,6 +189,7 @@ def test_controllers_take_turns(workshop):
     assert [name for _, name, _ in shop.started[:6]] == ["busy", "other"] * 3
 
 
+@pytest.mark.rule("5.3")
 def test_an_urgent_lane_goes_first(workshop):
     """What is urgent is served before all that is not, but under the same lock."""
     shop = workshop(limit=1)
@@ -197,6 +203,7 @@ def test_an_urgent_lane_goes_first(workshop):
     assert [name for _, name, _ in shop.started] == ["a", "urgent", "urgent", "a", "a"]
 
 
+@pytest.mark.rule("4.7")
 def test_what_is_due_later_runs_later(workshop):
     """The timer is set for the earliest due time, and a new earlier one moves it."""
     shop = workshop()
@@ -221,6 +228,7 @@ def test_what_is_due_later_runs_in_time_though_others_run_before(workshop):
     assert [(round(at, 3), key) for at, _, key in shop.started][-2:] == [(5, "later"), (7, "last")]
 
 
+@pytest.mark.rule("5.4")
 def test_wait_keeps_what_meets_a_run(workshop):
     """WAIT: merged, and run right after."""
     shop = workshop()
@@ -233,6 +241,7 @@ def test_wait_keeps_what_meets_a_run(workshop):
     assert [at for at, _, _ in shop.started] == [0, 1]
 
 
+@pytest.mark.rule("5.5")
 def test_discard_drops_and_counts_what_meets_a_run(workshop):
     """DISCARD: it is gone, and statistics tell of it."""
     shop = workshop(conflict=ConflictStrategy.DISCARD)
@@ -244,6 +253,7 @@ def test_discard_drops_and_counts_what_meets_a_run(workshop):
     assert len(shop.started) == 1 and shop.coordinator.statistics().discarded == 1
 
 
+@pytest.mark.rule("5.6")
 def test_requeue_after_delay_puts_back_what_meets_a_run(workshop):
     """REQUEUE_AFTER_DELAY: it comes back after the delay, counted from its arrival."""
     shop = workshop(conflict=ConflictStrategy.REQUEUE_AFTER_DELAY, requeue_delay=5.0)
@@ -255,6 +265,7 @@ def test_requeue_after_delay_puts_back_what_meets_a_run(workshop):
     assert [at for at, _, _ in shop.started] == [0, 5.5]
 
 
+@pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", list(ConflictStrategy))
 def test_what_a_run_asks_for_is_always_kept(workshop, conflict):
     """The conflict strategy is for changes from outside; a requeue is no such thing."""
@@ -267,6 +278,7 @@ def test_what_a_run_asks_for_is_always_kept(workshop, conflict):
     assert [at for at, _, _ in shop.started] == [0, 1]
 
 
+@pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", list(ConflictStrategy))
 def test_the_start_of_a_deletion_is_always_kept(workshop, conflict):
     """So is all that is in an urgent lane: it is not about what is being run."""
@@ -280,6 +292,7 @@ def test_the_start_of_a_deletion_is_always_kept(workshop, conflict):
     assert [(at, name) for at, name, _ in shop.started] == [(0, "a"), (1, "urgent"), (2, "a")]
 
 
+@pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", list(ConflictStrategy))
 def test_the_conflict_strategy_does_not_touch_what_meets_no_run(workshop, conflict):
     """An object that only waits is merged as ever."""
@@ -301,6 +314,7 @@ def test_the_outcome_of_a_run_is_put_back(workshop):
     assert [at for at, _, _ in shop.started] == [0, 11, 22]
 
 
+@pytest.mark.rule("5.9")
 def test_a_fault_of_the_runtime_loses_no_request(workshop, caplog):
     """A bug is reported, and the request is put back, but not at once."""
     bugs = []
@@ -336,6 +350,7 @@ def test_what_is_to_end_the_process_ends_it(workshop):
     assert not shop.coordinator.is_running("x")
 
 
+@pytest.mark.rule("4.9")
 def test_closing_refuses_and_starts_nothing(workshop):
     """What runs goes on; nothing else begins."""
     shop = workshop(limit=1)
@@ -431,6 +446,7 @@ def test_a_run_that_is_cut_off_has_some_seconds_for_its_end(workshop, takes, ove
     assert times == [over]
 
 
+@pytest.mark.rule("11.2")
 def test_suspending_cancels_and_clears_until_it_is_resumed(workshop):
     """Another process leads: nothing runs, waits or is accepted; then again as before."""
     shop = workshop(limit=1)
@@ -448,6 +464,7 @@ def test_suspending_cancels_and_clears_until_it_is_resumed(workshop):
     assert [key for _, _, key in shop.started] == ["x", "z"]
 
 
+@pytest.mark.rule("11.4")
 def test_what_a_queue_has_kept_meanwhile_runs_when_the_lead_is_back(workshop):
     """One that lasts may keep what is asked for: nobody has to ask again."""
     shop = workshop(limit=1)
@@ -462,6 +479,7 @@ def test_what_a_queue_has_kept_meanwhile_runs_when_the_lead_is_back(workshop):
     assert shop.started == [(20, "a", "x")]
 
 
+@pytest.mark.rule("11.3")
 def test_a_run_that_is_cancelled_before_its_first_line_lets_go_of_its_object(workshop):
     """The lead is lost in the very turn of the loop in which it starts."""
     shop = workshop(limit=1)
@@ -504,6 +522,7 @@ histories = st.lists(
 )
 
 
+@pytest.mark.rule("5.9")
 @settings(max_examples=60, deadline=None)
 @given(histories, st.integers(1, 4), st.integers(0, 3), st.sampled_from(["requeue", "none"]))
 def test_any_history_keeps_the_promises(history, limit, seed, outcome):
@@ -537,6 +556,7 @@ def test_any_history_keeps_the_promises(history, limit, seed, outcome):
     loop.close()
 
 
+@pytest.mark.rule("4.7")
 def test_a_timer_that_fires_too_early_is_set_again(workshop):
     """Loops may fire within their clock's resolution before the time: nothing is due yet, and nothing is lost."""
 
@@ -550,6 +570,7 @@ def test_a_timer_that_fires_too_early_is_set_again(workshop):
     assert shop.started == [(10, "a", "x")]
 
 
+@pytest.mark.rule("4.7")
 def test_the_timer_stays_while_nothing_moves_what_is_due_next(workshop):
     """Most runs end so: a timer for each of them would be most of what they cost."""
     times = []

@@ -148,6 +148,7 @@ def test_stale_entries_are_swept_out():
     assert queue.statistics().stale <= 100
 
 
+@pytest.mark.rule("4.7")
 def test_requests_due_at_the_same_time_come_in_the_order_in_which_they_were_added():
     """Nobody overtakes among equals, be they few or so many that they are sorted."""
     for count in (4, 200):
@@ -165,6 +166,7 @@ def test_what_was_given_out_is_not_given_out_again():
     assert queue.take(0.0) is None and len(queue) == 0
 
 
+@pytest.mark.rule("4.4")
 @pytest.mark.parametrize("held_first", [True, False], ids=["held, then added", "added, then held"])
 def test_a_request_of_a_held_key_waits_for_its_release(held_first):
     """A thousand additions during a run are one request, which is given out right after it."""

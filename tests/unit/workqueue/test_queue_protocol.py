@@ -85,6 +85,7 @@ def registry():
     return opkit.Registry()
 
 
+@pytest.mark.rule("4.8")
 def test_a_queue_of_ones_own_takes_the_place(event_injector, registry):
     """The operator serves what the given queue gives, in its order."""
     names = []
@@ -106,6 +107,7 @@ def test_a_queue_of_ones_own_takes_the_place(event_injector, registry):
     assert names == ["b", "c", "a"]
 
 
+@pytest.mark.rule("4.8")
 def test_with_it_a_second_controller_is_refused(registry):
     """A queue of one's own has no way to tell two controllers apart."""
 

@@ -32,6 +32,7 @@ def both_ways(one, other):
     yield merged(other(), one())[0]
 
 
+@pytest.mark.rule("4.2")
 @pytest.mark.parametrize("first, second, due, earlier", [(5, 2, 2, True), (2, 5, 2, False), (2, 2, 2, False)])
 def test_the_earlier_due_time_wins(first, second, due, earlier):
     """Due is the earlier one, and merging tells whether it moved."""
@@ -39,17 +40,20 @@ def test_the_earlier_due_time_wins(first, second, due, earlier):
     assert (request_.due, moved) == (due, earlier)
 
 
+@pytest.mark.rule("4.2")
 def test_triggers_are_the_union():
     """Every reason is remembered for the log."""
     assert merged(request(0, ADDED), request(0, MODIFIED, REQUEUE))[0].triggers == {ADDED, MODIFIED, REQUEUE}
 
 
+@pytest.mark.rule("4.2")
 def test_a_resync_is_a_reason_only_where_it_is_the_only_one():
     """It waits for every object, so beside another reason it says nothing."""
     assert merged(request(100, RESYNC), request(0, MODIFIED))[0].triggers == {MODIFIED}
     assert merged(request(100, RESYNC), request(50, RESYNC))[0].triggers == {RESYNC}
 
 
+@pytest.mark.rule("4.2")
 def test_the_body_is_the_newest():
     """The one that arrived last, but never none instead of one."""
     request_ = merged(request(0, ADDED, body={"v": 1}), request(0, MODIFIED, body={"v": 2}))[0]
@@ -57,6 +61,7 @@ def test_the_body_is_the_newest():
     assert merged(request_, request(0, REQUEUE))[0].body == {"v": 2}
 
 
+@pytest.mark.rule("4.3")
 def test_attempts_are_kept_without_a_new_generation():
     """A change that is nothing new to the failed runs does not clear them."""
     for left in both_ways(
@@ -65,6 +70,7 @@ def test_attempts_are_kept_without_a_new_generation():
         assert left.attempt == 4
 
 
+@pytest.mark.rule("4.3")
 def test_a_new_generation_starts_afresh():
     """The attempts are 1, the backoff is forgotten, and it is due at once."""
     for left in both_ways(
@@ -90,6 +96,7 @@ def test_a_wish_clears_no_attempts_of_what_was_given_up_and_changed():
         assert (left.attempt, left.due, left.retry_due) == (6, 0, None)
 
 
+@pytest.mark.rule("6.4")
 def test_an_event_overtakes_a_backoff_once():
     """It runs early, keeps the attempt, and remembers when the retry was due."""
     for left in both_ways(
@@ -98,6 +105,7 @@ def test_an_event_overtakes_a_backoff_once():
         assert (left.due, left.attempt, left.retry_due, left.overtaken) == (5, 2, 100, True)
 
 
+@pytest.mark.rule("6.4")
 def test_further_events_wait_for_the_retry():
     """The one early run of the backoff is spent."""
     for left in both_ways(
@@ -107,6 +115,7 @@ def test_further_events_wait_for_the_retry():
         assert (left.due, left.attempt) == (100, 2)
 
 
+@pytest.mark.rule("6.4")
 @pytest.mark.parametrize("wish", [REQUEUE, MANUAL])
 def test_an_explicit_wish_always_overtakes(wish):
     """What a run or a person asks for is no event."""
@@ -126,6 +135,7 @@ def test_a_trigger_revives_what_was_given_up():
         assert (left.attempt, left.due) == (1, 0)
 
 
+@pytest.mark.rule("6.7")
 @pytest.mark.parametrize("trigger, attempt", [(MODIFIED, 1), (REQUEUE, 6), (RESYNC, 6)])
 def test_a_change_revives_what_was_given_up_of_a_kind_without_generations(trigger, attempt):
     """Each may be the new state there; what is no change is not."""
@@ -188,6 +198,7 @@ def test_a_generation_that_is_known_is_kept_and_one_that_is_not_is_learned():
         assert left.generation == 2
 
 
+@pytest.mark.rule("4.3")
 @pytest.mark.parametrize("generation", [1, 3, 4])
 def test_any_other_generation_starts_afresh(generation):
     """Also a lower one: the database was restored."""
@@ -197,6 +208,7 @@ def test_any_other_generation_starts_afresh(generation):
         assert (left.attempt, left.due) == (1, 0)
 
 
+@pytest.mark.rule("6.5")
 def test_the_start_of_a_deletion_waits_for_no_backoff():
     """Not even for one whose early run is spent, and without any generation."""
     for left in both_ways(

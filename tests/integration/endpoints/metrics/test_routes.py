@@ -91,6 +91,7 @@ def test_bounds_are_spelled_as_go_does(operator):
     assert 'workqueue_queue_duration_seconds_bucket{controller="widgets",le="1e-08",name="widgets"} 0.0' in text
 
 
+@pytest.mark.rule("16.8")
 def test_every_metric_is_what_it_is_said_to_be(operator):
     """Types, and labels in their order."""
     [(_, _, text)] = scrape(operator)

@@ -26,6 +26,7 @@ def test_a_door_shows_the_certificate(make_door, write_pair, tmp_path):
     asyncio.run(main())
 
 
+@pytest.mark.rule("16.4")
 def test_a_renewed_pair_is_taken_and_a_broken_one_is_not(write_pair, tmp_path, caplog):
     """The one before stays, is told of once, and each reading counts."""
     first = write_pair(tmp_path)
@@ -52,6 +53,7 @@ def test_a_renewed_pair_is_taken_and_a_broken_one_is_not(write_pair, tmp_path, c
     assert caplog.text.count("can't be used, so the one before stays") == 1
 
 
+@pytest.mark.rule("16.4")
 def test_files_are_looked_at_every_ten_seconds(write_pair, tmp_path):
     """For as long as the door is open."""
     write_pair(tmp_path)

@@ -22,6 +22,7 @@ async def ask(address, path, method="GET"):
         return answer.status, await answer.text()
 
 
+@pytest.mark.rule("16.1")
 def test_doors_at_one_address_share_a_port(make_door):
     """Each path leads to its own face."""
     place = ("127.0.0.1", free_port())
@@ -47,6 +48,7 @@ def test_any_free_port_is_one_of_their_own(make_door):
     asyncio.run(main())
 
 
+@pytest.mark.rule("16.1")
 def test_a_path_is_served_once(make_door):
     """Two faces with one path at one address are a mistake that names both options."""
     doors = [make_door("/x", option=option, address=("127.0.0.1", 8080)) for option in ("--liveness", "--metrics")]
@@ -54,6 +56,7 @@ def test_a_path_is_served_once(make_door):
         arrange(doors)
 
 
+@pytest.mark.rule("16.1")
 def test_a_port_has_one_kind_of_tls(make_door, tmp_path):
     """It is plain for both, or has the same certificates."""
     place = ("127.0.0.1", 8080)

@@ -3,12 +3,15 @@
 import asyncio
 import re
 
+import pytest
+
 from opkit._endpoints.dashboard.routes import document, face
 from tests.integration.endpoints.status.test_routes import served
 
 LARGEST = 60_000
 
 
+@pytest.mark.rule("16.11")
 def test_it_is_one_small_file():
     """No other file, and no other host, is asked for any part of it."""
     text = document("n0nce")
@@ -17,6 +20,7 @@ def test_it_is_one_small_file():
     assert re.findall(r"<(?:script|link|img)[^>]+(?:src|href)=.{6}", text) == ['<link rel="icon" href="data:']
 
 
+@pytest.mark.rule("16.11")
 def test_only_its_own_scripts_run():
     """Each document has a nonce of its own."""
 

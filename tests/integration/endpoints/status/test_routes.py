@@ -68,6 +68,7 @@ async def served(face=face, **options):
                 await running
 
 
+@pytest.mark.rule("16.6")
 def test_everything_is_there_and_no_body_is():
     """Neither data, nor labels, nor annotations."""
 
@@ -91,6 +92,7 @@ def test_everything_is_there_and_no_body_is():
     asyncio.run(main())
 
 
+@pytest.mark.rule("16.6")
 def test_nothing_can_be_changed():
     """Only GET and HEAD are answered, also where browsers sign in."""
 
@@ -105,6 +107,7 @@ def test_nothing_can_be_changed():
     asyncio.run(main())
 
 
+@pytest.mark.rule("16.5")
 @pytest.mark.parametrize("path", ["/sign-in", *PATHS])
 def test_each_path_is_guarded(path):
     """For another host and without the token there is nothing."""
@@ -119,6 +122,7 @@ def test_each_path_is_guarded(path):
     asyncio.run(main())
 
 
+@pytest.mark.rule("16.5")
 def test_a_browser_signs_in_once():
     """With what its cookie jar sends by itself it gets everything, streams too."""
 
@@ -137,6 +141,7 @@ def test_a_browser_signs_in_once():
     asyncio.run(main())
 
 
+@pytest.mark.rule("16.5")
 def test_a_stream_ends_with_its_token(monkeypatch):
     """Else whoever may not look any more would look on. A server that can't say so takes nothing from anybody."""
     monkeypatch.setattr(module, "_AGAIN", 0.01)

@@ -17,6 +17,7 @@ def places(tmp_path, monkeypatch):
     return tmp_path
 
 
+@pytest.mark.rule("16.5")
 def test_only_the_same_user_can_open_it():
     """The folder is closed to all others, whatever the umask."""
     before = os.umask(0)

@@ -76,6 +76,7 @@ def test_object_of_an_unknown_kind_is_named(tmp_path):
         asyncio.run(manifests.apply(new_store(), manifests.load([path])))
 
 
+@pytest.mark.rule("10.13")
 @pytest.mark.parametrize(
     ("text", "where"),
     [

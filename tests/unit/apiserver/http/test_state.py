@@ -94,6 +94,7 @@ def test_a_default_that_was_added_to_a_crd_survives_a_restart(store, tmp_path):
         assert shops.decode(one.get(shops, "corner", "default"))["spec"] == {"size": 1, "floor": 2}
 
 
+@pytest.mark.rule("10.13")
 def test_a_newer_format_is_rejected_and_left_unchanged(tmp_path):
     path, text = tmp_path / "state", b'{"opkit-state": 3}\n\xff'
     path.write_bytes(text)

@@ -1,8 +1,11 @@
 """When a process is started again. `tests/cli/test_processes.py` does it."""
 
+import pytest
+
 from opkit._cli.supervisor.supervisor import Pauses
 
 
+@pytest.mark.rule("10.12")
 def test_a_process_that_ends_again_and_again_is_started_less_often():
     """Until it has lasted for a while."""
     pauses = Pauses()

@@ -163,6 +163,7 @@ def scenario():
     loop.close()
 
 
+@pytest.mark.rule("14.3")
 def test_who_names_no_version_moves_and_who_names_one_stays(scenario):
     """A new preferred version is for those who left it open; the old one is served for as long as it is there."""
     one = scenario.follow(FLOATING, NAMED)
@@ -260,6 +261,7 @@ def partly(resources, *failed):
     return found
 
 
+@pytest.mark.rule("1.15", "14.7")
 @pytest.mark.parametrize(
     "answers",
     [
@@ -308,6 +310,7 @@ def test_who_names_no_version_waits_for_the_next_one(scenario):
     assert one.last == {"webs.example.com": "webs.v2.example.com"}
 
 
+@pytest.mark.rule("14.7")
 def test_without_rights_on_definitions_a_switch_is_found(scenario):
     """By looking from time to time, at least every 30 s, for as long as it lasts."""
     one = scenario
@@ -320,6 +323,7 @@ def test_without_rights_on_definitions_a_switch_is_found(scenario):
     assert one.last == {"webs.example.com": "webs.v2.example.com"}
 
 
+@pytest.mark.rule("14.7")
 def test_a_path_that_is_not_known_leads_to_a_look_at_once(scenario):
     """Whoever is told so does not wait for somebody to look."""
     one = scenario
@@ -359,6 +363,7 @@ def test_rights_that_are_granted_later_are_noticed(scenario):
     assert one.last == {"webs.example.com": "webs.v2.example.com"}
 
 
+@pytest.mark.rule("1.8")
 @pytest.mark.parametrize("plural", ["customresourcedefinitions", "namespaces"])
 @pytest.mark.parametrize("how", ["ends", "shows", "bookmarks", "odd", "refuses", "fails", "too_old"])
 def test_no_watch_is_asked_for_in_a_hot_loop(scenario, plural, how):
@@ -419,6 +424,7 @@ def test_a_namespace_list_that_fails_later_keeps_what_is_known(scenario):
     assert one.server.count("namespaces", 0, 100) > 3
 
 
+@pytest.mark.rule("1.15")
 @pytest.mark.parametrize("wakes", ["the-definitions", "no-right-to-them", "a-path-that-is-not-known", "nobody"])
 @pytest.mark.parametrize("is_first", [True, False], ids=["at-the-start", "after-an-outage"])
 def test_nothing_is_told_before_the_namespaces_are_known(scenario, wakes, is_first):
@@ -441,6 +447,7 @@ def test_nothing_is_told_before_the_namespaces_are_known(scenario, wakes, is_fir
     assert {topology.namespaces for topology in one.topologies} == {frozenset({"team-a"})}
 
 
+@pytest.mark.rule("1.15")
 def test_a_server_that_starts_may_refuse_namespaces_for_a_moment(scenario):
     """It knows its rules of access a little later than it answers: what was served before the outage stays served."""
     one = scenario

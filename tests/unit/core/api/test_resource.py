@@ -74,6 +74,7 @@ def test_words_that_may_mean_one_resource(one, other, expected):
     assert first.may_equal(second) is expected and second.may_equal(first) is expected
 
 
+@pytest.mark.rule("10.1")
 @pytest.mark.parametrize(
     "words, said",
     [

@@ -55,6 +55,7 @@ def test_the_rbac_rule_is_kept():
     assert "Role in the namespace shop" in redacted(message, {"stringData": {"a": "shop"}}, status=403).message
 
 
+@pytest.mark.rule("21.1")
 @pytest.mark.parametrize("size", [1, 1000])
 @pytest.mark.parametrize(
     ("type", "patch", "cause"),

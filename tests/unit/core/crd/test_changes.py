@@ -40,6 +40,7 @@ class Status(BaseModel):
     secret: pydantic.SecretStr | None = None
 
 
+@pytest.mark.rule("18.5")
 @pytest.mark.parametrize(
     ("stored", "change", "patch"),
     [
@@ -161,6 +162,7 @@ def with_strangers(type_, value):
     }
 
 
+@pytest.mark.rule("18.5")
 @settings(max_examples=500, deadline=None)
 @given(st.data())
 def test_there_and_back(data):
@@ -209,6 +211,7 @@ class Rollout(BaseModel):
     ports: list[Port] = []
 
 
+@pytest.mark.rule("18.5")
 @pytest.mark.parametrize("stored", [None, {}, {"ready": None, "progress": {}, "ports": [{"name": "a"}]}])
 def test_defaults_are_written_once(stored):
     wanted = Rollout(ports=[Port(name="a")])

@@ -47,6 +47,7 @@ def counted(op, name):
     return op.metric(f"controller_runtime_{name}", controller="widgets")
 
 
+@pytest.mark.rule("16.9")
 def test_a_run_counts_by_its_result(op):
     """As controller-runtime tells them apart."""
     op.add("widgets", "a")
@@ -70,6 +71,7 @@ def test_another_run_at_once_is_a_requeue(event_injector):
     assert (total(op, "requeue"), total(op, "success")) == (2, 1)
 
 
+@pytest.mark.rule("16.9")
 def test_what_is_not_retried_is_terminal(op):
     """It is an error as well."""
     op.add("widgets", "a", spec={"end": "for good"})
@@ -105,6 +107,7 @@ def test_a_conflict_is_an_error_though_its_retry_is_free(op):
     assert counted(op, "reconcile_errors_total") == 1 and counted(op, "terminal_reconcile_errors_total") == 0
 
 
+@pytest.mark.rule("16.9")
 def test_what_was_skipped_is_no_result(event_injector):
     """It shows among the calls alone."""
 
@@ -117,6 +120,7 @@ def test_what_was_skipped_is_no_result(event_injector):
     assert op.metric("opkit_runs_total", outcome="skipped") == 1
 
 
+@pytest.mark.rule("16.9")
 def test_a_cancelled_run_is_no_result(event_injector):
     """Losing the lead says nothing of an object."""
 
@@ -165,6 +169,7 @@ def queue(op, name):
     return op.metric(f"workqueue_{name}", name="widgets")
 
 
+@pytest.mark.rule("16.9")
 def test_the_queue_is_empty_when_nothing_is_due(op):
     """Though the resync of each object waits there."""
     for number in range(1000):
@@ -261,6 +266,7 @@ def test_objects_that_wait_for_a_finalizer(event_injector):
     assert (op.metric("opkit_objects_terminating"), op.metric("opkit_objects")) == (0, 0)
 
 
+@pytest.mark.rule("16.8")
 def test_a_thousand_objects_give_as_many_series_as_one(event_injector):
     """No label has the name or the namespace of an object, or words about it, whatever its runs leave behind."""
 
@@ -292,6 +298,7 @@ def test_a_thousand_objects_give_as_many_series_as_one(event_injector):
     assert series(1000) == series(1)
 
 
+@pytest.mark.rule("16.8")
 def test_counters_survive_their_definition(op):
     """It may go and come back."""
     op.add("widgets", "a")

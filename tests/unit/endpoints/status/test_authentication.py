@@ -36,6 +36,7 @@ HOSTS = [
 ]
 
 
+@pytest.mark.rule("16.5")
 @pytest.mark.parametrize(("host", "status"), HOSTS)
 def test_a_request_has_to_be_meant_for_this_host(host, status):
     """Else a web page of anybody could have its visitor's browser ask."""
@@ -55,6 +56,7 @@ def test_the_token_is_needed_where_there_is_one():
     assert [refusal(guard, token=one) for one in (None, "wrong", "secret ", "sécret")] == [401, 401, None, 401]
 
 
+@pytest.mark.rule("16.5")
 def test_ten_wrong_tokens_a_minute_are_enough():
     """From then on that caller has to wait, with the right one too; others don't."""
     guard = Authenticator(token="secret")
@@ -109,6 +111,7 @@ def test_callers_are_not_remembered_for_ever():
     assert len(guard._wrong) == 1000
 
 
+@pytest.mark.rule("16.5")
 def test_a_browser_that_has_signed_in_is_let_in():
     """By a cookie that only it sends, which tells nobody the token. It ends after twelve hours."""
     guard = Authenticator(token="secret")
@@ -160,6 +163,7 @@ def test_sessions_are_not_remembered_for_ever():
     assert [refusal(guard, cookie=cookies[number]) for number in (0, 1, 1000)] == [401, None, None]
 
 
+@pytest.mark.rule("16.5")
 def test_a_session_ends_with_its_token():
     """Each request is judged as if the token had come with it."""
     refused = []

@@ -33,6 +33,7 @@ def turns(monkeypatch):
     return found
 
 
+@pytest.mark.rule("16.12")
 def test_a_page_is_made_in_slices(seen, turns):
     """Whether few objects match, or all of them."""
     look = seen()

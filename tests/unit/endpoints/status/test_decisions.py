@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 import opkit
 from opkit._endpoints.status.decisions import told as lines_of
 from tests.unit.endpoints.status.conftest import WIDGETS
@@ -76,6 +78,7 @@ def test_the_delete_handler_runs_because_of_the_deletion(seen, registry):
     ]
 
 
+@pytest.mark.rule("15.1")
 def test_a_run_names_the_secondary_objects_that_triggered_it(event_injector):
     registry = opkit.Registry()
 

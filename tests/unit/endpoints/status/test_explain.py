@@ -18,6 +18,7 @@ def test_decisions_have_times_of_day(seen):
     assert found["controllers"][0]["state"] == "scheduled"
 
 
+@pytest.mark.rule("16.6")
 def test_nothing_of_the_body_is_shown(seen):
     """Neither what its author has written, nor labels and annotations."""
     look = seen()
@@ -77,6 +78,7 @@ def test_where_there_is_nothing_it_says_why_that_can_be(seen, registry):
     assert "its CustomResourceDefinition or its namespace is missing" in why("widgets", "default", "x")
 
 
+@pytest.mark.rule("16.6")
 def test_messages_are_cut_and_can_be_hidden(seen):
     """They may hold what a handler has read."""
     look = seen()

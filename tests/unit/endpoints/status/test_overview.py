@@ -1,5 +1,7 @@
 """The operator in numbers."""
 
+import pytest
+
 import opkit
 from opkit._core.config.settings import WatchStrategy
 from opkit._runtime.cache.store import Store
@@ -10,6 +12,7 @@ def numbers(one):
     return {name: one[name] for name in ("objects", "running", "due", "scheduled", "failing")}
 
 
+@pytest.mark.rule("16.7")
 def test_each_request_is_in_one_state(seen):
     """Running, due and scheduled ones are all that there are; what waits behind a run counts with it."""
     settings = opkit.Settings()
@@ -29,6 +32,7 @@ def test_each_request_is_in_one_state(seen):
     assert numbers(look.controller()) == {"objects": 4, "running": 0, "due": 0, "scheduled": 4, "failing": 0}
 
 
+@pytest.mark.rule("16.7")
 def test_what_fails_counts_once(seen):
     """However often it is retried."""
     look = seen()
@@ -38,6 +42,7 @@ def test_what_fails_counts_once(seen):
     assert found["failing"] == 1 and found["failures_per_minute"] > 1
 
 
+@pytest.mark.rule("16.12")
 def test_no_object_is_looked_at(seen, monkeypatch):
     """An overview costs the same with one object as with many, but for their requests."""
     look = seen()

@@ -118,6 +118,7 @@ class Asked:
         return self.refusal
 
 
+@pytest.mark.rule("16.5")
 @pytest.mark.parametrize(("refusal", "seconds"), [(None, 60), ((401, "no"), 5), ((403, "no"), 5), ((500, "no"), 5)])
 def test_verdicts_are_remembered(refusal, seconds):
     """Those that let in for a minute, others for as long as it takes to try again."""

@@ -61,6 +61,7 @@ def ring(replicas, request):
 # What is in memory.
 
 
+@pytest.mark.rule("11.11")
 def test_a_replica_keeps_its_own_objects_only(ring):
     """Those of the others never stay, whether they were there or come later."""
     replica_group = ring()
@@ -101,6 +102,7 @@ def test_who_has_an_object_can_be_found_out(ring):
 # Objects change hands.
 
 
+@pytest.mark.rule("11.11")
 def test_what_goes_to_another_replica_goes_without_a_word(ring):
     """It was not deleted: no delete handler is called, neither there nor here."""
     handlers, gone = registry(), []
@@ -123,6 +125,7 @@ def test_what_goes_to_another_replica_goes_without_a_word(ring):
     assert gone == ["web-0"]
 
 
+@pytest.mark.rule("11.11")
 def test_what_is_taken_is_reconciled_once(ring):
     """Though a list and a watch may both show it; what stays is not run again."""
     replica_group = ring()
@@ -203,6 +206,7 @@ def test_children_are_where_their_owners_are(ring):
         assert kept(replica, "configmaps") == {f"of-{name}" for name in own(replica_group, replica)}
 
 
+@pytest.mark.rule("11.11")
 def test_whoever_takes_an_object_knows_its_children(ring):
     """From the first run on, or it would make them again. However long it takes to list them."""
     seen = []

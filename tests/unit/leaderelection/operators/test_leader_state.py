@@ -28,6 +28,7 @@ def seen(registry):
     return seen
 
 
+@pytest.mark.rule("11.2")
 def test_a_resource_that_is_served_later_is_not_run_without_the_lead(event_injector, registry):
     """Its definition comes while another process leads: its objects wait for the lead."""
     seen = []
@@ -56,6 +57,7 @@ def test_a_resource_that_is_served_later_is_not_run_without_the_lead(event_injec
     assert seen == ["g"]
 
 
+@pytest.mark.rule("11.2")
 @pytest.mark.parametrize("each", [True, False])
 def test_nothing_is_polled_without_the_lead(event_injector, registry, each):
     """The poll goes on when the lead is back; what has changed meanwhile costs at most a spare run."""
@@ -87,6 +89,7 @@ def test_nothing_is_polled_without_the_lead(event_injector, registry, each):
     assert len(polled) >= 6 and 2 <= len(runs) <= 3
 
 
+@pytest.mark.rule("8.12")
 @pytest.mark.parametrize("strategy", ["per-controller", "shared"])
 def test_what_leaves_while_standing_by_keeps_no_finalizer(event_injector, registry, strategy):
     """It is found when the lead is back, also if it was known before, and nothing is run on it."""
@@ -122,6 +125,7 @@ def test_what_leaves_while_standing_by_keeps_no_finalizer(event_injector, regist
     assert op.get(stays).metadata["finalizers"] and op.get(returns).metadata["finalizers"]
 
 
+@pytest.mark.rule("11.4")
 def test_what_was_refused_while_standing_by_is_run_once(event_injector, registry, seen):
     """Changes come back with the lead, as one run of the last state, and not once more with the next event."""
     op = event_injector(registry)
@@ -157,6 +161,7 @@ def test_a_list_that_ends_while_the_first_run_begins_brings_nothing_back(event_i
     assert seen == [1]
 
 
+@pytest.mark.rule("11.2")
 def test_no_event_is_posted_without_the_lead(event_injector, registry):
     """The process that leads tells of its own work."""
 
@@ -176,6 +181,7 @@ def test_no_event_is_posted_without_the_lead(event_injector, registry):
     assert [one["involvedObject"]["name"] for one in op.list("events")] in ([], ["a"])
 
 
+@pytest.mark.rule("6.10", "11.3")
 def test_a_run_that_ends_with_the_lead_is_no_failure_of_its_handler(event_injector, registry, outcomes):
     """It was cancelled by opkit: no failure, no retry, and it runs again once the lead is back."""
 
@@ -195,6 +201,7 @@ def test_a_run_that_ends_with_the_lead_is_no_failure_of_its_handler(event_inject
     assert outcomes(op) == ["cancelled", "success"]
 
 
+@pytest.mark.rule("11.3")
 def test_nothing_is_deleted_without_the_lead(event_injector, registry):
     """A deletion passes the fence of all writes: by a handler that goes on although it was cancelled."""
     refused = []

@@ -54,6 +54,7 @@ def operator():
     return registry
 
 
+@pytest.mark.rule("11.9")
 @pytest.mark.opkit_interleavings(3)
 def test_nobody_overlaps_and_nothing_is_left_alone(replicas):
     """Two minutes of trouble; then what is there is as the handlers want it, and what was deleted is cleaned up."""

@@ -96,6 +96,7 @@ def touch(replica_group, name, n=2):
 # Who has what.
 
 
+@pytest.mark.rule("11.9")
 def test_each_object_has_one_replica(ring):
     """And each replica as many parts as the others, but for one."""
     replica_group = ring()
@@ -104,6 +105,7 @@ def test_each_object_has_one_replica(ring):
     assert sum(slots) == 128 and max(slots) - min(slots) <= 1
 
 
+@pytest.mark.rule("11.10")
 def test_a_new_replica_takes_its_part_and_no_more(ring):
     """Within two seconds; what stays where it is is not run again."""
     replica_group = ring()
@@ -127,6 +129,7 @@ def test_a_replica_that_stops_gives_its_part_to_the_others(ring):
     assert all(found == before[uid] for uid, found in owners(replica_group).items() if before[uid] != [leaver])
 
 
+@pytest.mark.rule("11.18")
 def test_a_replica_that_is_killed_is_missed_after_its_lease(ring):
     """The others go on meanwhile."""
     replica_group = ring()
@@ -161,6 +164,7 @@ def test_containers_that_are_started_again_go_on_at_once(ring):
 # Objects change hands.
 
 
+@pytest.mark.rule("11.9")
 def test_a_run_ends_where_it_began(ring):
     """Its part of the objects waits for it, and no other does."""
     ended = asyncio.Event()
@@ -184,6 +188,7 @@ def test_a_run_ends_where_it_began(ring):
     assert ended.is_set()
 
 
+@pytest.mark.rule("11.10")
 def test_a_run_that_takes_too_long_is_cancelled_for_the_next_owner(ring, caplog):
     """After the grace for it; that one begins anew, with the first attempt."""
     attempts = []
@@ -340,6 +345,7 @@ def test_each_is_polled_by_its_replica(ring):
 # What fails.
 
 
+@pytest.mark.rule("11.18")
 def test_a_replica_that_is_cut_off_is_missed_after_its_lease(ring):
     """It stops by its own clock before, and takes part again when it is back. The others never pause."""
     replica_group = ring()
@@ -358,6 +364,7 @@ def test_a_replica_that_is_cut_off_is_missed_after_its_lease(ring):
     assert is_whole(replica_group) and parts(replica_group)[lost.name]
 
 
+@pytest.mark.rule("11.18")
 def test_an_outage_of_the_api_moves_nothing(ring):
     """Nobody can be missed while nobody can tell so."""
     replica_group = ring()
@@ -369,6 +376,7 @@ def test_an_outage_of_the_api_moves_nothing(ring):
     assert sum(map(len, calls(replica_group).values())) == COUNT
 
 
+@pytest.mark.rule("11.18")
 def test_a_replica_that_wakes_takes_part_as_another_process(ring):
     """Its objects have been others' for long."""
     replica_group = ring()
@@ -401,6 +409,7 @@ def test_a_thread_that_wakes_writes_nothing(ring):
     assert len(calls(replica_group)[name]) >= 3
 
 
+@pytest.mark.rule("11.16")
 @pytest.mark.parametrize("which", ["op", "op-pod-0", "all"])
 def test_leases_that_are_deleted_are_made_anew(ring, which):
     """Nobody works on an object of another meanwhile; that is what the judge looks at."""
@@ -413,6 +422,7 @@ def test_leases_that_are_deleted_are_made_anew(ring, which):
     assert is_whole(replica_group) and len(parts(replica_group)) == 3
 
 
+@pytest.mark.rule("11.16")
 def test_a_member_that_is_given_away_by_hand_joins_anew(ring):
     """Whoever stands in its Lease is respected."""
     replica_group = ring()
@@ -422,6 +432,7 @@ def test_a_member_that_is_given_away_by_hand_joins_anew(ring):
     assert is_whole(replica_group) and len(parts(replica_group)) == 3
 
 
+@pytest.mark.rule("11.16")
 def test_a_map_that_was_edited_by_hand_is_written_anew(ring):
     """Nobody takes anything by a map in which a part is missing."""
     replica_group = ring()
@@ -432,6 +443,7 @@ def test_a_map_that_was_edited_by_hand_is_written_anew(ring):
     assert owners(replica_group) == before
 
 
+@pytest.mark.rule("11.18")
 def test_replicas_that_divide_otherwise_wait(replicas):
     """Until the old ones are gone: what they agree on is not what we do."""
     replica_group = replicas(registry(), n=2, settings=scoped())
@@ -447,6 +459,7 @@ def test_replicas_that_divide_otherwise_wait(replicas):
     until(replica_group, lambda: parts(replica_group)[new.name] == 1, step=0.5)
 
 
+@pytest.mark.rule("11.18")
 def test_what_old_replicas_have_no_handlers_for_is_done_by_the_new_ones(replicas):
     """While an operator is rolled out, both versions share a ring."""
     replica_group = replicas(registry(), n=2, settings=scoped())
@@ -469,6 +482,7 @@ def test_what_old_replicas_have_no_handlers_for_is_done_by_the_new_ones(replicas
     assert is_whole(replica_group) and len(parts(replica_group)) == 3
 
 
+@pytest.mark.rule("11.9")
 def test_somebody_elses_change_is_never_lost_on_its_way(ring):
     """Changes while parts are on their way to another replica: the next owner looks at everything anew."""
     replica_group = ring()

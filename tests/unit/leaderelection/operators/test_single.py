@@ -87,6 +87,7 @@ def runs(replica_group):
 # Who works.
 
 
+@pytest.mark.rule("11.1")
 def test_one_works_and_the_others_know_everything(led):
     """They have listed it, and run nothing."""
     replica_group = led(n=3)
@@ -187,6 +188,7 @@ def test_a_leader_that_stops_is_followed_at_once(led):
     assert copied(replica_group) == "2" and not leader.is_running
 
 
+@pytest.mark.rule("11.8")
 def test_a_leader_that_stops_works_to_the_end_and_lets_go_then(led):
     """It renews the Lease for as long as runs and shutdown handlers take, and writes until then."""
     moments, registry = [], opkit.Registry()
@@ -211,6 +213,7 @@ def test_a_leader_that_stops_works_to_the_end_and_lets_go_then(led):
     assert last < replica_group.now < last + 0.3
 
 
+@pytest.mark.rule("11.8")
 def test_who_stops_takes_nothing_any_more(led):
     """Though the Lease becomes free while its runs end."""
     replica_group = led()
@@ -230,6 +233,7 @@ def test_a_leader_that_is_killed_is_followed_at_the_end_of_its_lease(led):
     assert DURATION - 2.5 < until(replica_group, lambda: replica_group.leader) < DURATION + 0.6
 
 
+@pytest.mark.rule("11.15")
 def test_a_container_that_is_started_again_leads_at_once(led):
     """Nobody else can be in its pod, so its predecessor is dead."""
     replica_group = led(n=3)
@@ -270,6 +274,7 @@ def test_the_times_can_be_set(led, duration, deadline, period):
 # The leader is cut off.
 
 
+@pytest.mark.rule("11.6")
 def test_a_leader_that_hears_nothing_stops_by_its_own_clock(led):
     """Nobody has to tell it, and the others wait for longer."""
     replica_group = led()
@@ -314,6 +319,7 @@ def test_answers_that_are_lost_cost_no_lead(led):
     assert leader.operator.leadership().term == term and runs(replica_group)[leader.name] == 1
 
 
+@pytest.mark.rule("11.7")
 @pytest.mark.parametrize("seconds", [3, 8, 12, 60])
 def test_an_outage_of_the_api_ends_no_process_and_repeats_no_run(led, seconds):
     """The same leader goes on: nobody can have led without a server."""
@@ -335,6 +341,7 @@ def test_an_outage_of_the_api_ends_no_process_and_repeats_no_run(led, seconds):
     assert copied(replica_group) == "2" and runs(replica_group)[leader.name] == before[leader.name] + 1
 
 
+@pytest.mark.rule("11.12")
 def test_somebody_leads_again_after_each_outage(led):
     """However long, and however many."""
     replica_group = led()
@@ -358,6 +365,7 @@ def test_a_renewal_that_is_answered_late_costs_nothing(led):
 # While the lead is in doubt.
 
 
+@pytest.mark.rule("11.7")
 def test_an_interrupted_run_goes_on_with_its_attempt(led):
     """It has not failed: it was opkit that cancelled it."""
     attempts = []
@@ -380,6 +388,7 @@ def test_an_interrupted_run_goes_on_with_its_attempt(led):
     assert runs(replica_group) == {leader.name: 4, other(replica_group, leader).name: 0}
 
 
+@pytest.mark.rule("11.7")
 def test_what_waits_keeps_its_time(led):
     """A date that an author has asked for is no reason to run earlier, or never."""
     times = []
@@ -394,6 +403,7 @@ def test_what_waits_keeps_its_time(led):
     assert times == pytest.approx([times[0], times[0] + 100, times[0] + 200], abs=0.1)
 
 
+@pytest.mark.rule("11.13")
 def test_a_thread_is_told_to_stop(led):
     """Nothing can cancel it, so it is asked; and a read that will not be answered does not hold it up."""
     ended = []
@@ -486,6 +496,7 @@ def test_a_delete_handler_that_was_owed_is_called_after_the_doubt(led):
     assert replica_group.leader is leader and sorted(told) == ["second", "shop"]
 
 
+@pytest.mark.rule("11.13")
 def test_what_does_not_end_is_ended_before_another_begins(led):
     """Its process leaves, and is started again as a standby."""
 
@@ -509,6 +520,7 @@ def test_what_does_not_end_is_ended_before_another_begins(led):
         replica.kill()  # so that nothing stubborn is left
 
 
+@pytest.mark.rule("11.13")
 def test_who_embeds_an_operator_is_told_of_what_does_not_end(event_injector):
     """At once: `run` raises, before another replica begins."""
 
@@ -532,6 +544,7 @@ def test_who_embeds_an_operator_is_told_of_what_does_not_end(event_injector):
 # The process stands still, or its clocks are wrong.
 
 
+@pytest.mark.rule("11.6")
 def test_a_leader_that_wakes_writes_nothing(led):
     """The clock says it before anybody else could."""
     refused = []
@@ -593,6 +606,7 @@ def test_a_leader_that_wakes_polls_nothing(led):
     assert first.operator.leadership().state == "standby"
 
 
+@pytest.mark.rule("11.6")
 def test_the_time_of_day_does_not_matter(led):
     """Whoever is two hours ahead or behind."""
     replica_group = led(n=3)
@@ -606,6 +620,7 @@ def test_the_time_of_day_does_not_matter(led):
     assert replica_group.leader is leader and sum(runs(replica_group).values()) == 1
 
 
+@pytest.mark.rule("11.6")
 def test_clocks_may_run_at_other_rates(led):
     """A slow leader still stops before a fast standby begins."""
     replica_group = led()
@@ -624,6 +639,7 @@ def test_clocks_may_run_at_other_rates(led):
 # Somebody has the Lease in hand.
 
 
+@pytest.mark.rule("11.16")
 def test_a_lease_that_is_deleted_is_made_anew_by_its_holder(led):
     """In a moment, and nothing is run again."""
     replica_group = led(n=3)
@@ -647,6 +663,7 @@ def test_a_lease_that_vanishes_with_its_holder_is_not_free(led):
     assert copied(replica_group) == "1"
 
 
+@pytest.mark.rule("11.16")
 def test_another_holder_by_hand_is_respected(led):
     """At once, and for as long as the Lease says."""
     replica_group = led()
@@ -719,6 +736,7 @@ def rights(monkeypatch):
     return missing
 
 
+@pytest.mark.rule("11.17")
 def test_missing_rights_end_the_start_with_the_rule_to_add(replicas, rights):
     """Nobody wants to learn of them when the leader has died."""
     rights |= {"create", "update"}

@@ -18,6 +18,7 @@ def annotated(annotation, **names):
     return namespace["f"]
 
 
+@pytest.mark.rule("10.10")
 @pytest.mark.parametrize(
     "annotation, names, library",
     [

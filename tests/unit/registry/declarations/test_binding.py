@@ -33,6 +33,7 @@ def named(function, *args, **kwargs):
     return functools.update_wrapper(partial(function, *args, **kwargs), function)
 
 
+@pytest.mark.rule("10.1")
 @pytest.mark.parametrize(
     "bind",
     [
@@ -94,6 +95,7 @@ def test_every_handler_type_keeps_bound_arguments_and_defaults(event_injector, d
     assert seen == {(1, 2, 3, 12)}
 
 
+@pytest.mark.rule("10.1")
 @pytest.mark.parametrize("default", [12, 1.5, "text", False, (), datetime.datetime.now, datetime.date.min])
 def test_defaults_stay_without_a_value_of_their_type(reconciled, default):
     seen = []
@@ -126,6 +128,7 @@ def test_the_term_of_a_leader_replaces_only_none_or_an_integer(replicas, default
     assert term is default if is_kept else term >= 0
 
 
+@pytest.mark.rule("10.1")
 def test_a_new_argument_name_never_overrides_a_default(reconciled, monkeypatch):
     role = signature.Role.RECONCILE
     monkeypatch.setitem(signature._KNOWN, role, role.known | {"added"})

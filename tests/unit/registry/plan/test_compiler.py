@@ -145,6 +145,7 @@ def test_filter_value_under_a_declaring_decorator(registry, web):
     assert only_controller(registry).filters.update is expression
 
 
+@pytest.mark.rule("8.1")
 @pytest.mark.parametrize(
     "words, name",
     [
@@ -162,6 +163,7 @@ def test_finalizer_default_name(registry, web, words, name):
     assert (finalizer.name, finalizer.when) == (name, None)
 
 
+@pytest.mark.rule("8.5")
 def test_finalizers_run_by_order_then_position(registry, web):
     """`order` first, then the position in the module."""
     for name, order in (("x/a", 0), ("x/b", 1), ("x/c", -1), ("x/d", 0)):
@@ -270,6 +272,7 @@ BAD_OPTIONS = [
 ]
 
 
+@pytest.mark.rule("3.3")
 @pytest.mark.parametrize("options, message", BAD_OPTIONS)
 def test_bad_option(registry, options, message):
     """A bad option is one problem that says what is expected."""
@@ -294,6 +297,7 @@ def test_bad_resource(registry, words):
     assert len(problems(registry)) == 1
 
 
+@pytest.mark.rule("8.1")
 @pytest.mark.parametrize(
     "name",
     [
@@ -317,12 +321,14 @@ def test_bad_finalizer_name(registry, web, name):
     assert "is not a valid finalizer name: use domain/name" in problem
 
 
+@pytest.mark.rule("8.1")
 def test_longest_finalizer_name(registry, web):
     """63 characters after the slash are allowed."""
     opkit.finalizer(*WEB, name="example.com/" + "x" * 63)(cleanup)
     assert only_resource(registry).finalizers
 
 
+@pytest.mark.rule("8.1")
 @pytest.mark.parametrize(
     "words, where",
     [
@@ -339,6 +345,7 @@ def test_finalizer_needs_a_name_without_a_group(registry, words, where):
     assert f"a finalizer for a resource {where} needs a name" in problem
 
 
+@pytest.mark.rule("8.1")
 def test_finalizer_name_twice(registry, web):
     """One finalizer name twice on one resource is a problem that names the first place."""
     opkit.finalizer(*WEB, name="example.com/a")(cleanup)
@@ -347,6 +354,7 @@ def test_finalizer_name_twice(registry, web):
     assert "already has a finalizer 'example.com/a'" in problem and __file__ in problem
 
 
+@pytest.mark.rule("10.1")
 @pytest.mark.parametrize(
     "declare, noun",
     [
@@ -387,6 +395,7 @@ def test_controller_that_does_not_exist(registry, web, declare):
     assert "has no controller 'nope'; the controllers are: web" in problem
 
 
+@pytest.mark.rule("3.9")
 def test_delete_handler_must_say_whose_it_is(registry, web):
     """With several controllers, a delete handler names one."""
     opkit.reconcile(*WEB, controller="other")(cleanup)
@@ -395,6 +404,7 @@ def test_delete_handler_must_say_whose_it_is(registry, web):
     assert "must name its controller" in problem and "web, other" in problem
 
 
+@pytest.mark.rule("3.9")
 def test_second_delete_handler(registry, web):
     """A controller has one delete handler."""
     opkit.delete(*WEB)(cleanup)
@@ -403,6 +413,7 @@ def test_second_delete_handler(registry, web):
     assert "already has a delete handler" in problem
 
 
+@pytest.mark.rule("3.9")
 def test_two_controllers_of_one_name(registry, web):
     """Controllers of one resource have different names."""
     opkit.reconcile("webapps", controller="web")(cleanup)
@@ -410,6 +421,7 @@ def test_two_controllers_of_one_name(registry, web):
     assert "already has a controller 'web'" in problem
 
 
+@pytest.mark.rule("3.9")
 def test_same_handler_over_the_same_objects(registry):
     """One handler twice with one resource and equal selectors is a problem, however they are written."""
     opkit.reconcile(*WEB, controller="a", label_selector="a=1,b=2")(cleanup)
@@ -425,6 +437,7 @@ def test_same_handler_with_other_selectors(registry):
     assert len(only_resource(registry).controllers) == 2
 
 
+@pytest.mark.rule("4.8")
 def test_own_queue_serves_one_controller(registry, web):
     """With a queue of the author's own, a second controller of a resource is a problem."""
     opkit.reconcile(*WEB, controller="other")(cleanup)
@@ -439,6 +452,7 @@ async def _async_filter(*args):
     return True
 
 
+@pytest.mark.rule("2.12")
 @pytest.mark.parametrize(
     "declare",
     [
@@ -504,6 +518,7 @@ def test_ambiguous_resource(registry):
     assert "webapps may be webapps.v1.one.example.com or webapps.v1.two.example.com" in problem
 
 
+@pytest.mark.rule("10.1")
 def test_eight_mistakes_are_eight_problems(registry):
     """All problems are told at once, each with its file and line, in the order of the file."""
     source = """

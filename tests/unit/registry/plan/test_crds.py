@@ -356,6 +356,7 @@ def test_a_model_with_a_name_that_is_nowhere(registry):
     assert found == [f"WebApp.spec: {told}", *[f"reconcile() is annotated with Lacking: {told}"] * 2]
 
 
+@pytest.mark.rule("18.4")
 @pytest.mark.parametrize("decorate", [opkit.finalizer, opkit.delete])
 def test_cleanups_need_no_types_to_run(registry, decorate):
     """Such a function is also called for objects that do not fit, and has to say that it knows."""
@@ -377,6 +378,7 @@ def test_a_handler_for_what_can_not_misfit(registry):
     ]
 
 
+@pytest.mark.rule("18.2")
 def test_plain_dicts_stay(registry):
     """An annotation that says no more than a dict asks for one."""
     for number, annotation in enumerate((dict, dict[str, int], "dict[str, Any]", "Mapping")):

@@ -72,6 +72,7 @@ def test_the_resources_own_words_mean_the_object(resource, name, caplog):
     assert found.controllers[0].reconcile.object_argument == name
 
 
+@pytest.mark.rule("10.1")
 @pytest.mark.parametrize(
     ("name", "said"),
     [

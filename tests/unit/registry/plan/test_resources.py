@@ -13,6 +13,7 @@ def names(*words):
     return {tuple(sorted(str(one) for one in distinct(named(word) for word in order))) for order in orders}
 
 
+@pytest.mark.rule("14.3")
 @pytest.mark.parametrize(
     "words, expected",
     [

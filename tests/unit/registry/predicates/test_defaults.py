@@ -88,6 +88,7 @@ def test_by_generation_every_one_of_our_finalizers_counts():
     assert by_generation(new, old, [OURS, "example.com/other"])
 
 
+@pytest.mark.rule("2.8")
 @pytest.mark.parametrize(
     "new, old, accepted",
     [

@@ -56,6 +56,7 @@ def test_truth_means_accept(value, accepted):
     assert constant("generic", "f", value).accepts({}) is accepted
 
 
+@pytest.mark.rule("2.4")
 def test_update_filter_gets_new_then_old():
     """An update filter is called with the new body first."""
     seen = []
@@ -81,6 +82,7 @@ def test_delete_filter_gets_what_its_signature_takes(function, expected):
     assert seen == [expected]
 
 
+@pytest.mark.rule("2.4")
 def test_generic_part_of_an_update_sees_the_new_body():
     """In an expression of updates, a generic filter is called with the new body alone."""
     seen = []
@@ -95,6 +97,7 @@ def test_errors_come_through_accepts():
         (yes() & broken()).accepts({})
 
 
+@pytest.mark.rule("2.12")
 def test_coroutine_result_is_an_error_and_not_truth():
     """A function that quietly returns a coroutine does not accept everything."""
 
@@ -107,6 +110,7 @@ def test_coroutine_result_is_an_error_and_not_truth():
         sneaky.accepts({})
 
 
+@pytest.mark.rule("2.12")
 @pytest.mark.parametrize("operator", ["&", "|"])
 @pytest.mark.parametrize("kind", KINDS)
 def test_generic_composes_with_any_kind_and_takes_it(kind, operator):
@@ -136,6 +140,7 @@ def test_composing_with_a_plain_function_says_what_to_do():
         _ = opkit.filter.update(lambda new, old: True) & (lambda new, old: True)
 
 
+@pytest.mark.rule("2.12")
 @pytest.mark.parametrize(
     "misuse",
     [
@@ -230,6 +235,7 @@ def test_a_part_that_is_not_asked_can_not_raise():
     assert (yes() | broken()).decide({}).error is None
 
 
+@pytest.mark.rule("2.11")
 @pytest.mark.parametrize("error", [SystemExit(1), asyncio.CancelledError(), GeneratorExit()], ids=repr)
 def test_nothing_a_filter_raises_gets_out_of_a_decision(error):
     """Even what would end a task or a process is only the function's own error."""

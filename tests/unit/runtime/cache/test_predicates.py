@@ -22,6 +22,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.rule("2.5", "2.8")
 @pytest.mark.parametrize(
     "strategy, change, runs",
     [
@@ -57,6 +58,7 @@ def test_a_write_that_changes_nothing_is_no_event(webapps, strategy):
     assert len(op.calls()) == 1 and not op.refused()
 
 
+@pytest.mark.rule("2.5")
 def test_kinds_without_generation_are_run_for_every_update(webapps):
     """Where there is no generation there is no telling spec from the rest."""
     op = webapps(resource=("v1", "configmaps"))
@@ -67,6 +69,7 @@ def test_kinds_without_generation_are_run_for_every_update(webapps):
     assert len(op.calls()) == 2
 
 
+@pytest.mark.rule("2.5")
 def test_a_generation_that_went_back_is_accepted(webapps):
     """A restored database counts on from a lower generation, with another spec than the one that was seen."""
     op = webapps()
@@ -80,6 +83,7 @@ def test_a_generation_that_went_back_is_accepted(webapps):
     assert len(op.calls()) == 3 and not op.refused()
 
 
+@pytest.mark.rule("2.6")
 def test_our_missing_finalizer_is_a_reason(webapps):
     """Somebody has taken it off: it is put back."""
 
@@ -95,6 +99,7 @@ def test_our_missing_finalizer_is_a_reason(webapps):
     assert len(op.calls("nothing")) == 2
 
 
+@pytest.mark.rule("2.7")
 @pytest.mark.parametrize("raises_generation", [True, False])
 def test_the_mark_of_deletion_always_passes(webapps, raises_generation):
     """Whether the server raises the generation with it or not: the finalizer runs exactly once."""
@@ -116,6 +121,7 @@ def test_the_mark_of_deletion_always_passes(webapps, raises_generation):
     assert len(op.calls("cleanup")) == 1
 
 
+@pytest.mark.rule("2.7")
 def test_status_writes_on_a_marked_object_are_refused(webapps):
     """Only what moves the deletion on is a reason: else each status write of a finalizer would run it again."""
 
@@ -132,6 +138,7 @@ def test_status_writes_on_a_marked_object_are_refused(webapps):
     assert len(op.calls("cleanup")) == 1 and op.refused()[-1].by == "default"
 
 
+@pytest.mark.rule("2.7")
 @pytest.mark.parametrize("change", [{"metadata": {"finalizers": ["example.com/cleanup"]}}, {"spec": {"force": True}}])
 def test_what_moves_a_deletion_on_is_accepted(webapps, change):
     """Another's finalizer that went, or a changed spec: the finalizer looks again."""
@@ -169,6 +176,7 @@ def all_filters(**answers):
     return asked, options
 
 
+@pytest.mark.rule("2.2")
 def test_an_addition_meets_generic_and_add_only(webapps):
     """Never the default filters."""
     asked, options = all_filters()
@@ -178,6 +186,7 @@ def test_an_addition_meets_generic_and_add_only(webapps):
     assert asked == [("generic", 1), ("add", 1)] and len(op.calls()) == 1
 
 
+@pytest.mark.rule("2.1")
 def test_an_update_meets_default_generic_and_update_in_this_order(webapps):
     """And the first refusal ends it."""
     asked, options = all_filters()
@@ -193,6 +202,7 @@ def test_an_update_meets_default_generic_and_update_in_this_order(webapps):
     assert asked == [("generic", 1), ("update", 2)]
 
 
+@pytest.mark.rule("2.3")
 def test_a_deletion_meets_generic_and_delete_only(webapps):
     """With the same generation as before: no update filter can hide the only sign of a hard deletion."""
     asked, options = all_filters()
@@ -210,6 +220,7 @@ def test_a_deletion_meets_generic_and_delete_only(webapps):
     assert [kind for kind, _ in asked] == ["generic", "delete"] and told == ["shop"]
 
 
+@pytest.mark.rule("2.1")
 @pytest.mark.parametrize("refusing, asked_then", [("generic", ["generic"]), ("update", ["generic", "update"])])
 def test_the_first_refusal_ends_it(webapps, refusing, asked_then):
     """What comes after it is not asked, and the refusal names who decided."""
@@ -224,6 +235,7 @@ def test_the_first_refusal_ends_it(webapps, refusing, asked_then):
     assert "ask" in op.refused()[-1].by
 
 
+@pytest.mark.rule("2.1")
 @pytest.mark.parametrize(
     "event, generic, specific",
     list(itertools.product(["ADDED", "MODIFIED", "DELETED"], [None, True, False], [None, True, False])),
@@ -264,6 +276,7 @@ def test_a_missing_filter_accepts(webapps, event, generic, specific):
     assert told == ([event] if generic is not False and specific is not False else [])
 
 
+@pytest.mark.rule("2.10")
 def test_without_default_filters_and_without_own_every_update_is_accepted(webapps):
     """The author's filters alone are in charge, and there are none."""
     op = webapps(default_filters=False)
@@ -274,6 +287,7 @@ def test_without_default_filters_and_without_own_every_update_is_accepted(webapp
     assert len(op.calls()) == 2
 
 
+@pytest.mark.rule("2.10")
 def test_without_default_filters_the_own_filter_alone_decides(webapps):
     """Also against what the default ones would accept."""
     op = webapps(default_filters=False, on_update=opkit.filter.update(lambda new, old: new.status != old.status))
@@ -287,6 +301,7 @@ def test_without_default_filters_the_own_filter_alone_decides(webapps):
     assert len(op.calls()) == 2
 
 
+@pytest.mark.rule("2.10")
 def test_own_filters_only_narrow(webapps):
     """Nothing forces an event past the default filters."""
     op = webapps(on_update=opkit.filter.update(lambda new, old: True), generic=opkit.filter.generic(lambda body: True))
@@ -297,6 +312,7 @@ def test_own_filters_only_narrow(webapps):
     assert len(op.calls()) == 1 and op.refused()[0].by == "default"
 
 
+@pytest.mark.rule("2.12")
 def test_a_declared_filter_holds_for_the_controllers_of_its_resource(webapps, registry):
     """In addition to those that the controller names itself."""
 
@@ -312,6 +328,7 @@ def test_a_declared_filter_holds_for_the_controllers_of_its_resource(webapps, re
     assert "public" in op.refused(("webapps", "b"))[0].by
 
 
+@pytest.mark.rule("2.11")
 def test_a_filter_that_raises_accepts_and_is_logged_once_a_minute(webapps, caplog):
     """A spare reconciliation is cheap, a lost one is not."""
     op = webapps(
@@ -332,6 +349,7 @@ def test_a_filter_that_raises_accepts_and_is_logged_once_a_minute(webapps, caplo
     assert len(caplog.records) == 2
 
 
+@pytest.mark.rule("1.12")
 def test_a_filter_that_raises_does_not_stop_the_stream(webapps):
     """The event after it is judged as ever."""
     op = webapps(on_add=opkit.filter.add(lambda body: body.spec["size"] > 1))
@@ -341,6 +359,7 @@ def test_a_filter_that_raises_does_not_stop_the_stream(webapps):
     assert sorted(call.name for call in op.calls()) == ["a", "b"]
 
 
+@pytest.mark.rule("2.4")
 def test_filters_may_change_what_they_are_given(webapps):
     """Nobody else sees that: neither the handler nor the next filter."""
     seen = []
@@ -361,6 +380,7 @@ def test_filters_may_change_what_they_are_given(webapps):
     assert seen == [1, 2, 3]
 
 
+@pytest.mark.rule("2.4")
 def test_the_delete_filter_may_ask_whether_the_final_state_is_known(webapps):
     """True for an object that was missing in a list."""
     asked = []
@@ -382,6 +402,7 @@ def test_the_delete_filter_may_ask_whether_the_final_state_is_known(webapps):
     assert asked == [("a", False), ("b", True)]
 
 
+@pytest.mark.rule("2.4")
 def test_filters_compare_across_a_relist(webapps):
     """Old is the last body that was seen, also when the update happened while nobody was watching."""
     compared = []
@@ -400,6 +421,7 @@ def test_filters_compare_across_a_relist(webapps):
     assert compared == [(2, 1)] and len(op.calls()) == 2
 
 
+@pytest.mark.rule("1.4", "2.2", "10.3")
 def test_the_first_sight_after_a_restart_is_an_addition(webapps):
     """There is no old body, so no update filter is asked, and the default ones neither."""
     asked, options = all_filters()
@@ -413,6 +435,7 @@ def test_the_first_sight_after_a_restart_is_an_addition(webapps):
     assert [kind for kind, _ in asked] == ["generic", "add"]
 
 
+@pytest.mark.rule("2.4")
 def test_intermediate_states_are_judged_one_by_one(webapps):
     """Coalescing comes after the filters: each event is judged from the one before it."""
     compared = []
@@ -447,6 +470,7 @@ def recorded(answers):
     return asked, asks
 
 
+@pytest.mark.rule("2.13")
 def test_what_a_label_had_paused_counts_again_when_the_label_goes(webapps):
     """The generation has changed while the filter refused: that is compared with what was accepted last."""
     op = webapps(generic=lambda body: "paused" not in body.labels)
@@ -464,6 +488,7 @@ def test_what_a_label_had_paused_counts_again_when_the_label_goes(webapps):
     assert len(op.calls()) == 2
 
 
+@pytest.mark.rule("2.13")
 def test_what_was_new_and_paused_by_a_label_is_run_when_the_label_goes(webapps):
     """None of it was ever accepted, so the first event that passes is as good as its addition."""
     op = webapps(generic=lambda body: "paused" not in body.labels)
@@ -474,6 +499,7 @@ def test_what_was_new_and_paused_by_a_label_is_run_when_the_label_goes(webapps):
     assert len(op.calls()) == 1
 
 
+@pytest.mark.rule("2.13")
 def test_what_an_update_filter_has_refused_is_not_run_by_the_next_change_of_a_label(webapps):
     """The filter is asked about the whole difference since what was accepted last, and refuses it again."""
     asked, asks = recorded(lambda new, old: new.spec["n"] - old.spec["n"] > 10)
@@ -486,6 +512,7 @@ def test_what_an_update_filter_has_refused_is_not_run_by_the_next_change_of_a_la
     assert len(op.calls()) == 1 and asked == [(2, 1), (2, 1)]
 
 
+@pytest.mark.rule("2.14")
 def test_a_run_for_whatever_reason_has_seen_it_all(webapps):
     """After it, a label is no reason any more."""
     op = webapps(on_update=lambda new, old: "now" in new.labels)
@@ -526,6 +553,7 @@ REFUSING = {
 }
 
 
+@pytest.mark.rule("2.16")
 @pytest.mark.parametrize("restart", [False, True], ids=["seen-living", "found-at-the-start"])
 @pytest.mark.parametrize("options", REFUSING)
 def test_a_deletion_reaches_its_finalizer_whatever_the_filters_say(webapps, options, restart):
@@ -549,6 +577,7 @@ def test_a_deletion_reaches_its_finalizer_whatever_the_filters_say(webapps, opti
     assert cleaned == ["shop"] and not op.exists(web)
 
 
+@pytest.mark.rule("2.16")
 def test_a_deletion_without_a_finalizer_of_ours_meets_the_filters(webapps):
     """There is nothing to reach: the object of others is theirs."""
     op = webapps(on_update=lambda new, old: False)
@@ -559,6 +588,7 @@ def test_a_deletion_without_a_finalizer_of_ours_meets_the_filters(webapps):
     assert op.exists(web) and op.refused()[-1].by != "default"
 
 
+@pytest.mark.rule("2.16")
 def test_a_status_write_during_a_deletion_still_meets_the_filters(webapps):
     """What does not move the deletion on is an update like any other, where every version counts."""
 
@@ -599,6 +629,7 @@ def predicates():
     return predicates, show
 
 
+@pytest.mark.rule("2.13")
 def test_several_refused_steps_are_measured_from_the_body_that_was_accepted_last(predicates):
     """Not from the last refused one: the next change, which is nothing by itself, brings what they add up to."""
     one, show = predicates
@@ -617,6 +648,7 @@ def test_what_no_queue_took_is_measured_from_the_body_that_was_accepted_last(pre
     assert one.lost() == [] and not one.judge(later).accepted
 
 
+@pytest.mark.rule("7.6")
 @pytest.mark.parametrize(
     "origin, is_echo",
     [
@@ -641,6 +673,7 @@ def body_of(generation, **labels):
     return {"metadata": {"name": "a", "uid": "u", "generation": generation, "labels": labels}}
 
 
+@pytest.mark.rule("2.6")
 @pytest.mark.parametrize("wanted", [True, False])
 def test_a_conditional_finalizer_counts_as_missing_only_where_it_is_wanted(registry, event_injector, wanted):
     """An update that changes nothing else is a reason only to put on what belongs on the object."""
@@ -672,6 +705,7 @@ def refuses_all(*bodies):
     return False
 
 
+@pytest.mark.rule("2.14")
 @pytest.mark.parametrize(
     "filters, default_filters, generations, kept",
     [
@@ -700,6 +734,7 @@ def test_a_status_change_after_an_accepted_one_is_still_nothing():
     assert predicates.judge(Change(ChangeType.UPDATED, "u", body_of(2, a="b"), body_of(2))).by == "default"
 
 
+@pytest.mark.rule("2.6")
 def test_a_conditional_finalizer_is_not_missed_on_what_is_being_deleted(registry, event_injector):
     """None is put on any more, so a status change is no reason to try."""
 

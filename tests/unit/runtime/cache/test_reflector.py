@@ -94,12 +94,14 @@ def play(loop):
     return run
 
 
+@pytest.mark.rule("1.1")
 def test_it_lists_and_goes_on_from_the_version_of_the_list(play):
     """A clean end is followed by a watch from the last version, at once and without a list."""
     cluster = play([*listing("900", "a"), Lasts(60)], [FOR_EVER])
     assert cluster.connections == [(0, None), (60, "900")]
 
 
+@pytest.mark.rule("1.2")
 @pytest.mark.parametrize(
     ("parts", "cached"),
     [
@@ -115,11 +117,13 @@ def test_only_a_list_before_anything_was_seen_may_lag_behind(play, parts, cached
     assert play(*parts).cached == cached
 
 
+@pytest.mark.rule("1.2")
 def test_a_first_list_of_the_newest_state_can_be_asked_for(play):
     """By a setting."""
     assert play([*listing("9", "a"), FOR_EVER], settings=WatchSettings(cached_first_list=False)).cached == [False]
 
 
+@pytest.mark.rule("1.1")
 def test_the_version_to_go_on_from_is_that_of_the_last_event(play):
     """Of events and bookmarks, in the order in which they came: never a maximum."""
     cluster = play(
@@ -135,12 +139,14 @@ def test_an_event_without_a_version_leaves_the_one_that_is_known(play, raw):
     assert cluster.connections == [(0, None), (60, "900")] and [("MODIFIED", raw)] in cluster.taken
 
 
+@pytest.mark.rule("1.9")
 def test_a_version_that_is_too_old_leads_to_a_list_at_once(play):
     """410, in whatever shape it came."""
     cluster = play([*listing("1"), Lasts(60), ApiError.of(410)], [*listing("2"), FOR_EVER])
     assert cluster.connections == [(0, None), (60, None)]
 
 
+@pytest.mark.rule("1.9")
 def test_versions_that_are_always_too_old_do_not_spin(play):
     """A server that refuses each version: lists with a backoff, a bounded number in a time."""
     cluster = play([*listing("1"), ApiError.of(410)], until=300)
@@ -148,6 +154,7 @@ def test_versions_that_are_always_too_old_do_not_spin(play):
     assert set(cluster.versions()) == {None}
 
 
+@pytest.mark.rule("1.8")
 @pytest.mark.parametrize("status", [0, 401, 403, 404, 429, 500, 504])
 def test_any_failure_is_tried_again(play, status):
     """Nothing ends a stream; the first time from the last version."""
@@ -162,6 +169,7 @@ def test_an_error_that_opkit_does_not_know_is_tried_again(play, caplog):
     assert cluster.times() == pytest.approx([0, 0.75], abs=0.26) and "ZeroDivisionError" in caplog.text
 
 
+@pytest.mark.rule("1.12")
 def test_a_sink_that_fails_does_not_end_the_stream(play, caplog):
     """Nothing that a filter or a handler does can end it."""
     calls = []
@@ -175,12 +183,14 @@ def test_a_sink_that_fails_does_not_end_the_stream(play, caplog):
     assert len(cluster.connections) == 2 and not cluster.task.done()
 
 
+@pytest.mark.rule("1.9")
 def test_repeated_failures_lead_to_a_list(play):
     """The version may be what is wrong."""
     cluster = play([*listing("5"), Lasts(100)], [REFUSED], [REFUSED], [*listing("9"), FOR_EVER])
     assert cluster.versions() == [None, "5", "5", None]
 
 
+@pytest.mark.rule("1.8")
 def test_the_backoff_grows_to_its_cap_and_never_gives_up(play):
     """1 to 32 s, with jitter, however often it fails."""
     cluster = play([REFUSED], until=3600)
@@ -196,11 +206,13 @@ def test_the_backoff_does_not_overflow():
     assert backoff(10_000, 1.0, 1.0) == 32 and backoff(0, 1.0, 0.0) == 0.5
 
 
+@pytest.mark.rule("1.8")
 def test_two_streams_that_fail_together_do_not_come_back_together(play):
     """That is what the jitter is for."""
     assert play([REFUSED], until=100, seed=1).times() != play([REFUSED], until=100, seed=2).times()
 
 
+@pytest.mark.rule("1.8")
 def test_a_healthy_period_resets_the_backoff(play):
     """A mere connection does not."""
     healthy = [*listing("5"), Lasts(31), REFUSED]
@@ -215,12 +227,14 @@ def test_a_mere_connection_does_not_reset_the_backoff(play):
     assert all(gap >= 16 for gap in gaps[7:])
 
 
+@pytest.mark.rule("1.8")
 def test_a_server_that_asks_to_wait_is_given_its_time(play):
     """Retry-After is the least."""
     cluster = play([ApiError.of(429, retry_after=77)], [*listing(), FOR_EVER])
     assert cluster.times()[1] >= 77
 
 
+@pytest.mark.rule("1.9")
 def test_short_empty_watches_are_suspicious(play):
     """Some servers say by them that the version is too old: back off, then list."""
     cluster = play([*listing("5"), Lasts(60)], [], [], [], [*listing("9"), FOR_EVER])
@@ -241,6 +255,7 @@ def test_an_endless_row_of_short_empty_watches_does_not_spin(play):
     assert 5 <= len(cluster.connections) < 60
 
 
+@pytest.mark.rule("1.9")
 def test_a_clean_end_after_a_normal_life_is_just_a_reconnection(play):
     """Servers end watches every few minutes; nothing is listed for that."""
     cluster = play([*listing("5"), Lasts(300)], [Lasts(300)], until=2999)
@@ -280,12 +295,14 @@ def test_a_list_counts_when_it_is_complete(play):
     assert play([FOR_EVER], until=20).stream.statistics().last_sign == 10
 
 
+@pytest.mark.rule("1.1")
 def test_items_of_a_list_are_no_place_to_go_on_from(play):
     """A list is sorted by name: its last item can be much older than the list."""
     cluster = play([*listing("900", "a")[:3], REFUSED], [*listing("901"), FOR_EVER])
     assert cluster.versions() == [None, None]
 
 
+@pytest.mark.rule("1.10")
 @pytest.mark.parametrize("status, advice", [(401, "credentials"), (403, "permission"), (404, "CustomResource")])
 def test_what_needs_somebody_is_reported_once_with_what_to_do(play, caplog, status, advice):
     """And it is tried for as long as it lasts."""
@@ -302,6 +319,7 @@ def test_another_trouble_is_reported_anew(play, caplog):
     assert len(caplog.records) == 2
 
 
+@pytest.mark.rule("1.10")
 def test_that_it_works_again_is_told(play, caplog):
     """Once, when the watch has shown that it lives; and the same trouble is told anew then."""
     lives = [*listing("5"), happening("MODIFIED", "6"), happening("MODIFIED", "7")]
@@ -317,6 +335,7 @@ def test_a_list_alone_is_no_sign_that_it_works_again(play, caplog):
     assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
+@pytest.mark.rule("1.10")
 def test_a_single_interruption_is_not_worth_a_word(play, caplog):
     """Connections are cut every day."""
     with caplog.at_level(logging.INFO, "opkit.stream"):
@@ -369,6 +388,7 @@ def test_statistics_tell_whether_it_is_connected_or_waits(play):
     assert not cluster.stream.statistics().pausing
 
 
+@pytest.mark.rule("1.8")
 @pytest.mark.parametrize(
     "part",
     [

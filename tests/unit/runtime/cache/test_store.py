@@ -265,6 +265,7 @@ def kinds(changes):
     return [(change.type.value, change.uid) for change in changes]
 
 
+@pytest.mark.rule("1.4")
 def test_what_is_missing_in_a_complete_list_is_deleted_with_unknown_final_state(store):
     """Known but not listed: the last known body is what the deletion shows."""
     listed(store, body("a", "u1"), body("b", "u2", spec={"last": True}))
@@ -273,6 +274,7 @@ def test_what_is_missing_in_a_complete_list_is_deleted_with_unknown_final_state(
     assert change.body["spec"] == {"last": True}
 
 
+@pytest.mark.rule("1.5")
 def test_a_list_that_is_not_complete_tells_nothing_about_deletions(store):
     """Without the mark of its end, nothing of it counts as missing."""
     listed(store, body("a", "u1"), body("b", "u2"))
@@ -289,12 +291,14 @@ def test_a_list_that_begins_again_is_a_new_one(store):
     assert kinds(listed(store)) == [("DELETED", "u1")]
 
 
+@pytest.mark.rule("1.4")
 def test_the_same_version_listed_again_is_nothing(store):
     """A relist without news is silent."""
     listed(store, body())
     assert not listed(store, body())
 
 
+@pytest.mark.rule("1.3", "1.4")
 def test_another_version_listed_is_an_update_from_the_stored_body(store):
     """Across a relist as in the stream: old is the last body that was seen."""
     listed(store, body(version="1", spec={"n": 1}))
@@ -303,6 +307,7 @@ def test_another_version_listed_is_an_update_from_the_stored_body(store):
     assert (change.old["spec"], change.body["spec"]) == ({"n": 1}, {"n": 2})
 
 
+@pytest.mark.rule("1.7")
 def test_an_older_body_listed_again_is_an_update_like_any_other(store):
     """Versions are opaque: a lagging server's body is taken, and the newer one that follows too."""
     listed(store, body(version="120"))
@@ -310,6 +315,7 @@ def test_an_older_body_listed_again_is_an_update_like_any_other(store):
     assert kinds(store.apply(None, [("MODIFIED", body(version="120"))])) == [("UPDATED", "u1")]
 
 
+@pytest.mark.rule("1.6")
 @pytest.mark.parametrize("by_list", [True, False], ids=["relist", "stream"])
 def test_a_namesake_with_another_uid_is_a_deletion_and_then_an_addition(store, by_list):
     """In that order, however it is noticed."""
@@ -321,6 +327,7 @@ def test_a_namesake_with_another_uid_is_a_deletion_and_then_an_addition(store, b
     assert store.find("a", "default") == new and store.find("b", "default") is None
 
 
+@pytest.mark.rule("1.6")
 def test_a_late_deletion_of_the_former_does_not_touch_the_namesake(store):
     """Identity is the UID."""
     listed(store, body("a", "u1"))
@@ -334,6 +341,7 @@ def test_a_deletion_of_the_unknown_is_nothing(store):
     assert not store.apply(None, [("DELETED", body())])
 
 
+@pytest.mark.rule("1.1")
 def test_bookmarks_touch_nothing(store, caplog):
     """They only move the resume point, which is the stream's; nobody misses their names."""
     listed(store, body())
@@ -341,6 +349,7 @@ def test_bookmarks_touch_nothing(store, caplog):
     assert store.get("u1")["metadata"]["resourceVersion"] == "1" and not caplog.records
 
 
+@pytest.mark.rule("1.3")
 def test_objects_without_uid_are_told_apart_by_their_creation(store):
     """(kind, namespace, name, creationTimestamp) stands in for the UID."""
 
@@ -357,6 +366,7 @@ def test_objects_without_uid_are_told_apart_by_their_creation(store):
     ]
 
 
+@pytest.mark.rule("1.14")
 @pytest.mark.parametrize("keep", [True, False])
 def test_managed_fields_are_dropped_unless_they_are_wanted(keep):
     """They are often half of an object, and of use to few."""
@@ -368,6 +378,7 @@ def test_managed_fields_are_dropped_unless_they_are_wanted(keep):
     assert ("managedFields" in store.get("u1")["metadata"]) is keep
 
 
+@pytest.mark.rule("1.12")
 @pytest.mark.parametrize(
     "broken",
     [
@@ -425,6 +436,7 @@ def test_nothing_is_left_of_what_is_gone(store):
     assert set(dataclasses.astuple(store.statistics())) == {0}
 
 
+@pytest.mark.rule("7.5")
 def test_the_answer_to_an_own_write_is_the_newest_body_at_once(store):
     """What handlers get, while filters still compare with what the stream has shown."""
     listed(store, body(version="1"))
@@ -435,6 +447,7 @@ def test_the_answer_to_an_own_write_is_the_newest_body_at_once(store):
     assert (echo.origin, echo.old["metadata"]["resourceVersion"]) == (EVERYONE, "1")
 
 
+@pytest.mark.rule("7.6")
 def test_an_event_that_overtakes_the_answer_is_still_known_for_an_echo(store):
     """It is held back until the answer tells whose it is."""
     listed(store, body(version="1"))
@@ -506,6 +519,7 @@ def test_a_write_that_changed_nothing_expects_no_event(store):
     assert store.statistics().expected_echoes == 0
 
 
+@pytest.mark.rule("7.5")
 def test_a_late_answer_does_not_revive_a_deleted_object(store):
     """The deletion came first: there is no ghost, and the namesake is untouched."""
     listed(store, body("a", "u1", "1"))
@@ -596,6 +610,7 @@ def test_what_was_held_back_and_comes_during_a_list_is_not_a_part_of_it(store):
     assert kinds(store.apply(None, Mark.END_LIST)) == [("DELETED", "u1")]
 
 
+@pytest.mark.rule("1.4")
 @pytest.mark.parametrize("is_known", [True, False])
 def test_what_a_list_showed_during_a_write_is_no_part_of_the_next_one(store, is_known):
     """The first list broke off, or another watch began: only the second one tells whether the object is still there."""

@@ -55,6 +55,7 @@ def test_entering_is_an_addition_and_leaving_a_deletion(view, type_, old, new, s
         assert change.left is (seen is DELETED) and change.body is new
 
 
+@pytest.mark.rule("3.5")
 def test_who_enters_or_leaves_by_a_controllers_own_write_is_seen_by_it(view):
     """It is the echo of that write to nobody: what follows from it is still to be done."""
     for old, new in (IN, OUT), (OUT, IN):
@@ -62,6 +63,7 @@ def test_who_enters_or_leaves_by_a_controllers_own_write_is_seen_by_it(view):
     assert view.of(Change(UPDATED, "u1", IN, IN, origin=("me", "u1"))).origin == ("me", "u1")
 
 
+@pytest.mark.rule("3.4")
 @pytest.mark.parametrize(
     "ours, deleting, matches",
     [

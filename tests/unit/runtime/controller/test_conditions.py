@@ -21,6 +21,7 @@ def sent(op):
     return [write.body for write in op.writes() if write.verb == "patch"]
 
 
+@pytest.mark.rule("17.7")
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
 def test_they_are_sent_with_the_status(webapps, is_async):
     """In one request, which holds for this version of the object alone; from threads too."""
@@ -90,6 +91,7 @@ def test_the_time_is_that_of_the_last_change_of_the_status(webapps):
     assert times == [("2030-01-01T00:00:00Z", 2), ("2030-01-01T00:02:00Z", 3)]
 
 
+@pytest.mark.rule("17.7")
 def test_the_generation_is_the_one_that_was_reconciled(webapps):
     """Not one that has come during the run: nobody has looked at that yet."""
 
@@ -119,6 +121,7 @@ def without_subresource(op, kind):
     op.settle()
 
 
+@pytest.mark.rule("17.7")
 def test_where_the_status_has_a_generation_conditions_have_none(event_injector, registry):
     """Each write would make them old, for `kubectl wait` too; and two controllers would run each other for ever."""
 
@@ -159,6 +162,7 @@ def test_kinds_without_a_status_subresource_have_conditions_too(event_injector, 
     assert {write.subresource for write in op.writes()} == {None}
 
 
+@pytest.mark.rule("17.8")
 def test_finalizers_and_failed_runs_have_a_say(webapps):
     """Why an object is stuck is what people want to read in it."""
 
@@ -179,6 +183,7 @@ def test_finalizers_and_failed_runs_have_a_say(webapps):
     assert said(op) == {"Ready": ("False", "Broken"), "Cleaned": ("False", "Waiting")}
 
 
+@pytest.mark.rule("17.9")
 def test_a_list_that_is_set_in_two_ways_is_an_error(webapps):
     """One of them would be lost."""
 
@@ -208,6 +213,7 @@ def test_reading_them_sends_nothing(webapps):
     assert sent(op) == [{"status": {"conditions": [{"type": "Ready", "status": "True"}]}}]
 
 
+@pytest.mark.rule("17.9")
 def test_what_is_no_list_of_conditions_is_replaced(webapps, caplog):
     """And that is told."""
 
@@ -224,6 +230,7 @@ def test_what_is_no_list_of_conditions_is_replaced(webapps, caplog):
     ]
 
 
+@pytest.mark.rule("17.8")
 @pytest.mark.parametrize("conflicts, runs", [(3, ["success"]), (4, ["failure", "success"])])
 def test_a_writer_in_between_costs_no_run(webapps, outcomes, conflicts, runs):
     """The changes are applied to the newer version, three times; only then the run has failed, and is tried again."""
@@ -255,6 +262,7 @@ def test_who_may_not_read_takes_the_conflict_as_it_is(webapps):
     assert isinstance(error, ApiError) and error.status == 409
 
 
+@pytest.mark.rule("17.8")
 def test_two_operators_never_lose_a_condition_of_each_other(webapps):
     """Both write theirs at the same moment, each time: one of them has to read again."""
 

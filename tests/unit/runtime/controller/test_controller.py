@@ -10,6 +10,7 @@ from opkit import Settings, Trigger
 from opkit._core.reconcile.retry import Retry
 
 
+@pytest.mark.rule("4.4")
 def test_a_thousand_events_during_a_run_make_one_more_run(webapps):
     """Which sees the last change."""
     seen = []
@@ -28,6 +29,7 @@ def test_a_thousand_events_during_a_run_make_one_more_run(webapps):
     assert seen == [0, 20]
 
 
+@pytest.mark.rule("4.1")
 def test_a_burst_of_events_is_one_run(webapps):
     """Equal keys collapse while they wait."""
     op = webapps()
@@ -40,6 +42,7 @@ def test_a_burst_of_events_is_one_run(webapps):
     assert len(op.calls()) == 2
 
 
+@pytest.mark.rule("7.6")
 def test_a_refused_event_does_not_clear_the_mark_of_an_accepted_one(webapps):
     """The echo of the own status write comes between the change and its run."""
     seen = []
@@ -60,6 +63,7 @@ def test_a_refused_event_does_not_clear_the_mark_of_an_accepted_one(webapps):
     assert seen == [1, 2] and op.get(web).status["n"] == 2
 
 
+@pytest.mark.rule("7.1")
 def test_a_run_gets_the_newest_body_not_the_queued_one(webapps):
     """And no GET is sent for it."""
     seen = []
@@ -82,6 +86,7 @@ def test_a_run_gets_the_newest_body_not_the_queued_one(webapps):
     assert seen == [0, 2]
 
 
+@pytest.mark.rule("4.6")
 def test_an_object_that_is_created_again_is_another_one(webapps):
     """The generation is the same, the UID is not: two runs, the new one with attempts of its own."""
     op = webapps()
@@ -93,6 +98,7 @@ def test_an_object_that_is_created_again_is_another_one(webapps):
     assert [(call.uid, call.attempt) for call in op.calls()] == [(first.uid, 1), (second.uid, 1)]
 
 
+@pytest.mark.rule("4.6")
 def test_what_waits_is_cancelled_with_the_object(webapps):
     """Nothing runs at its time, for a namesake neither."""
 
@@ -108,6 +114,7 @@ def test_what_waits_is_cancelled_with_the_object(webapps):
     assert [call.uid for call in op.calls()] == [web.uid, again.uid]
 
 
+@pytest.mark.rule("4.6")
 def test_the_requeue_of_a_run_whose_object_went_meanwhile_is_dropped(webapps):
     """The late result of the former is nothing to the namesake."""
 
@@ -126,6 +133,7 @@ def test_the_requeue_of_a_run_whose_object_went_meanwhile_is_dropped(webapps):
     assert [call.uid for call in op.calls()] == [first.uid, second.uid]
 
 
+@pytest.mark.rule("9.7")
 def test_nothing_is_left_of_an_object_that_is_gone(webapps):
     """Requests, attempts, memos, decisions, own writes: all numbers are zero."""
     refuse = []
@@ -216,6 +224,7 @@ def test_requeue_schedules_the_object_itself(webapps):
     assert [call.at for call in op.calls()] == [0, 30] and triggers[1] == {Trigger.REQUEUE}
 
 
+@pytest.mark.rule("4.5")
 def test_requeue_and_a_results_requeue_after_go_through_the_same_door(webapps):
     """The earlier of both wins, and there is one run."""
 
@@ -230,6 +239,7 @@ def test_requeue_and_a_results_requeue_after_go_through_the_same_door(webapps):
     assert [call.at for call in op.calls()] == [0, 10]
 
 
+@pytest.mark.rule("12.7")
 @pytest.mark.parametrize(
     "name, namespace, accepted",
     [
@@ -285,6 +295,7 @@ def test_an_object_that_has_gone_during_its_run_is_not_requeued(webapps, outcome
     assert answers == [False] and outcomes(op) == ["success"]
 
 
+@pytest.mark.rule("6.13")
 @pytest.mark.parametrize("after", [-1, float("nan"), float("inf"), "5", True], ids=repr)
 def test_a_nonsense_delay_is_an_error_of_that_run_only(webapps, after):
     """Other timers go on."""
@@ -302,6 +313,7 @@ def test_a_nonsense_delay_is_an_error_of_that_run_only(webapps, after):
     assert op.calls(ref=("webapps", "bad"))[0].outcome == "failure"
 
 
+@pytest.mark.rule("6.13")
 @pytest.mark.parametrize("after", [3 * 365 * 86400, 1e12, 1e300])
 def test_an_absurdly_long_delay_is_kept_at_a_sane_one(webapps, after):
     """It overflows nothing."""
@@ -364,6 +376,7 @@ def test_a_cleanup_is_told_that_a_deletion_is_its_reason(webapps):
 # DeleteLane.
 
 
+@pytest.mark.rule("9.1")
 def test_the_delete_handler_gets_the_last_known_body_and_why(webapps):
     """Once; reported by the server."""
     told = []
@@ -380,6 +393,7 @@ def test_the_delete_handler_gets_the_last_known_body_and_why(webapps):
     assert told == [("shop", {"n": 2}, "DELETED")]
 
 
+@pytest.mark.rule("9.1")
 def test_a_deletion_that_nobody_saw_is_told_as_unknown(webapps):
     """From the comparison with a complete list."""
     told = []
@@ -398,6 +412,7 @@ def test_a_deletion_that_nobody_saw_is_told_as_unknown(webapps):
     assert told == [("a", "UNKNOWN")]
 
 
+@pytest.mark.rule("9.6")
 def test_nobody_is_told_of_what_went_while_the_operator_was_down(webapps):
     """The delete handler has no guarantee."""
 
@@ -413,6 +428,7 @@ def test_nobody_is_told_of_what_went_while_the_operator_was_down(webapps):
     assert not op.calls("gone")
 
 
+@pytest.mark.rule("9.3")
 def test_the_delete_handler_waits_for_a_run_under_way(webapps):
     """They share the object's lock."""
     order = []
@@ -432,6 +448,7 @@ def test_the_delete_handler_waits_for_a_run_under_way(webapps):
     assert order == ["reconciled", "gone"]
 
 
+@pytest.mark.rule("9.2")
 def test_a_failed_delete_handler_is_retried_twice_and_then_logged(webapps, caplog):
     """Nothing depends on it."""
 
@@ -448,6 +465,7 @@ def test_a_failed_delete_handler_is_retried_twice_and_then_logged(webapps, caplo
     assert "The delete handler failed and is not called again" in caplog.text
 
 
+@pytest.mark.rule("9.3")
 def test_a_namesake_does_not_disturb_the_goodbye(webapps):
     """Each is told with the body of its own UID."""
     told = []
@@ -467,6 +485,7 @@ def test_a_namesake_does_not_disturb_the_goodbye(webapps):
     assert told == [first.uid, first.uid] and len(op.calls("nothing")) == 2
 
 
+@pytest.mark.rule("12.7")
 def test_a_trigger_from_outside_runs_the_object(webapps):
     """`False` for what is not known."""
     op = webapps()

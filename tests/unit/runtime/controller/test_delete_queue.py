@@ -67,6 +67,7 @@ def story(event_injector, registry):
     return lambda *args, **options: Story(event_injector, registry, *args, **options)
 
 
+@pytest.mark.rule("9.5")
 @BOTH
 @pytest.mark.parametrize("rounds", [1, 2, 3])
 def test_one_that_leaves_again_during_its_goodbye_is_told_again(story, strategy, rounds):
@@ -82,6 +83,7 @@ def test_one_that_leaves_again_during_its_goodbye_is_told_again(story, strategy,
     assert one.told == ["run", "LEFT_SELECTOR", "LEFT_SELECTOR"]
 
 
+@pytest.mark.rule("9.5")
 @BOTH
 @pytest.mark.parametrize("fails", [1, 2, 3])
 def test_a_goodbye_is_not_repeated_after_the_return(story, strategy, fails):
@@ -109,6 +111,7 @@ def test_a_goodbye_that_had_no_time_yet_is_cancelled_by_the_return(story, strate
     assert one.told == ["run"]
 
 
+@pytest.mark.rule("9.4")
 @pytest.mark.parametrize("status", [0, 403, 404, 429, 500, 503])
 @pytest.mark.parametrize("times", [1, 3])
 def test_a_living_object_is_never_told_as_deleted(story, status, times):
@@ -121,6 +124,7 @@ def test_a_living_object_is_never_told_as_deleted(story, status, times):
     assert one.op.exists(web) and one.told == ["run", "LEFT_SELECTOR"]
 
 
+@pytest.mark.rule("9.4")
 @pytest.mark.parametrize("times, reason", [(4, "LEFT_SELECTOR"), (5, "UNKNOWN")])
 def test_it_is_asked_five_times_why_an_object_left(story, times, reason):
     """Then the handler has waited long enough."""
@@ -144,6 +148,7 @@ def test_asking_why_an_object_left_takes_nothing_from_the_tries_of_its_goodbye(s
     assert [call.attempt for call in one.op.calls("bye")] == [1, 2, 3]
 
 
+@pytest.mark.rule("9.4")
 def test_who_watches_everything_need_not_ask(event_injector, registry):
     """A deletion is one, whether the server can be asked or not."""
     told = []
@@ -165,6 +170,7 @@ def test_who_watches_everything_need_not_ask(event_injector, registry):
     assert told == ["DELETED"]
 
 
+@pytest.mark.rule("9.4")
 def test_who_can_never_be_asked_is_unknown(story, caplog):
     """Without the right to get objects, the handler is told that nobody knows, and the log says why."""
     one = story()
@@ -186,6 +192,7 @@ def test_one_that_is_deleted_is_told_so_even_if_the_server_can_be_asked_only_lat
     assert one.told == ["run", "DELETED"]
 
 
+@pytest.mark.rule("11.5")
 @BOTH
 def test_what_left_while_standing_by_is_told_by_the_other_process(story, strategy):
     """Nothing of it is kept, and nothing is told after the lead is back."""
@@ -218,6 +225,7 @@ def test_the_lead_lost_during_a_goodbye_leaves_nothing_behind(story):
     assert one.told[-1] == "LEFT_SELECTOR"
 
 
+@pytest.mark.rule("11.5")
 def test_the_lead_lost_between_two_tries_of_a_goodbye_ends_it(story):
     """The process that leads tells its own handler."""
     one = story()
@@ -232,6 +240,7 @@ def test_the_lead_lost_between_two_tries_of_a_goodbye_ends_it(story):
     assert one.told == ["run", "LEFT_SELECTOR"]
 
 
+@pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", ["wait", "discard", "requeue-after-delay"])
 def test_no_conflict_strategy_drops_a_goodbye(story, conflict):
     """It is no change of what is being run: it is told after the run that is under way."""
@@ -246,6 +255,7 @@ def test_no_conflict_strategy_drops_a_goodbye(story, conflict):
     assert one.told == ["run", "DELETED"]
 
 
+@pytest.mark.rule("9.7")
 def test_the_memo_of_an_object_outlives_its_goodbye_to_one_controller(story):
     """Another controller still knows it, and its values with it."""
     one = story()
@@ -285,6 +295,7 @@ def test_the_memo_of_an_object_is_kept_for_the_one_controller_that_says_goodbye(
     assert told == [{"here": True}]
 
 
+@pytest.mark.rule("9.2")
 def test_the_patch_of_one_that_lives_on_is_sent_and_that_of_one_that_is_gone_is_told(event_injector, registry, caplog):
     """Nothing that a handler wants written vanishes in silence."""
 
@@ -387,6 +398,7 @@ class Farewell:
         return bool(list(self.coordinator.waiting()))
 
 
+@pytest.mark.rule("9.5")
 def test_an_object_that_is_back_before_its_goodbye_has_begun_is_told_nothing(loop):
     """In the very turn of the loop in which the goodbye is started, or before that."""
     farewell = Farewell(loop)

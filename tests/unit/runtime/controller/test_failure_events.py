@@ -29,6 +29,7 @@ def told(op):
     return [(event["message"], event["count"]) for event in op.list("events")]
 
 
+@pytest.mark.rule("17.5")
 def test_an_object_that_fails_for_ever_is_told_of_once(failing):
     """By a Warning about the object; a hundred retries are in the log, and so are their counters and times."""
     op = failing(*(OSError(f"no answer from 10.0.0.{n} after {n} s, id {n:x}f-{n}") for n in range(100)))
@@ -40,6 +41,7 @@ def test_an_object_that_fails_for_ever_is_told_of_once(failing):
     assert event["involvedObject"]["name"] == "shop" and event["count"] == 1
 
 
+@pytest.mark.rule("17.5")
 def test_another_failure_is_news(failing):
     """Another text, another type, and another status of the server."""
     errors = [
@@ -55,6 +57,7 @@ def test_another_failure_is_news(failing):
     assert len(told(op)) == 5
 
 
+@pytest.mark.rule("17.5")
 def test_ways_that_take_turns_are_told_of_once_each(failing):
     """As where two servers are tried one after the other: its retries write no Events."""
     op = failing(*(ValueError("the left one is down" if n % 2 else "the right one is down") for n in range(100)))
@@ -63,6 +66,7 @@ def test_ways_that_take_turns_are_told_of_once_each(failing):
     assert sorted(count for _, count in told(op)) == [1, 1]
 
 
+@pytest.mark.rule("17.5")
 def test_what_was_lost_is_told_by_a_retry(failing):
     """An outage that is longer than the patience with it must not hide for ever that an object fails."""
     op = failing(*(ValueError("a") for _ in range(100)))
@@ -84,6 +88,7 @@ def test_what_was_not_told_before_the_lead_was_lost_is_told_after(failing):
     assert told(op) == [("reconcile failed: ValueError: a", 1)]
 
 
+@pytest.mark.rule("17.5")
 def test_each_of_very_many_is_told(webapps, monkeypatch):
     """Also those whose Events had no room among the ones that wait: they come with the retries."""
     monkeypatch.setattr(recorder, "_WAITING", 5)
@@ -101,6 +106,7 @@ def test_each_of_very_many_is_told(webapps, monkeypatch):
     assert {event["involvedObject"]["name"] for event in op.list("events")} == names
 
 
+@pytest.mark.rule("17.5")
 def test_a_failure_after_a_success_is_news(failing):
     """It is the same Event as before, counted up."""
     op = failing(ValueError("a"), None, ValueError("a"), ValueError("a"))
@@ -111,6 +117,7 @@ def test_a_failure_after_a_success_is_news(failing):
     assert told(op) == [("reconcile failed: ValueError: a", 2)]
 
 
+@pytest.mark.rule("17.5")
 @pytest.mark.parametrize(
     "error, expected",
     [
@@ -172,6 +179,7 @@ def test_a_finalizer_that_can_not_be_attached_is_told(webapps):
     assert message == "attaching example.com/clean: 403 Forbidden: you may not"
 
 
+@pytest.mark.rule("17.5")
 def test_a_server_that_asks_to_slow_down_says_nothing_of_the_object(webapps):
     """The patch comes a little later, and that is all."""
 
@@ -185,6 +193,7 @@ def test_a_server_that_asks_to_slow_down_says_nothing_of_the_object(webapps):
     assert op.get("webapps", "shop").status == {"n": 1} and told(op) == []
 
 
+@pytest.mark.rule("17.5")
 def test_a_run_that_is_cancelled_is_no_failure(webapps):
     """Another process leads, and tells what there is to be told."""
 
@@ -200,6 +209,7 @@ def test_a_run_that_is_cancelled_is_no_failure(webapps):
     assert told(op) == []
 
 
+@pytest.mark.rule("17.5")
 def test_nothing_is_told_of_events(event_injector, registry):
     """An operator for Events that fails would make new work for itself for ever."""
 
@@ -236,6 +246,7 @@ def test_it_can_be_turned_off(failing):
     assert told(op) == []
 
 
+@pytest.mark.rule("17.6")
 def test_tests_of_authors_see_no_write_in_it(failing):
     """They ask what their handlers have written, and whether running them again changes anything."""
     op = failing(ValueError("a"), None, ValueError("a"))

@@ -74,6 +74,7 @@ def test_nothing_is_sent_where_a_newer_version_needs_nothing(fresh):
     assert len(writes.sent) == 1
 
 
+@pytest.mark.rule("8.6")
 @pytest.mark.parametrize("uid", ["u1", None])
 def test_a_removal_holds_for_the_very_object_as_far_as_the_server_tells_them_apart(uid):
     """Some kinds have no UIDs."""
@@ -130,6 +131,7 @@ def test_a_version_that_was_withdrawn_is_left_for_the_one_that_is_served():
     assert writes.asked == [WEBAPPS, writes.now]
 
 
+@pytest.mark.rule("8.3")
 @pytest.mark.parametrize(("status", "requests"), [(409, 10), (422, 10), (403, 1), (500, 1)])
 def test_a_conflict_is_tried_ten_times_and_anything_else_once(status, requests):
     """Then it is the caller's to wait."""

@@ -23,6 +23,7 @@ def finalizers_of(op, web):
     return op.get(web)["metadata"].get("finalizers", [])
 
 
+@pytest.mark.rule("8.2")
 def test_it_is_attached_before_the_reconcile_handler_in_the_same_run(webapps):
     """Which goes on with the server's answer, and is not run again for it."""
     seen = []
@@ -36,6 +37,7 @@ def test_it_is_attached_before_the_reconcile_handler_in_the_same_run(webapps):
     assert seen == [([OURS], op.get(web)["metadata"]["resourceVersion"])]
 
 
+@pytest.mark.rule("8.3")
 def test_missing_ones_are_appended_by_one_json_patch_guarded_by_the_version(webapps):
     """Behind foreign ones, never by a PUT."""
 
@@ -51,6 +53,7 @@ def test_missing_ones_are_appended_by_one_json_patch_guarded_by_the_version(weba
     assert finalizers_of(op, web) == ["other.io/keep", OURS, "example.com/second"]
 
 
+@pytest.mark.rule("8.3")
 def test_nothing_is_written_where_it_stands_already(webapps):
     """Zero writes, also after a restart."""
     op = webapps(finalizers=[cleanup])
@@ -61,6 +64,7 @@ def test_nothing_is_written_where_it_stands_already(webapps):
     assert not op.writes()
 
 
+@pytest.mark.rule("7.13")
 def test_without_declared_finalizers_none_is_written(webapps):
     """A delete handler needs none."""
 
@@ -73,6 +77,7 @@ def test_without_declared_finalizers_none_is_written(webapps):
     assert finalizers_of(op, web) == [] and not op.writes()
 
 
+@pytest.mark.rule("8.2")
 def test_only_objects_that_its_condition_accepts_get_one(webapps, registry):
     """A deletion of the others is nobody's business."""
     opkit.finalizer(
@@ -89,6 +94,7 @@ def test_only_objects_that_its_condition_accepts_get_one(webapps, registry):
     assert (finalizers_of(op, yes), finalizers_of(op, no)) == (["example.com/dns"], [])
 
 
+@pytest.mark.rule("8.3")
 @pytest.mark.parametrize("status", [409, 422])
 def test_attaching_is_tried_again_on_the_fresh_object(webapps, status):
     """Somebody wrote in between: that costs no time, and the handler still runs once."""
@@ -101,6 +107,7 @@ def test_attaching_is_tried_again_on_the_fresh_object(webapps, status):
     assert len(op.calls("nothing")) == 1
 
 
+@pytest.mark.rule("8.3")
 def test_a_foreign_finalizer_that_came_in_between_survives_the_attaching(webapps):
     """The patch holds only for the version that it was made for."""
     op = webapps(finalizers=[cleanup])
@@ -140,6 +147,7 @@ def test_a_conflict_and_then_a_404_is_quiet_too(webapps, caplog):
     assert not [record for record in caplog.records if record.levelname in ("WARNING", "ERROR")]
 
 
+@pytest.mark.rule("8.8")
 @pytest.mark.parametrize("refused", ["attaching", "removal"])
 def test_a_conflict_and_then_a_404_that_names_no_object_is_no_end(webapps, refused):
     """Whether the object is there could not be asked: what was to be done is tried again later."""
@@ -203,6 +211,7 @@ def test_a_removal_that_comes_too_late_leaves_a_namesake_alone(webapps):
     assert op.now >= 5 and op.get(again)["metadata"]["resourceVersion"] == before
 
 
+@pytest.mark.rule("8.3")
 def test_it_is_never_attached_while_the_object_is_being_deleted(webapps):
     """Neither ours is there any more nor do we put it back: we wait for the end."""
     op = webapps(finalizers=[cleanup])
@@ -218,6 +227,7 @@ def test_it_is_never_attached_while_the_object_is_being_deleted(webapps):
     assert len(op.calls("cleanup")) == 1
 
 
+@pytest.mark.rule("8.3")
 def test_a_mark_that_comes_while_it_is_attached_leaves_it_off(webapps):
     """The server refuses a new finalizer on a marked object; neither handler is called."""
     op = webapps(finalizers=[cleanup])
@@ -230,6 +240,7 @@ def test_a_mark_that_comes_while_it_is_attached_leaves_it_off(webapps):
     assert not op.calls("nothing") and not op.calls("cleanup")
 
 
+@pytest.mark.rule("8.4")
 def test_the_reconcile_handler_is_not_called_for_what_is_being_deleted(webapps):
     """Also for one that was marked before the start: only the finalizer runs."""
     op = webapps(finalizers=[cleanup])
@@ -257,6 +268,7 @@ def recording(order, *names, fail=()):
     return [make(name) for name in names]
 
 
+@pytest.mark.rule("8.5")
 def test_they_run_in_declared_order_whatever_stands_in_the_list(webapps):
     """Among foreign ones, and in another order on the object; each is taken off right after it succeeded."""
     order = []
@@ -282,6 +294,7 @@ def test_they_run_in_declared_order_whatever_stands_in_the_list(webapps):
     assert removed == ["example.com/one", "example.com/two", "example.com/three"]
 
 
+@pytest.mark.rule("8.6")
 def test_one_that_fails_keeps_the_object_and_those_before_it_are_not_repeated(webapps):
     """Removed only after it succeeded; the retry goes on where it stopped."""
     order = []
@@ -295,6 +308,7 @@ def test_one_that_fails_keeps_the_object_and_those_before_it_are_not_repeated(we
     assert order == ["one", "two", "two", "two"] and not op.exists(web)
 
 
+@pytest.mark.rule("8.7")
 @pytest.mark.parametrize("error", [RuntimeError("x"), opkit.PermanentError("x")], ids=["error", "permanent"])
 def test_one_that_fails_is_retried_for_ever(webapps, error):
     """Whatever `attempts` says, and whatever it raises."""
@@ -310,6 +324,7 @@ def test_one_that_fails_is_retried_for_ever(webapps, error):
     assert len(op.calls("stubborn")) > 15 and op.exists(web)
 
 
+@pytest.mark.rule("8.7")
 def test_not_yet_keeps_it_and_asks_again(webapps):
     """A failure with a delay is how a cleanup says that it needs time."""
     answers = [opkit.failure("in use", requeue_after=30), None]
@@ -325,6 +340,7 @@ def test_not_yet_keeps_it_and_asks_again(webapps):
     assert [call.at for call in op.calls("patient")] == [0, 30] and not op.exists(web)
 
 
+@pytest.mark.rule("8.6")
 def test_a_spec_changed_during_the_deletion_is_seen_by_the_next_try(webapps):
     """At once, since the generation is new."""
     seen = []
@@ -344,6 +360,7 @@ def test_a_spec_changed_during_the_deletion_is_seen_by_the_next_try(webapps):
     assert seen == [None, True] and not op.exists(web)
 
 
+@pytest.mark.rule("8.5")
 def test_events_during_a_long_cleanup_do_not_enter_it_again(webapps):
     """One at a time under the object's lock, and no echo makes another run."""
     running = []
@@ -365,6 +382,7 @@ def test_events_during_a_long_cleanup_do_not_enter_it_again(webapps):
     assert len(op.calls("slow")) == 1 and not op.exists(web)
 
 
+@pytest.mark.rule("8.8")
 @pytest.mark.parametrize("status", [409, 422])
 def test_a_conflict_at_the_removal_repeats_only_the_removal(webapps, status):
     """The cleanup has succeeded and is not run again; the removal waits for no backoff."""
@@ -377,6 +395,7 @@ def test_a_conflict_at_the_removal_repeats_only_the_removal(webapps, status):
     assert len(op.calls("cleanup")) == 1 and not op.exists(web)
 
 
+@pytest.mark.rule("8.8")
 def test_a_server_error_at_the_removal_repeats_only_the_removal(webapps):
     """By the retry policy; also when the answer was lost though the removal happened."""
     op = webapps(finalizers=[cleanup], settings=STEADY)
@@ -411,6 +430,7 @@ def test_a_removal_whose_answer_was_lost_is_over(webapps):
     assert not op.scheduled()
 
 
+@pytest.mark.rule("8.6")
 @pytest.mark.parametrize(
     "listed, other",
     [
@@ -434,6 +454,7 @@ def test_a_list_that_shrinks_at_the_same_time_loses_only_ours(webapps, listed, o
     assert len(op.calls("cleanup")) == 1
 
 
+@pytest.mark.rule("8.8")
 def test_an_object_that_is_gone_at_the_removal_is_a_success(webapps):
     """404: no retry, no failure."""
     op = webapps(finalizers=[cleanup])
@@ -463,6 +484,7 @@ def test_the_other_cleanups_of_an_object_that_is_gone_by_then_are_not_run(webapp
     assert order == ["one"] and not op.exists(web)
 
 
+@pytest.mark.rule("8.8")
 @pytest.mark.parametrize("when", ["before", "after"])
 def test_killed_around_the_removal_it_goes_on_after_the_restart(webapps, when):
     """Between the success and the removal: run again, since nobody can know. After the removal: not."""
@@ -479,6 +501,7 @@ def test_killed_around_the_removal_it_goes_on_after_the_restart(webapps, when):
     assert len(op.calls("cleanup")) == (2 if when == "before" else 1)
 
 
+@pytest.mark.rule("8.8", "10.7")
 def test_a_removal_that_was_begun_is_not_cut_short_by_a_stop(webapps):
     """In order: the removal ends, then the operator does."""
     op = webapps(finalizers=[cleanup], settings=Settings(retry=Retry(jitter=0)))
@@ -492,6 +515,7 @@ def test_a_removal_that_was_begun_is_not_cut_short_by_a_stop(webapps):
     assert not op.exists(web)
 
 
+@pytest.mark.rule("9.2")
 def test_after_the_last_finalizer_the_delete_handler_is_told(webapps):
     """Once, at the very end."""
 
@@ -506,6 +530,7 @@ def test_after_the_last_finalizer_the_delete_handler_is_told(webapps):
     assert [call.handler for call in op.calls()] == ["nothing", "cleanup", "gone"]
 
 
+@pytest.mark.rule("8.9")
 @pytest.mark.parametrize("part", ["finalizer", "status"])
 def test_a_refused_finalizer_write_does_not_block_the_status_nor_the_other_way_round(webapps, part):
     """They are patches of their own."""
@@ -525,6 +550,7 @@ def test_a_refused_finalizer_write_does_not_block_the_status_nor_the_other_way_r
         assert finalizers_of(op, web) == ["other.io/keep"]
 
 
+@pytest.mark.rule("8.9")
 def test_a_cleanup_is_over_though_its_patch_is_nonsense(webapps, outcomes, caplog):
     """The object is about to go: that is told, and nothing is done again for it."""
 
@@ -547,6 +573,7 @@ def manual(**options):
     return made
 
 
+@pytest.mark.rule("8.13")
 def test_without_auto_attach_the_handler_attaches_it(webapps):
     """By `cluster.attach_finalizer`, once."""
 
@@ -592,6 +619,7 @@ def test_attaching_by_hand_is_refused_by_a_version_that_has_moved(webapps):
     assert sorted(finalizers_of(op, web)) == [OURS, "other.io/new"]
 
 
+@pytest.mark.rule("8.13")
 def test_without_auto_detach_success_leaves_it_in_place(webapps):
     """The author takes it off."""
     op = webapps(finalizers=[cleanup], settings=manual(auto_detach=False))
@@ -683,6 +711,7 @@ def test_a_plain_function_is_a_finalizer_too(webapps):
 # Leaving at the wrong moment.
 
 
+@pytest.mark.rule("8.2")
 @pytest.mark.parametrize("strategy", ["per-controller", "shared"])
 @pytest.mark.parametrize("comes_back", [False, True])
 def test_nothing_is_attached_to_what_leaves_while_the_patch_is_on_its_way(
@@ -722,6 +751,7 @@ def test_nothing_is_attached_to_what_leaves_while_the_patch_is_on_its_way(
     assert not op.exists(web)
 
 
+@pytest.mark.rule("6.5")
 def test_a_deletion_that_begins_in_the_early_run_of_a_backoff_is_cleaned_up_at_once(event_injector, registry):
     """A kind without generation: the mark is all that tells it, and it waits for no backoff."""
     cleaned = []
@@ -746,6 +776,7 @@ def test_a_deletion_that_begins_in_the_early_run_of_a_backoff_is_cleaned_up_at_o
     assert not op.exists(config) and cleaned == [10]
 
 
+@pytest.mark.rule("8.7")
 def test_a_failing_cleanup_keeps_its_backoff_whatever_happens_to_the_object(event_injector, registry):
     """Only the start of the deletion starts afresh: later changes bring one early run for each delay."""
 
@@ -769,6 +800,7 @@ def test_a_failing_cleanup_keeps_its_backoff_whatever_happens_to_the_object(even
     assert len(op.calls("clean")) == 2
 
 
+@pytest.mark.rule("8.13")
 def test_an_authors_own_attaching_leaves_alone_what_nobody_selects(event_injector, registry):
     """With `auto_attach` off the handler attaches: on what has left meanwhile it would stay for ever."""
 
@@ -808,6 +840,7 @@ def test_a_cleanup_that_was_done_counts_only_for_that_deletion():
     assert not cleanups.is_done(going, OURS)
 
 
+@pytest.mark.rule("8.13")
 def test_an_authors_own_attaching_leaves_alone_what_is_being_deleted(webapps, outcomes):
     """The server would refuse it: that is no failure of the run, and nothing is sent."""
 

@@ -62,6 +62,7 @@ def settle(results, report):
     return asyncio.run(results.settle(Request("u1", 100.0, frozenset({Trigger.ADDED}), generation=8), report))
 
 
+@pytest.mark.rule("7.2")
 @pytest.mark.parametrize(
     ("outcome", "sent"), [(Outcome.SUCCESS, True), (Outcome.FAILURE, True), (Outcome.CANCELLED, False)]
 )
@@ -114,6 +115,7 @@ def test_a_patch_is_sent_once(room):
     assert writes.sent == [("v1", PATCH)]
 
 
+@pytest.mark.rule("14.2")
 def test_a_patch_is_for_the_version_that_the_run_saw(room):
     """As long as that is served; then for the one that is served by now."""
     results, writes = room
@@ -137,6 +139,7 @@ def test_a_missing_object_is_not_looked_for_in_another_version(room):
     assert [version for version, _ in writes.sent] == ["v1", "v1"]
 
 
+@pytest.mark.rule("14.2")
 def test_a_patch_is_sent_as_the_version_is_served_by_now(room):
     """The definition may have got its subresource during the run."""
     results, writes = room

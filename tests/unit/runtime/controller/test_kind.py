@@ -82,6 +82,7 @@ def test_the_memo_is_kept_for_the_last_goodbye(kind):
     assert kept(kind) == [False, False, False]
 
 
+@pytest.mark.rule("14.4")
 def test_a_kind_that_is_named_in_two_ways_is_one(event_injector):
     """With its version, and by a short name: who writes is not woken by that, and it is told once."""
     registry = opkit.Registry()

@@ -8,6 +8,7 @@ from tests.unit.workqueue.backends.group import Group
 APPS = ("example.com", "v1", "apps")
 
 
+@pytest.mark.rule("8.7")
 @pytest.mark.parametrize("cause", ["deleted", "unselected"])
 @pytest.mark.parametrize("way", ["result", "argument"])
 def test_a_finalizer_that_requeues_is_called_again(event_injector, registry, cause, way):
@@ -38,6 +39,7 @@ def test_a_finalizer_that_requeues_is_called_again(event_injector, registry, cau
     assert not any(one.meta.get("finalizers") for one in op.list("apps"))
 
 
+@pytest.mark.rule("8.11")
 @pytest.mark.parametrize("watch", list(opkit.WatchStrategy))
 @pytest.mark.parametrize("is_deleted_first", [True, False])
 def test_leaving_the_selector_does_not_end_a_cleanup_that_has_begun(event_injector, registry, watch, is_deleted_first):
@@ -65,6 +67,7 @@ def test_leaving_the_selector_does_not_end_a_cleanup_that_has_begun(event_inject
     assert not op.exists(app)
 
 
+@pytest.mark.rule("8.11")
 def test_a_shared_queue_keeps_a_finalizer_that_it_cannot_finish(registry, caplog):
     opkit.reconcile(*APPS, label_selector="on", registry=registry)(lambda: None)
     opkit.finalizer(*APPS, name="a.io/b", registry=registry)(lambda: opkit.success(requeue_after=10))
@@ -80,6 +83,7 @@ def test_a_shared_queue_keeps_a_finalizer_that_it_cannot_finish(registry, caplog
     assert caplog.text.count("Make it match the selector again") == 1
 
 
+@pytest.mark.rule("8.12")
 @pytest.mark.parametrize("policy", ["detach", "finalize", "keep"])
 @pytest.mark.parametrize("watch", list(opkit.WatchStrategy))
 def test_installations_leave_each_others_finalizers_alone(event_injector, policy, watch, caplog):
@@ -107,6 +111,7 @@ def test_installations_leave_each_others_finalizers_alone(event_injector, policy
     assert not first.list("apps")
 
 
+@pytest.mark.rule("8.14")
 def test_an_undeclared_finalizer_in_our_domain_is_logged_once(event_injector, registry, caplog):
     opkit.reconcile(*APPS, registry=registry)(lambda: None)
     opkit.finalizer(*APPS, name="example.com/new", registry=registry)(lambda: None)

@@ -109,6 +109,7 @@ def named(given):
     return f"{type(given).__name__}-{given}" if isinstance(given, (int, str)) else type(given).__name__
 
 
+@pytest.mark.rule("6.1")
 @pytest.mark.parametrize("returned", [1, 0, "", "done", {}, [], True, False, object(), ValueError("x")], ids=named)
 def test_nonsense_for_a_result_is_a_failure(run_once, returned):
     """The message says what may be returned."""
@@ -132,6 +133,7 @@ def raising(error, is_async):
     return asynchronous if is_async else plain
 
 
+@pytest.mark.rule("6.1")
 @pytest.mark.parametrize("error", [ValueError("x"), SystemExit(3), KeyboardInterrupt(), BaseException("x")], ids=repr)
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
 def test_whatever_a_handler_raises_is_a_failure_of_its_run(run_once, error, is_async):
@@ -150,6 +152,7 @@ def test_what_no_future_can_carry_is_a_failure_too(run_once, error, is_async):
     assert call.outcome == "failure" and type(error).__name__ in repr(call.error) + repr(call.error.__cause__)
 
 
+@pytest.mark.rule("6.10")
 def test_a_cancelled_error_that_the_handler_raises_is_a_failure(run_once):
     """It is not the runtime's own."""
 
@@ -159,6 +162,7 @@ def test_a_cancelled_error_that_the_handler_raises_is_a_failure(run_once):
     assert run_once(handler).outcome == "failure"
 
 
+@pytest.mark.rule("6.10")
 def test_a_handler_that_cancels_its_own_task_fails_and_is_retried(webapps, outcomes):
     """The rooms around it go on."""
 
@@ -173,6 +177,7 @@ def test_a_handler_that_cancels_its_own_task_fails_and_is_retried(webapps, outco
     assert outcomes(op) == ["failure", "success"]
 
 
+@pytest.mark.rule("6.10")
 @pytest.mark.parametrize("ends", ["returns", "raises", "awaits"])
 def test_a_handler_that_cancels_its_own_task_loses_neither_its_patch_nor_its_object(webapps, outcomes, ends):
     """However it goes on after that: the run has failed, what it wants to be written is sent, and it is retried."""
@@ -206,6 +211,7 @@ def test_a_task_that_a_handler_awaits_and_cancels_is_its_own_business(run_once):
     assert run_once(handler).outcome == "failure"
 
 
+@pytest.mark.rule("6.11")
 def test_an_async_handler_that_takes_too_long_is_cancelled(webapps):
     """And that is a failure, with the limit in its message."""
     cancelled = []
@@ -225,6 +231,7 @@ def test_an_async_handler_that_takes_too_long_is_cancelled(webapps):
     assert "5" in next(one for one in op.explain(web) if one["what"] == "run")["message"]
 
 
+@pytest.mark.rule("6.11")
 def test_a_plain_handler_is_told_and_waited_for(webapps):
     """Its thread can't be interrupted, and works on the object until it looks."""
     told = []
@@ -275,6 +282,7 @@ def test_a_handlers_own_timeout_error_is_not_taken_for_opkits(webapps, message, 
     assert run["message"].startswith("TimeoutError") and message in run["message"]
 
 
+@pytest.mark.rule("6.11")
 def test_a_timeout_counts_as_an_attempt(webapps):
     """It is retried as any failure."""
 
@@ -287,6 +295,7 @@ def test_a_timeout_counts_as_an_attempt(webapps):
     assert [(call.attempt, call.at) for call in op.calls()] == [(1, 0), (2, 2), (3, 5)]
 
 
+@pytest.mark.rule("15.1")
 def test_failures_are_named_in_the_decisions(webapps):
     """One line that says what was wrong."""
 
@@ -300,6 +309,7 @@ def test_failures_are_named_in_the_decisions(webapps):
     assert run["message"] == "the database is not there yet" and run["outcome"] == "failure"
 
 
+@pytest.mark.rule("6.11")
 @pytest.mark.parametrize(
     "given, outcome",
     [({}, "failure"), ({"timeout": None}, "success"), ({"timeout": 10}, "success")],

@@ -92,6 +92,7 @@ def test_success_schedules_nothing_but_the_resync(scripted, result):
     assert waiting.trigger == {Trigger.RESYNC} and waiting.attempt == 1
 
 
+@pytest.mark.rule("6.2")
 @pytest.mark.parametrize("after", [60, 60.0, datetime.timedelta(minutes=1)], ids=repr)
 def test_requeue_after_comes_back_after_exactly_that(scripted, after):
     """Seconds or a timedelta, no jitter."""
@@ -101,6 +102,7 @@ def test_requeue_after_comes_back_after_exactly_that(scripted, after):
     assert op.script.runs[1][2] == {Trigger.REQUEUE}
 
 
+@pytest.mark.rule("6.2")
 def test_requeue_after_zero_is_at_once_but_behind_what_is_due(webapps):
     """It does not starve the others."""
     order = []
@@ -116,6 +118,7 @@ def test_requeue_after_zero_is_at_once_but_behind_what_is_due(webapps):
     assert order == ["a", "b", "c", "a", "a"]
 
 
+@pytest.mark.rule("4.5")
 def test_an_event_that_arrives_earlier_runs_earlier_and_absorbs_the_request(scripted):
     """The next result decides anew: ten events make no ten timers."""
     op = scripted(opkit.success(requeue_after=2))
@@ -127,6 +130,7 @@ def test_an_event_that_arrives_earlier_runs_earlier_and_absorbs_the_request(scri
     assert len(op.scheduled()) == 1
 
 
+@pytest.mark.rule("6.3")
 def test_backoff_grows_and_attempts_count(scripted):
     """initial * factor ** (n - 1), and the attempt says which run it is."""
     op = scripted(FAILED, FAILED, FAILED, FAILED, None)
@@ -136,6 +140,7 @@ def test_backoff_grows_and_attempts_count(scripted):
     assert op.script.runs[1][2] == {Trigger.RETRY}
 
 
+@pytest.mark.rule("6.3")
 def test_backoff_is_capped(scripted):
     """At most `maximum`, and there is no end to it."""
     op = scripted(FAILED, settings=settings(Retry(initial=1, factor=10, maximum=50, jitter=0)))
@@ -143,6 +148,7 @@ def test_backoff_is_capped(scripted):
     assert op.script.times() == [0, 1, 11, 61, 111, 161, 211]
 
 
+@pytest.mark.rule("6.3")
 def test_jitter_spreads_the_backoff(webapps):
     """Objects that fail together don't come back together, but all within the share."""
 
@@ -164,6 +170,7 @@ def test_a_huge_number_of_failures_does_not_overflow(scripted):
     assert len(op.script.runs) == 301
 
 
+@pytest.mark.rule("6.1")
 def test_success_clears_the_attempts(scripted):
     """The next failure is the first again."""
     op = scripted(FAILED, FAILED, None, FAILED, None)
@@ -173,6 +180,7 @@ def test_success_clears_the_attempts(scripted):
     assert op.script.attempts() == [1, 2, 3, 1, 2]
 
 
+@pytest.mark.rule("6.2")
 @pytest.mark.parametrize(
     "failed",
     [
@@ -189,6 +197,7 @@ def test_a_failure_with_a_delay_of_its_own_comes_back_after_exactly_that(scripte
     assert op.script.times() == [0, 60] and op.script.attempts() == [1, 2]
 
 
+@pytest.mark.rule("6.2")
 def test_a_temporary_error_without_delay_takes_the_policys(scripted):
     """As any failure does."""
     op = scripted(opkit.TemporaryError("later"), None)
@@ -204,6 +213,7 @@ def test_a_nonsense_delay_takes_the_policys(scripted, delay):
     assert op.script.times() == [0, 1]
 
 
+@pytest.mark.rule("6.6")
 @pytest.mark.parametrize("error", [opkit.PermanentError("no"), kopf.PermanentError("no")], ids=["opkit", "kopf"])
 def test_a_permanent_error_is_not_retried(scripted, error):
     """Nothing is scheduled but the resync."""
@@ -226,6 +236,7 @@ def test_a_subclass_of_a_permanent_error_is_one(scripted):
     assert len(op.script.runs) == 1
 
 
+@pytest.mark.rule("6.6")
 def test_attempts_end_the_retrying(scripted):
     """After so many failures nothing but the resync is scheduled, and it is told."""
     op = scripted(FAILED, settings=settings(Retry(jitter=0, attempts=3), resync=10_000))
@@ -244,6 +255,7 @@ def given_up(scripted):
     return op
 
 
+@pytest.mark.rule("6.7")
 def test_a_new_generation_revives_what_was_given_up(scripted):
     """With a budget of its own."""
     op = given_up(scripted)
@@ -252,6 +264,7 @@ def test_a_new_generation_revives_what_was_given_up(scripted):
     assert op.script.attempts() == [1, 2]
 
 
+@pytest.mark.rule("6.7")
 def test_a_trigger_revives_what_was_given_up(scripted):
     """Somebody who asks knows why."""
     op = given_up(scripted)
@@ -260,6 +273,7 @@ def test_a_trigger_revives_what_was_given_up(scripted):
     assert op.script.attempts() == [1, 2]
 
 
+@pytest.mark.rule("6.7")
 def test_the_resync_revives_what_was_given_up(scripted):
     """An object is never given up for good."""
     op = given_up(scripted)
@@ -267,6 +281,7 @@ def test_the_resync_revives_what_was_given_up(scripted):
     assert op.script.attempts()[:2] == [1, 2]
 
 
+@pytest.mark.rule("6.4")
 def test_an_unrelated_event_does_not_spend_the_budget_of_a_retry(scripted):
     """It runs the object early once, keeps the attempt, and the retry comes when it was due."""
     op = scripted(
@@ -301,6 +316,7 @@ def test_an_early_run_that_succeeds_ends_the_backoff(scripted):
     assert op.script.times() == [0, 10] and not op.scheduled()
 
 
+@pytest.mark.rule("6.5")
 def test_a_new_generation_during_a_backoff_starts_afresh(scripted):
     """At once, as the first attempt."""
     op = scripted(FAILED, FAILED, FAILED, None, settings=settings(Retry(initial=100, jitter=0)))
@@ -311,6 +327,7 @@ def test_a_new_generation_during_a_backoff_starts_afresh(scripted):
     assert op.script.times() == [0, 100, 150, 250] and op.script.attempts() == [1, 2, 1, 2]
 
 
+@pytest.mark.rule("6.8")
 @pytest.mark.parametrize(
     "conflicts, times, attempts",
     [
@@ -336,6 +353,7 @@ def test_a_conflict_is_free_until_the_third_in_a_row(webapps, conflicts, times, 
     assert all(0 < gap <= 1 for gap in gaps[:2]) and all(gap == 10 for gap in gaps[2:])
 
 
+@pytest.mark.rule("6.8")
 def test_conflicts_that_are_not_in_a_row_don_t_add_up(webapps):
     """A success in between clears them."""
     answers = [409, None, 409, 409, None]
@@ -354,6 +372,7 @@ def test_conflicts_that_are_not_in_a_row_don_t_add_up(webapps):
     assert attempts == [1] * 5
 
 
+@pytest.mark.rule("6.12")
 @pytest.mark.parametrize("resync, expected", [(1000, True), (None, False)])
 def test_the_resync_comes_without_any_event(scripted, resync, expected):
     """`None` turns it off."""
@@ -363,6 +382,7 @@ def test_the_resync_comes_without_any_event(scripted, resync, expected):
     assert all(trigger == {Trigger.RESYNC} for _, _, trigger in op.script.runs[1:])
 
 
+@pytest.mark.rule("6.12")
 def test_resyncs_keep_their_interval(scripted):
     """After the first, +-10 %, counted from the last run."""
     op = scripted(None, resync=1000)
@@ -371,6 +391,7 @@ def test_resyncs_keep_their_interval(scripted):
     assert len(gaps) > 15 and all(900 <= gap <= 1100 for gap in gaps) and len(set(gaps)) > 10
 
 
+@pytest.mark.rule("6.12")
 def test_the_first_resyncs_are_spread_over_ten_percent(webapps):
     """All objects ran at the start: they come back in time, but not all at once."""
     op = webapps(resync=1000)
@@ -382,6 +403,7 @@ def test_the_first_resyncs_are_spread_over_ten_percent(webapps):
     assert all(sum(low <= due < low + 50 for due in dues) > 25 for low in (900, 950, 1000, 1050))
 
 
+@pytest.mark.rule("6.12")
 def test_a_run_that_scheduled_something_needs_no_resync(scripted):
     """There is one request per object, and it is the requeue."""
     op = scripted(opkit.success(requeue_after=5000), resync=100)
@@ -392,6 +414,7 @@ def test_a_run_that_scheduled_something_needs_no_resync(scripted):
 # Patches.
 
 
+@pytest.mark.rule("7.2")
 def test_the_patch_is_sent_after_the_run_status_to_its_subresource(webapps):
     """Spec and metadata to the object, status to the subresource."""
 
@@ -408,6 +431,7 @@ def test_the_patch_is_sent_after_the_run_status_to_its_subresource(webapps):
     assert [write.subresource for write in op.writes()] == [None, "status"]
 
 
+@pytest.mark.rule("7.2")
 @pytest.mark.parametrize("error", [RuntimeError("x"), opkit.PermanentError("x"), opkit.TemporaryError("x", delay=9)])
 def test_the_patch_of_a_failed_run_is_sent_too(webapps, error):
     """Its status is how people learn of the failure."""
@@ -422,6 +446,7 @@ def test_the_patch_of_a_failed_run_is_sent_too(webapps, error):
     assert op.get(web).status == {"error": "x"}
 
 
+@pytest.mark.rule("7.2")
 def test_without_status_subresource_the_status_goes_to_the_object(webapps):
     """There is no other place for it."""
 
@@ -435,6 +460,7 @@ def test_without_status_subresource_the_status_goes_to_the_object(webapps):
     assert write.subresource is None
 
 
+@pytest.mark.rule("7.20")
 @pytest.mark.parametrize("value", [0, False, "", [], {}], ids=repr)
 def test_falsy_values_are_stored(webapps, value):
     """Only None removes."""
@@ -449,6 +475,7 @@ def test_falsy_values_are_stored(webapps, value):
     assert op.get(web).status == {"value": value}
 
 
+@pytest.mark.rule("7.3")
 @pytest.mark.parametrize("status", [409, 422, 500, 503], ids=str)
 def test_a_refused_patch_is_a_failure_of_the_run(webapps, outcomes, status):
     """It is tried again with the whole run, on the object as it is then."""
@@ -463,6 +490,7 @@ def test_a_refused_patch_is_a_failure_of_the_run(webapps, outcomes, status):
     assert len(op.calls()) == 2 and op.get(web).status == {"phase": "Ready"}
 
 
+@pytest.mark.rule("7.2")
 def test_the_refusal_of_one_part_does_not_hold_up_the_other(webapps):
     """Spec and status are requests of their own."""
 
@@ -478,6 +506,7 @@ def test_the_refusal_of_one_part_does_not_hold_up_the_other(webapps):
     assert op.get(web).status == {"phase": "Ready"}
 
 
+@pytest.mark.rule("7.3")
 def test_a_patch_of_an_object_that_is_gone_is_no_failure(webapps):
     """Its deletion is on its way."""
 
@@ -494,6 +523,7 @@ def test_a_patch_of_an_object_that_is_gone_is_no_failure(webapps):
     assert len(op.calls()) == 1 and not op.scheduled()
 
 
+@pytest.mark.rule("7.3")
 def test_an_error_of_the_handler_outweighs_the_refusal_of_its_patch(webapps):
     """The delay that the handler asked for decides."""
 
@@ -530,6 +560,7 @@ def test_a_late_patch_does_not_land_on_the_namesake(webapps, part):
     assert [call.uid for call in op.calls()] == [web.uid, again.uid]
 
 
+@pytest.mark.rule("6.9")
 @pytest.mark.parametrize("retry_after, at", [(30, 30)])
 def test_a_server_that_is_too_busy_is_given_its_time_and_no_attempt_is_spent(webapps, retry_after, at):
     """429 of opkit's own request says nothing about the object."""
@@ -546,6 +577,7 @@ def test_a_server_that_is_too_busy_is_given_its_time_and_no_attempt_is_spent(web
     assert attempts == [1, 1] and at <= op.calls()[1].at <= at * 1.1
 
 
+@pytest.mark.rule("6.3")
 def test_errors_of_opkits_own_requests_are_retried_with_backoff_for_this_object_only(webapps):
     """A permanent refusal does not spin, and the others don't notice."""
 
@@ -565,6 +597,7 @@ def test_errors_of_opkits_own_requests_are_retried_with_backoff_for_this_object_
 # Nothing is silent.
 
 
+@pytest.mark.rule("7.20")
 @pytest.mark.parametrize("subresource", [True, False], ids=["subresource", "no-subresource"])
 def test_a_status_of_none_removes_it(event_injector, registry, subresource):
     """As in any merge patch; a second time there is nothing left to be sent."""
@@ -623,6 +656,7 @@ def test_a_mere_look_at_the_patch_sends_nothing(event_injector, registry):
     assert not op.writes(web)
 
 
+@pytest.mark.rule("7.3")
 @pytest.mark.parametrize("code", [403, 409, 422, 500])
 def test_a_refused_patch_is_a_failed_call(event_injector, registry, code):
     """The call says so, with the server's error, and the retry follows."""
@@ -658,6 +692,7 @@ def test_a_patch_that_is_no_json_is_a_failed_call(event_injector, registry):
 # A server that is busy.
 
 
+@pytest.mark.rule("6.9")
 @pytest.mark.parametrize("status", [429, 503])
 @pytest.mark.parametrize("strategy", ["by-generation", "by-resource-version"])
 def test_events_bring_an_object_forward_once_while_the_server_asks_to_wait(event_injector, registry, status, strategy):
@@ -697,6 +732,7 @@ def test_an_authors_own_delay_is_no_new_right_to_come_forward(event_injector, re
     assert len(op.calls()) == 2
 
 
+@pytest.mark.rule("6.7")
 def test_what_was_given_up_is_run_once_for_an_event_and_given_up_again(scripted):
     """The attempts are spent: an event that is nothing new brings no retries of its own."""
     op = scripted(

@@ -140,6 +140,7 @@ def test_a_conflict_changes_nothing_of_the_backoff_that_it_met(results):
     assert asyncio.run(results.settle(request(conflicts=2), conflict)).conflicts == 0
 
 
+@pytest.mark.rule("6.6")
 def test_what_fails_is_known_until_it_succeeds_or_goes(results):
     """A run that did not take place changes nothing."""
     settle(results, failed())
@@ -185,6 +186,7 @@ def test_only_what_nobody_expected_has_a_traceback(results, caplog, report, leve
     assert [bool(line.exc_info) for line in lines] == ([] if level is None else [traceback])
 
 
+@pytest.mark.rule("6.12")
 def test_without_resync_nothing_waits_after_the_last_attempt():
     """Nor after a success, or what a condition has refused."""
     results = with_resync(None)
@@ -192,6 +194,7 @@ def test_without_resync_nothing_waits_after_the_last_attempt():
         assert settle(results, report) is None
 
 
+@pytest.mark.rule("6.6")
 def test_giving_up_is_told_and_so_is_a_nonsense_delay(results, caplog):
     """As errors: somebody has to do something."""
     settle(results, failed(), attempt=3)

@@ -192,6 +192,7 @@ def watches(served):
 # Which watches.
 
 
+@pytest.mark.rule("3.1")
 @pytest.mark.parametrize(
     ("selectors", "options", "expected"),
     [
@@ -252,6 +253,7 @@ def test_namespaces_are_watched_one_by_one_and_in_order():
     assert [one.namespace for one in serve(EVERYTHING, namespaced=False).scopes({"a", "b"})] == [None]
 
 
+@pytest.mark.rule("13.5")
 def test_who_needs_all_objects_gets_a_watch_of_everything():
     """One for all of those."""
     served = serve(ON)
@@ -275,6 +277,7 @@ def test_changes_go_to_those_who_read_that_watch():
     assert len(narrow.told) == 1 and everything.told == [("ADDED", "u2")] and dependents.told[1:] == everything.told
 
 
+@pytest.mark.rule("2.15")
 def test_a_complete_list_brings_back_what_was_lost():
     """To those who read it, and only at its end."""
     served = serve(ON, EVERYTHING, strategy=WatchStrategy.PER_CONTROLLER)
@@ -478,6 +481,7 @@ def test_streams_that_differ_show_an_object_each_in_its_way():
 # From outside.
 
 
+@pytest.mark.rule("12.7")
 def test_a_trigger_is_for_the_controllers_that_are_meant():
     """It was accepted if one of them has accepted it."""
     served = serve(EVERYTHING, EVERYTHING)

@@ -1,5 +1,6 @@
 """Scopes, permissions and connections."""
 
+import pytest
 import yaml
 
 import opkit
@@ -10,6 +11,7 @@ from opkit.testing import FakeEventInjector
 WEBAPPS = ("example.com", "v1", "webapps")
 
 
+@pytest.mark.rule("3.1")
 def test_cluster_scoped_objects_of_a_namespaced_operator_are_watched_once(registry):
     """Nodes have one watch and no namespace; webapps have one for each namespace, however the patterns overlap."""
     seen = []
@@ -35,6 +37,7 @@ def test_cluster_scoped_objects_of_a_namespaced_operator_are_watched_once(regist
         assert [event["metadata"]["namespace"] for event in op.list("events")] == ["default"]
 
 
+@pytest.mark.rule("6.3")
 def test_a_short_403_is_overcome(registry, event_injector):
     """Authorizers that are not ready yet: opkit's own write is tried again, and no handler is bothered."""
 
@@ -67,6 +70,7 @@ def login(monkeypatch, tmp_path, cluster):
     return logins.connection_info(kubeconfigs.load())
 
 
+@pytest.mark.rule("20.5")
 def test_the_proxy_of_the_kubeconfig_wins_and_the_environment_is_not_asked(monkeypatch, tmp_path):
     """Variables of the pod are for its own business, unless the settings say so."""
     monkeypatch.setenv("HTTPS_PROXY", "http://127.0.0.1:9")

@@ -5,6 +5,7 @@ import pytest
 import opkit
 
 
+@pytest.mark.rule("7.13")
 def test_no_bookkeeping_is_left_on_objects(registry, event_injector):
     """A Secret of 300 KiB and a handler with a long name: no annotation, no label, no finalizer, no write at all."""
 
@@ -21,6 +22,7 @@ def test_no_bookkeeping_is_left_on_objects(registry, event_injector):
     assert not op.writes() and op.get(secret) == before
 
 
+@pytest.mark.rule("7.20")
 @pytest.mark.parametrize(
     ("written", "expected"),
     [
@@ -40,6 +42,7 @@ def test_none_removes_and_zero_stays(webapps, written, expected):
     assert op.get(web).status == expected
 
 
+@pytest.mark.rule("7.20")
 def test_keys_with_slashes_and_tildes_are_patched_as_they_are_meant(webapps):
     """`e.io/a` is `e.io~1a` in a JSON pointer, and `a~b` is `a~0b`."""
 

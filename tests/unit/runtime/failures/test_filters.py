@@ -1,8 +1,11 @@
 """Filters and selectors where things are not as they should be."""
 
+import pytest
+
 import opkit
 
 
+@pytest.mark.rule("2.3")
 def test_a_refused_deletion_leaves_nothing_behind(webapps):
     """The delete filter keeps the event from the handler, not the end of the object from the runtime."""
 
@@ -20,6 +23,7 @@ def test_a_refused_deletion_leaves_nothing_behind(webapps):
     assert len(op.calls()) == 1
 
 
+@pytest.mark.rule("3.6")
 def test_a_filter_is_asked_only_about_what_it_was_written_for(registry, event_injector):
     """The resource and the selector come first: a filter that reads `spec.size` never meets what has none."""
     asked = []

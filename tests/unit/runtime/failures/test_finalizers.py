@@ -1,5 +1,7 @@
 """Finalizers and deletions: what goes wrong between two processes, two writers, two releases."""
 
+import pytest
+
 import opkit
 
 WEBAPPS = ("example.com", "v1", "webapps")
@@ -27,6 +29,7 @@ def test_two_quick_events_attach_one_finalizer(registry, event_injector):
     assert len(op.writes(web)) == 1
 
 
+@pytest.mark.rule("8.15")
 def test_an_old_name_is_run_and_taken_off(registry, event_injector):
     """A finalizer of an earlier release is declared with `when` that accepts nothing: never put on, yet honoured."""
     cleaned = []
@@ -55,6 +58,7 @@ def test_an_old_name_is_run_and_taken_off(registry, event_injector):
     assert ("old", "old") in cleaned and ("old", "young") not in cleaned
 
 
+@pytest.mark.rule("8.4")
 def test_what_is_terminating_at_the_start_is_only_cleaned_up(registry, event_injector):
     """No reconcile handler takes up work for an object that is already on its way out."""
     held = {}
@@ -75,6 +79,7 @@ def test_what_is_terminating_at_the_start_is_only_cleaned_up(registry, event_inj
     assert [call.handler for call in op.calls()] == ["cleanup"]
 
 
+@pytest.mark.rule("10.3")
 def test_what_exists_at_the_start_is_reconciled(webapps):
     """Nobody can report what went while the operator was off, so all that is left is looked at."""
 

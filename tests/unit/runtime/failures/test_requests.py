@@ -4,11 +4,14 @@ import re
 import time
 from pathlib import Path
 
+import pytest
+
 import opkit
 
 PACKAGE = Path(opkit.__file__).parent
 
 
+@pytest.mark.rule("4.1")
 def test_ten_edits_leave_one_timer(webapps):
     """Each run asks to come back in 2 s: after ten edits there is still one rhythm, not ten."""
 
@@ -45,6 +48,7 @@ def test_a_delay_of_a_failure_is_kept_and_a_change_comes_first(webapps):
     assert len(op.calls()) == 2
 
 
+@pytest.mark.rule("4.7")
 def test_the_time_of_day_decides_nothing(webapps, monkeypatch):
     """A clock that is set an hour back and forth moves no due time."""
 

@@ -1,8 +1,11 @@
 """Lists and watches that go wrong, in the whole runtime."""
 
+import pytest
+
 import opkit
 
 
+@pytest.mark.rule("1.11")
 def test_a_change_missed_by_a_silent_watch_arrives_once(webapps):
     """A connection that stays open and says nothing is given up; what changed meanwhile is one run."""
 
@@ -39,6 +42,7 @@ def test_one_object_that_the_handler_cannot_read_holds_up_nobody(webapps):
     assert seen[-1] == ("bad", 3)
 
 
+@pytest.mark.rule("1.7")
 def test_a_lagging_server_makes_nobody_stop(webapps):
     """A body older than what was seen is run like a restored one, and the newer one that comes again is run too."""
     seen = []
@@ -62,6 +66,7 @@ def test_a_lagging_server_makes_nobody_stop(webapps):
     assert seen[-1] == 3
 
 
+@pytest.mark.rule("11.4")
 def test_what_comes_while_standing_by_is_kept_for_the_start(webapps):
     """Events before work may begin are not lost; what went before it is not worked on."""
     seen = []
@@ -83,6 +88,7 @@ def test_what_comes_while_standing_by_is_kept_for_the_start(webapps):
     assert seen == ["b"]
 
 
+@pytest.mark.rule("1.5")
 def test_a_permission_that_is_taken_away_deletes_nothing(registry, event_injector):
     """403 where it worked before: what is known is kept, and it goes on when the permission is back."""
     gone, seen = [], []

@@ -74,6 +74,7 @@ class Lazy:
         return lambda *args, **options: lambda: getattr(self._access, name)(*args, **options)
 
 
+@pytest.mark.rule("7.1")
 def test_get_gives_the_object_as_it_is_on_the_server(within):
     """In the handled object's namespace if none is named."""
 
@@ -335,6 +336,7 @@ def test_a_poll_of_all_objects_may_write_any(registry, event_injector):
 # A forgotten await.
 
 
+@pytest.mark.rule("6.1")
 @pytest.mark.parametrize(
     "call",
     [
@@ -584,6 +586,7 @@ def test_a_status_model_may_have_a_field_named_status(event_injector, registry):
     assert op.get(app).status == {"status": "Running", "ready": 2}
 
 
+@pytest.mark.rule("7.4")
 @pytest.mark.parametrize("read", ["get", "list"])
 def test_a_patch_is_sent_if_the_run_has_read_a_newer_state(event_injector, registry, read):
     @opkit.reconcile("example.com", "v1", "apps", owns=["configmaps"], registry=registry)

@@ -128,6 +128,7 @@ def test_a_handler_that_has_begun_is_not_called_again_in_the_loop(webapps):
     assert (begun, [str(call.error) for call in op.calls()]) == ([True], ["no running event loop"])
 
 
+@pytest.mark.rule("6.11")
 @pytest.mark.parametrize("decorator", [traced, in_task])
 def test_the_timeout_cancels_a_decorated_handler(webapps, decorator):
     @decorator

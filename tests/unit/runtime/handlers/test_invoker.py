@@ -82,6 +82,7 @@ def test_all_arguments_are_given_by_name(webapps, is_async):
     assert given["resource"].plural == "webapps" and not given["stopping"]
 
 
+@pytest.mark.rule("1.14")
 def test_absent_and_null_fields_read_as_empty(webapps):
     """Labels, annotations, finalizers, spec and status; in filters and handlers."""
     given = []
@@ -125,6 +126,7 @@ def test_a_part_that_is_null_is_null_in_the_whole_body(webapps):
     assert seen == [(None, {}, None, {})]
 
 
+@pytest.mark.rule("7.1")
 def test_what_a_handler_does_to_its_body_is_seen_by_nobody(webapps):
     """Neither by the next run, nor by filters, nor by the guard for writes."""
     seen = []
@@ -275,6 +277,7 @@ def test_keyword_arguments_of_a_delete_handler_tell_the_reason_too(webapps):
     assert seen[0]["reason"] is opkit.DeleteReason.DELETED and seen[0]["name"] == "shop"
 
 
+@pytest.mark.rule("5.8")
 def test_plain_functions_run_in_threads_and_do_not_hold_up_the_loop(webapps):
     """Not in that of the loop."""
     threads = []
@@ -330,6 +333,7 @@ def test_the_run_is_known_to_any_logger_inside_of_a_handler(webapps):
     assert names == ["shop"]
 
 
+@pytest.mark.rule("5.8")
 def test_an_object_whose_thread_still_works_is_not_run_again(webapps, outcomes):
     """The lead is lost and won while a thread that can't be cancelled works: its lock is held until it ends."""
     running, most = [], []
@@ -398,6 +402,7 @@ def test_a_run_that_has_ended_is_not_told_to_stop(webapps, outcomes):
     assert [bool(stopping) for stopping in kept] == [False] and outcomes(op) == ["success"]
 
 
+@pytest.mark.rule("10.8")
 def test_whoever_waits_for_the_stop_is_woken_by_it():
     """Several threads, before and after."""
     stopping, woken = Stopping(), []
@@ -426,6 +431,7 @@ def test_who_begins_to_wait_after_the_stop_does_not_wait():
         assert stopping.wait(0) and stopping.wait()
 
 
+@pytest.mark.rule("10.8")
 def test_stopping_is_set_for_runs_under_way_when_the_operator_stops(webapps):
     """Async ones may look at it as well."""
     seen = []

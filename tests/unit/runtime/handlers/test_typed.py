@@ -43,6 +43,7 @@ def typed(registry, event_injector):
     return make
 
 
+@pytest.mark.rule("18.2")
 def test_what_a_handler_gets(typed):
     """The object by its class, its parts by their types, and what has no annotation as it ever was."""
     seen = []
@@ -62,6 +63,7 @@ def test_what_a_handler_gets(typed):
     ]
 
 
+@pytest.mark.rule("18.2")
 def test_values_are_the_authors_own(typed):
     """Changing them changes nothing that opkit knows, not even inside of a field of any type."""
 
@@ -78,6 +80,7 @@ def test_values_are_the_authors_own(typed):
     assert [call.outcome for call in op.calls()] == ["success", "success"]
 
 
+@pytest.mark.rule("18.3")
 def test_an_object_that_does_not_fit(typed):
     """Its handler is not called; it is told once for each generation, and tried again when the object changes."""
     called = []
@@ -103,6 +106,7 @@ def test_an_object_that_does_not_fit(typed):
     assert op.metric("opkit_objects_invalid", resource="webapps.example.com") == 0
 
 
+@pytest.mark.rule("18.3")
 def test_another_handler_for_what_does_not_fit(typed):
     """It is called in place of the first, with what is wrong and the plain object; its result counts."""
     called = []
@@ -124,6 +128,7 @@ def test_another_handler_for_what_does_not_fit(typed):
     assert op.list("events") == []
 
 
+@pytest.mark.rule("18.4")
 def test_nothing_is_held_up_by_what_does_not_fit(typed):
     """Finalizers and delete handlers are called with None in the place of it."""
     called = []
@@ -144,6 +149,7 @@ def test_nothing_is_held_up_by_what_does_not_fit(typed):
     assert called == [("cleanup", None, None, "shop"), ("delete", None)]
 
 
+@pytest.mark.rule("18.4")
 def test_an_old_status_holds_nothing_up(typed):
     """What an older release wrote is not given, and the object is reconciled."""
     seen = []
@@ -157,6 +163,7 @@ def test_an_old_status_holds_nothing_up(typed):
     assert seen == [(None, None, 2)]
 
 
+@pytest.mark.rule("18.5")
 def test_a_model_is_written_as_what_differs(typed):
     """Fields that the model does not know stay, and a status that is as it was is no write."""
 
@@ -173,6 +180,7 @@ def test_a_model_is_written_as_what_differs(typed):
     assert op.get("webapps", "shop")["metadata"]["resourceVersion"] == version
 
 
+@pytest.mark.rule("18.5")
 @pytest.mark.parametrize("fails", [False, True])
 @pytest.mark.parametrize("first, last", [(1, 2), (2, 3), (2, 1)])
 def test_a_model_can_be_changed_after_its_assignment(typed, first, last, fails):
@@ -340,6 +348,7 @@ def test_mappers_and_polls(registry, event_injector):
     assert seen == ["nginx"]
 
 
+@pytest.mark.rule("18.1")
 def test_the_definition_comes_from_the_class(registry, event_injector):
     """So an object is refused, and completed, as on a cluster with the generated definition."""
 

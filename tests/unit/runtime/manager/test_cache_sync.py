@@ -41,6 +41,7 @@ def own(op, main, name, namespace="default"):
     op.modify(gadget, {"metadata": {"ownerReferences": [owner]}})
 
 
+@pytest.mark.rule("13.6")
 def test_the_first_runs_see_all_secondary_objects(mains):
     """However long their list takes, within reason."""
     op, seen = mains()
@@ -52,6 +53,7 @@ def test_the_first_runs_see_all_secondary_objects(mains):
     assert seen == [("a", 1)]
 
 
+@pytest.mark.rule("13.6")
 @pytest.mark.parametrize("status", [403, 404, 500])
 def test_a_list_that_fails_holds_nothing_up(mains, status):
     """That is told where it fails; the primaries run without."""
@@ -62,6 +64,7 @@ def test_a_list_that_fails_holds_nothing_up(mains, status):
     assert seen == [("a", "not synced")]
 
 
+@pytest.mark.rule("13.6")
 def test_a_list_that_gets_no_answer_holds_things_up_for_a_while(mains):
     """Then the first runs go on without it."""
     op, seen = mains()
@@ -73,6 +76,7 @@ def test_a_list_that_gets_no_answer_holds_things_up_for_a_while(mains):
     assert seen == [("a", "not synced")]
 
 
+@pytest.mark.rule("13.6")
 def test_a_new_namespace_that_hangs_leaves_the_others_alone(mains):
     """Only the objects of that namespace wait, and not for ever; its neighbours run, also for the first time."""
     op, seen = mains(namespaces=["team-*"])
@@ -94,6 +98,7 @@ def test_a_new_namespace_that_hangs_leaves_the_others_alone(mains):
     assert seen[4:] == [("b", "not synced")]
 
 
+@pytest.mark.rule("13.6")
 def test_the_first_runs_after_a_return_see_all_secondary_objects(mains):
     """What was known before is gone, and is waited for again."""
     op, seen = mains()
@@ -114,6 +119,7 @@ def test_the_first_runs_after_a_return_see_all_secondary_objects(mains):
     assert seen == [("a", 1)]
 
 
+@pytest.mark.rule("13.6")
 def test_a_secondary_resource_that_comes_later_holds_nothing_up(registry, event_injector):
     """The first runs have been: what comes now leads to further ones."""
     seen = []
@@ -255,6 +261,7 @@ def test_a_part_is_known_when_all_of_its_watches_have_listed_it(loop):
     assert room.closed == frozenset()
 
 
+@pytest.mark.rule("13.6")
 def test_a_namespace_that_comes_back_is_waited_for_again(loop):
     """What was known of it is gone with it, and so is its open gate."""
     room = Room(loop)

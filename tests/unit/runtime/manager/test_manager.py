@@ -16,6 +16,7 @@ def with_grace(seconds):
     return settings
 
 
+@pytest.mark.rule("10.2", "10.7")
 def test_startup_handlers_run_before_the_first_event_and_shutdown_handlers_after_the_last(webapps, registry):
     """In declared order, once."""
     order = []
@@ -40,6 +41,7 @@ def test_startup_handlers_run_before_the_first_event_and_shutdown_handlers_after
     assert order == ["start first", "start second", "run", "stop"]
 
 
+@pytest.mark.rule("10.2")
 def test_settings_are_frozen_after_the_startup_handlers(webapps, registry):
     """Which may change them."""
     seen = []
@@ -58,6 +60,7 @@ def test_settings_are_frozen_after_the_startup_handlers(webapps, registry):
     assert seen == [50.0] and isinstance(op.calls()[0].error, AttributeError)
 
 
+@pytest.mark.rule("10.2")
 def test_a_startup_handler_that_fails_temporarily_is_called_again(webapps, registry):
     """After the delay that it asks for."""
     tries = []
@@ -92,6 +95,7 @@ def test_a_shutdown_handler_that_fails_keeps_no_other_from_its_turn(webapps, reg
     assert order == ["works"] and "breaks" in caplog.text
 
 
+@pytest.mark.rule("10.5")
 @pytest.mark.parametrize("takes, outcome", [(3, "success"), (30, "cancelled")])
 def test_running_handlers_get_their_grace_and_are_cancelled_then(webapps, caplog, takes, outcome):
     """What did not finish is named."""
@@ -107,6 +111,7 @@ def test_running_handlers_get_their_grace_and_are_cancelled_then(webapps, caplog
     assert ("default/shop did not end within 10 s" in caplog.text) is (outcome == "cancelled")
 
 
+@pytest.mark.rule("10.5")
 def test_no_new_run_starts_once_the_stop_has_begun(webapps):
     """Neither what waits nor what comes."""
 
@@ -195,6 +200,7 @@ def test_an_event_that_is_refused_fails_no_run(webapps, outcomes):
 # Loops.
 
 
+@pytest.mark.rule("7.12")
 @pytest.mark.parametrize("before, after", [(0.5, 0), (2, 1), (0, -0.5)], ids=["at the end", "amid a long run", "later"])
 def test_a_handler_that_wakes_itself_up_is_named_once_a_minute_with_the_fields(webapps, caplog, before, after):
     """More than ten times in a minute, with the same generation; whether the change comes during the run or after."""
@@ -222,6 +228,7 @@ def test_a_handler_that_wakes_itself_up_is_named_once_a_minute_with_the_fields(w
     assert len(warnings) == 2
 
 
+@pytest.mark.rule("7.12")
 def test_changes_by_others_are_no_loop(webapps, caplog):
     """However many, when they don't follow a run within a second."""
     op = webapps(strategy=ReconcileStrategy.BY_RESOURCE_VERSION)
@@ -237,6 +244,7 @@ def test_changes_by_others_are_no_loop(webapps, caplog):
 # Decisions.
 
 
+@pytest.mark.rule("15.1")
 def test_the_last_fifty_decisions_are_kept(webapps):
     """As plain data, the oldest first."""
     op = webapps()
@@ -250,6 +258,7 @@ def test_the_last_fifty_decisions_are_kept(webapps):
     assert decisions[-1]["what"] == "next"
 
 
+@pytest.mark.rule("15.3")
 def test_the_end_of_an_object_can_be_explained_by_its_name(webapps):
     """Its goodbye included."""
 
@@ -266,6 +275,7 @@ def test_the_end_of_an_object_can_be_explained_by_its_name(webapps):
     assert any(one["what"] == "event" and one["type"] == "DELETED" for one in decisions)
 
 
+@pytest.mark.rule("10.4")
 def test_credentials_that_expire_later_do_not_end_the_operator(event_injector, registry, monkeypatch):
     """Once it has worked, a refused discovery is tried again: new credentials may be on their way."""
     original, asked = SimulatedCluster.topology, []
@@ -347,6 +357,7 @@ def test_nothing_is_ready_before_it_is_known_what_is_served(registry):
     assert asyncio.run(main()) == (False, False)
 
 
+@pytest.mark.rule("11.1")
 def test_the_lead_may_come_and_go_before_anything_is_served(webapps, registry):
     """An election does not wait for startup handlers; who has lost it meanwhile runs nothing."""
 

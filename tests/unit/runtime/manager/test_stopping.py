@@ -57,6 +57,7 @@ class Run:
         return self.ended - seconds
 
 
+@pytest.mark.rule("10.6")
 def test_a_startup_handler_that_waits_for_ever_is_cut_off(loop, registry, caplog):
     """After the grace, with a line that says so; nothing is served and no shutdown handler is called."""
     called = []
@@ -130,6 +131,7 @@ def test_one_that_refuses_its_cancellation_does_not_hold_up_the_end(loop, regist
     assert Run(loop, registry).stop_at(2) < 10
 
 
+@pytest.mark.rule("10.6")
 def test_a_login_that_hangs_is_cut_off(loop, registry):
     """Credentials that do not come must not keep the process."""
 
@@ -142,6 +144,7 @@ def test_a_login_that_hangs_is_cut_off(loop, registry):
     assert run.stop_at(2) == pytest.approx(5) and run.task.exception() is None
 
 
+@pytest.mark.rule("10.6")
 def test_a_shutdown_handler_that_hangs_is_cut_off(loop, registry):
     """It shares the grace with the handlers before it, and gets a few seconds of its own at least."""
 
@@ -153,6 +156,7 @@ def test_a_shutdown_handler_that_hangs_is_cut_off(loop, registry):
     assert Run(loop, registry, grace=0).stop_at(loop.time() + 2) == pytest.approx(3)
 
 
+@pytest.mark.rule("10.6")
 def test_shutdown_handlers_get_a_turn_after_handlers_that_took_all_of_the_grace(event_injector):
     """Closing a connection is more than an afterthought."""
     told = []
@@ -177,6 +181,7 @@ def test_shutdown_handlers_get_a_turn_after_handlers_that_took_all_of_the_grace(
     assert told == ["closed"] and op.now - began < 2 + 3 + 3
 
 
+@pytest.mark.rule("10.6")
 def test_the_stop_is_bound_to_the_moment_of_the_first_signal(loop):
     """Asking again gives no new grace."""
 
@@ -343,6 +348,7 @@ def polled(event_injector, registry):
     return make
 
 
+@pytest.mark.rule("10.5")
 def test_no_run_starts_while_a_poll_cleans_up(polled, registry):
     """Nothing begins after the stop, whatever still ends."""
     started = []
@@ -358,6 +364,7 @@ def test_no_run_starts_while_a_poll_cleans_up(polled, registry):
     assert before > 1 and len(started) == before
 
 
+@pytest.mark.rule("10.6")
 @pytest.mark.parametrize("cleanup, refuses, ends", [(8, False, 8), (30, False, 10), (60, True, 13)])
 def test_a_poll_has_the_grace_to_clean_up_and_no_more(polled, registry, caplog, cleanup, refuses, ends):
     """After it, it is cancelled once more, and named; one that refuses that too is left behind."""
@@ -386,6 +393,7 @@ def test_a_poll_whose_resource_has_gone_is_waited_for_too(polled):
 # Runs, which a loop could begin by the hundred until it hears of the stop.
 
 
+@pytest.mark.rule("10.5")
 @pytest.mark.parametrize("limit", [4, 100])
 def test_nothing_begins_from_the_moment_of_the_stop_on(event_injector, limit):
     """Neither what was to start in the same turn, nor what comes after it."""
@@ -406,6 +414,7 @@ def test_nothing_begins_from_the_moment_of_the_stop_on(event_injector, limit):
     assert len(begun) == 1
 
 
+@pytest.mark.rule("10.7")
 def test_a_server_that_hangs_does_not_take_the_turn_of_shutdown_handlers(webs):
     """A pod has some seconds more than the grace, and then it is killed."""
     op, stopped = webs

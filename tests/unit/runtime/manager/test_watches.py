@@ -431,6 +431,7 @@ def test_a_name_means_the_rooms_of_primary_objects_first(watch):
 # A server that does not say what it serves.
 
 
+@pytest.mark.rule("10.4")
 def test_refused_credentials_end_the_first_discovery_and_no_later_one(watch):
     """Nothing will come of the first; later ones may be renewed. Any other refusal is tried again."""
     refused = ApiError("who are you", status=401)
@@ -447,6 +448,7 @@ def test_refused_credentials_end_the_first_discovery_and_no_later_one(watch):
     assert not watched.task.done() and OPEN == ["webapps v1 ns"]
 
 
+@pytest.mark.rule("10.4")
 def test_trouble_is_told_once_until_it_is_over(watch, caplog):
     """And its end, if it was told."""
     caplog.set_level(logging.INFO, "opkit.watches")

@@ -90,6 +90,7 @@ def test_credentials_that_never_worked_end_the_operator(op, discovery):
     assert not discovery
 
 
+@pytest.mark.rule("10.4")
 def test_it_is_asked_again_with_growing_pauses(op, discovery):
     """However long the server does not answer."""
     discovery += [(False, DOWN)] * 100

@@ -33,6 +33,7 @@ def test_the_last_decisions_are_kept(decision_log):
     assert [one["due_in"] for one in decision_log.explain("u")] == list(range(500 - KEPT, 500))
 
 
+@pytest.mark.rule("15.1")
 def test_what_others_have_changed_is_kept_longer(decision_log):
     """The retries of a failing object would push out within minutes why a change of it led to nothing."""
     come(decision_log, "u")
@@ -46,6 +47,7 @@ def test_what_others_have_changed_is_kept_longer(decision_log):
     assert [one["due_in"] for one in found[5:]] == list(range(500 - KEPT + 5, 500)) and len(found) == KEPT
 
 
+@pytest.mark.rule("15.1")
 def test_an_ignored_change_says_what_it_was(decision_log):
     """By the names of the parts, and never with their values."""
     old = {"kind": "Web", "metadata": {"name": "a", "labels": {"x": "1"}, "resourceVersion": "1"}, "status": {"n": 1}}
@@ -80,6 +82,7 @@ def test_nor_does_one_that_is_told_of_in_one_way_alone(decision_log, tell):
     assert len(decision_log._decisions["u"]) <= KEPT + 10
 
 
+@pytest.mark.rule("15.2")
 def test_decisions_are_plain_data(decision_log):
     """Ready for JSON: sets are sorted lists of words, numbers and nothing stay what they are."""
     come(decision_log, "u")
@@ -117,6 +120,7 @@ def test_the_end_of_what_nobody_knew_takes_nobodys_name(decision_log):
     assert len(decision_log.explain_gone("default/a")) == 1
 
 
+@pytest.mark.rule("15.3")
 def test_the_end_of_an_object_is_explained_by_its_name_for_a_while(decision_log):
     """Until many others are gone as well."""
     for number in range(300):

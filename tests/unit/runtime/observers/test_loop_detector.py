@@ -3,6 +3,8 @@
 import itertools
 import sys
 
+import pytest
+
 from opkit._runtime.observers.loop_detector import LIMIT, WINDOW, LoopDetector
 
 
@@ -42,6 +44,7 @@ def test_a_hot_loop_is_not_kept_in_memory():
     assert sys.getsizeof(loops._trails["u"].seen) < 5000
 
 
+@pytest.mark.rule("7.12")
 def test_what_is_still_a_coincidence_is_not_told():
     """So many changes within a minute, and the same again in the next ones."""
     clock = Time()

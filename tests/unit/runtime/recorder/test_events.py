@@ -22,6 +22,7 @@ def told(reason="A", message="text", type="Normal", action="Act", uid="u1", **op
 # Limits.
 
 
+@pytest.mark.rule("17.4")
 @pytest.mark.parametrize(
     "wrong, text",
     [
@@ -40,12 +41,14 @@ def test_what_no_server_would_take_is_refused(wrong, text):
     assert "\n" not in str(raised.value)
 
 
+@pytest.mark.rule("17.4")
 @pytest.mark.parametrize(("given", "sent"), [("Scaled up", "Scaled up"), ("ä" * 65, "ä" * 64), (404, "404")])
 def test_reason_and_action_may_have_spaces_and_are_truncated(given, sent):
     made = told(reason=given, action=given)
     assert made.reason == made.action == sent
 
 
+@pytest.mark.rule("17.4")
 def test_a_long_message_is_cut_between_characters():
     """The limit is one of bytes."""
     assert told(message="x" + "€" * 1000).message == "x" + "€" * 341
@@ -62,6 +65,7 @@ def test_any_name_makes_an_action(name, word):
 # Series.
 
 
+@pytest.mark.rule("17.1")
 @pytest.mark.parametrize(
     "other",
     [
@@ -106,6 +110,7 @@ def test_whatever_an_object_is_called_its_event_has_a_name_that_servers_take(nam
     assert event_name.startswith(name[:1].lower().strip(":"))
 
 
+@pytest.mark.rule("17.2")
 def test_of_many_messages_the_rest_are_combined():
     """After ten different ones within ten minutes."""
     book = SeriesBook()
@@ -116,6 +121,7 @@ def test_of_many_messages_the_rest_are_combined():
     assert not book.enter(told(message="again"), 605, NOON).is_combined, "the first are long ago"
 
 
+@pytest.mark.rule("17.2")
 def test_an_object_that_begins_too_many_series_is_silenced():
     """25 at once, and one more every five minutes; what is known already is still counted."""
     book = SeriesBook()
@@ -138,6 +144,7 @@ def series():
     return lambda uid, reason="A": book.enter(told(uid=uid, reason=reason), 0, NOON)
 
 
+@pytest.mark.rule("17.3")
 def test_what_has_to_wait_holds_up_its_own_object_alone(series):
     """Or people would read things in the wrong order."""
     backlog = Backlog()
@@ -167,6 +174,7 @@ def test_counts_wait_for_their_time(series):
     assert backlog.take(49) is one
 
 
+@pytest.mark.rule("17.3")
 def test_the_oldest_of_who_tells_most_is_dropped(series, monkeypatch):
     """Others have hardly said a thing."""
     monkeypatch.setattr(recorder, "_WAITING", 3)

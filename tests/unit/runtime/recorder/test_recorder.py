@@ -123,6 +123,7 @@ def test_what_waits_when_the_lead_is_lost_is_not_posted(desk):
     assert [reason for _, reason in one.server.requests] == ["A", "D"]
 
 
+@pytest.mark.rule("17.1")
 def test_equal_events_are_one_request_a_minute(desk):
     """The first one is created at once, with what has come until then; the others are counted together."""
     one = desk()
@@ -143,6 +144,7 @@ def test_equal_events_are_one_request_a_minute(desk):
     assert one.poster.outcomes == {"created": 1, "merged": 5, "updated": 2}
 
 
+@pytest.mark.rule("17.1")
 def test_ten_thousand_at_once_are_two_requests(desk):
     """The last count is written when the operator stops."""
     one = desk()
@@ -196,6 +198,7 @@ def test_an_event_that_has_expired_is_created_again_with_its_count(desk):
     assert one.server.counts() == {"A": 3}
 
 
+@pytest.mark.rule("17.3")
 @pytest.mark.parametrize("status", [0, 429, 500, 503])
 def test_an_outage_loses_no_first_event(desk, status):
     """A server that has no time, or is not there, is asked again; the order of an object's events stays."""
@@ -211,6 +214,7 @@ def test_an_outage_loses_no_first_event(desk, status):
     assert sorted(made) == [*"ABC"] and made.index("A") < made.index("B")
 
 
+@pytest.mark.rule("17.3")
 def test_a_server_that_never_has_time_is_left_in_peace(desk):
     """After a dozen tries, ten seconds apart."""
     one = desk(Server(refuses="A", error=ApiError.of(503)))
@@ -222,6 +226,7 @@ def test_a_server_that_never_has_time_is_left_in_peace(desk):
     assert one.server.counts() == {"A": 1}
 
 
+@pytest.mark.rule("17.3")
 def test_a_lack_of_permission_is_told_once(desk, caplog):
     """With what has to be granted."""
     one = desk(Server(refuses="AB"))
@@ -279,6 +284,7 @@ def test_an_event_about_an_object_without_namespace_says_nothing_of_one(desk):
     assert event["involvedObject"] == {"kind": "Web", "name": "a"}
 
 
+@pytest.mark.rule("10.7")
 @pytest.mark.parametrize("takes, over, posted", [(0.25, 1.0, "ABCD"), (0.75, 2.0, "AB")], ids=["in-time", "too-slow"])
 def test_flushing_posts_what_there_is_time_for_and_gives_up_the_rest(desk, takes, over, posted):
     """A server that is slow, or away, must not hold up the exit."""

@@ -13,12 +13,14 @@ def ran(standing, seconds, number=0, **options):
     standing.note_run(at(seconds, number), **options)
 
 
+@pytest.mark.rule("12.4")
 def test_before_the_first_run_values_are_compared_with_the_first():
     """The first tells nothing; another one does."""
     one = Standing()
     assert [one.take(value, at(0)) for value in (1, 1, 2)] == [False, False, True]
 
 
+@pytest.mark.rule("12.3")
 def test_the_first_value_after_a_run_is_what_the_run_has_left():
     """Whatever it is, it is no news; what differs from it later is."""
     one = Standing()
@@ -38,6 +40,7 @@ def test_a_poll_that_began_before_the_end_of_the_run_tells_nothing_of_it():
     assert one.take("before", at(20))
 
 
+@pytest.mark.rule("12.2")
 def test_the_same_drift_again_is_news_again():
     """It was repaired in between, which the poll right after the run has shown."""
     one = Standing()
@@ -49,6 +52,7 @@ def test_the_same_drift_again_is_news_again():
         assert not one.take("right", at(minute, 2))
 
 
+@pytest.mark.rule("12.3")
 @pytest.mark.parametrize("value, is_news", [("right", False), ("wrong", True)])
 def test_a_poll_that_comes_too_late_is_compared_with_what_was_known_before_the_run(value, is_news):
     """What has happened since can't be told from what the run has left: a spare run is cheap, a lost one is not."""
@@ -58,6 +62,7 @@ def test_a_poll_that_comes_too_late_is_compared_with_what_was_known_before_the_r
     assert one.take(value, at(30)) is is_news
 
 
+@pytest.mark.rule("12.4")
 def test_who_could_not_look_right_after_the_run_does_not_know_what_it_has_missed():
     """Polls failed, and nothing was known before: the first value is a reason to run, the same one again is none."""
     one = Standing()
@@ -100,6 +105,7 @@ def test_what_cannot_be_compared_has_changed():
     assert one.take(Odd(), at(1))
 
 
+@pytest.mark.rule("12.5")
 def test_extra_polls_are_allowed_in_a_burst_and_then_one_by_one():
     """Ten at once, then one for each share of the interval."""
     allowance = Allowance(6.0, 0.0)
@@ -124,6 +130,7 @@ def test_the_allowance_makes_no_debts_and_saves_no_more_than_a_burst():
     assert allowance.wait(6000.0) == pytest.approx(6.0)
 
 
+@pytest.mark.rule("12.3")
 def test_exactly_one_second_after_a_run_is_right_after_it():
     """Later is too late to show what the run has left."""
     for seconds, is_news in ((1.0, False), (1.1, True)):

@@ -25,6 +25,7 @@ def reconciled(registry):
     return names
 
 
+@pytest.mark.rule("12.1")
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "sync"])
 def test_a_poll_reconciles_only_what_changed(event_injector, registry, reconciled, is_async):
     """Of a whole set, just the primaries whose value is another one, new or gone are run."""
@@ -50,6 +51,7 @@ def test_a_poll_reconciles_only_what_changed(event_injector, registry, reconcile
     assert sorted(reconciled) == [("a", "POLL"), ("b", "POLL"), ("c", "POLL")]
 
 
+@pytest.mark.rule("12.1")
 def test_a_poll_of_each_object(event_injector, registry, reconciled):
     """With `each` it is called for every object, and compares that object's value."""
     state = {"a": 1, "b": 1}
@@ -69,6 +71,7 @@ def test_a_poll_of_each_object(event_injector, registry, reconciled):
     assert reconciled == [("b", "POLL")]
 
 
+@pytest.mark.rule("12.6")
 def test_a_poll_never_dies(event_injector, registry, reconciled, caplog):
     """Errors back off, are shown, and end with the outage."""
     times = []
@@ -99,6 +102,7 @@ def test_a_poll_never_dies(event_injector, registry, reconciled, caplog):
     assert op._process.operator.polls() == {"fetch": "ok"}
 
 
+@pytest.mark.rule("2.18")
 def test_a_poll_has_no_filters(event_injector, registry, reconciled):
     """A filter of the primary resource has no say in polls."""
     opkit.filter.generic(*PRIMARY, registry=registry)(lambda body: False)
@@ -168,6 +172,7 @@ def world(event_injector, registry):
     return lambda each, **options: World(event_injector, registry, each, **options)
 
 
+@pytest.mark.rule("12.3")
 @BOTH
 def test_drift_right_after_the_first_run_is_seen(world, each):
     """The first poll comes as soon as the object is known, and shows what its first run has left."""
@@ -179,6 +184,7 @@ def test_drift_right_after_the_first_run_is_seen(world, each):
     assert one.values == {"a": "right"} and one.runs == ["a", "a"]
 
 
+@pytest.mark.rule("12.2")
 @BOTH
 def test_the_same_drift_is_repaired_each_time(world, each):
     """Compared is what stood after the run, not what the poll before it saw."""
@@ -191,6 +197,7 @@ def test_the_same_drift_is_repaired_each_time(world, each):
         assert one.values == {"a": "right"} and len(one.runs) == 1 + number
 
 
+@pytest.mark.rule("12.2")
 @BOTH
 def test_what_a_run_changes_outside_is_no_reason_to_run_again(world, each):
     """Its own doing is seen right after it."""
@@ -206,6 +213,7 @@ def test_what_a_run_changes_outside_is_no_reason_to_run_again(world, each):
     assert len(one.runs) == before
 
 
+@pytest.mark.rule("12.4")
 @BOTH
 def test_a_change_while_the_poll_was_down_is_run(world, each):
     """The first poll that succeeds knows of nothing to compare with, so it is a reason to run; once."""
@@ -220,6 +228,7 @@ def test_a_change_while_the_poll_was_down_is_run(world, each):
     assert one.runs == ["a", "a"] and one.values == {"a": "right"}
 
 
+@pytest.mark.rule("12.4")
 @BOTH
 def test_the_start_polls_each_object_and_runs_none_twice(world, each):
     """A hundred objects: the first values are no reason to run."""
@@ -232,6 +241,7 @@ def test_the_start_polls_each_object_and_runs_none_twice(world, each):
     assert len(one.runs) == 100
 
 
+@pytest.mark.rule("12.5")
 @BOTH
 def test_runs_do_not_turn_a_timer_into_a_flood(world, each):
     """An object that is run again and again is polled right after a few of the runs, and then now and then."""
@@ -245,6 +255,7 @@ def test_runs_do_not_turn_a_timer_into_a_flood(world, each):
     assert len(one.polled) <= 10 + 5 + 1
 
 
+@pytest.mark.rule("12.6")
 def test_one_object_that_fails_slows_no_other(world, caplog):
     """Each backs off by itself, and is told of by its name, once for each way to fail."""
     one = world(True, interval=10)
@@ -262,6 +273,7 @@ def test_one_object_that_fails_slows_no_other(world, caplog):
     assert one.values["good"] == "right"
 
 
+@pytest.mark.rule("12.5")
 def test_one_object_that_hangs_slows_no_other(event_injector, registry, reconciled):
     """Its poll is cut off after a minute, and counts as failed."""
 
@@ -376,6 +388,7 @@ def test_what_is_not_served_any_more_is_not_polled(event_injector, registry, rec
     assert polled == []
 
 
+@pytest.mark.rule("12.6")
 @pytest.mark.parametrize("takes", [0, 5], ids=["between-polls", "during-a-poll"])
 @pytest.mark.parametrize("each", [True, False])
 def test_a_run_does_not_bring_a_failing_poll_forward(event_injector, registry, reconciled, each, takes):
@@ -402,6 +415,7 @@ def test_a_run_does_not_bring_a_failing_poll_forward(event_injector, registry, r
     assert len(polled) == 2
 
 
+@pytest.mark.rule("12.6")
 @pytest.mark.parametrize("ends", ["returns", "awaits"])
 @pytest.mark.parametrize("each", [True, False])
 def test_a_poll_that_cancels_its_own_task_goes_on(event_injector, registry, reconciled, each, ends):
@@ -445,6 +459,7 @@ def test_the_error_of_any_object_is_shown(world):
     assert one.op._process.operator.polls() == {"of_each": "ok"}
 
 
+@pytest.mark.rule("10.6")
 @BOTH
 @pytest.mark.parametrize("reason", ["stop", "definition"])
 def test_a_poll_that_is_cut_off_may_clean_up(event_injector, registry, reconciled, each, reason, caplog):
@@ -563,6 +578,7 @@ def test_a_run_that_ends_during_a_poll_is_looked_at_right_after_it(event_injecto
     assert begun == [last + 70]
 
 
+@pytest.mark.rule("12.5")
 def test_no_more_polls_at_once_than_runs_are_allowed(event_injector, registry, reconciled):
     """`parallel.limit` holds for them too; the others wait for their place, and get it."""
     at_work, most, done = set(), [], []
@@ -623,6 +639,7 @@ def test_a_long_interval_is_kept_whether_the_poll_fails_or_not(world, each, inte
     assert len(one.polled) == 7
 
 
+@pytest.mark.rule("12.6")
 @BOTH
 def test_a_poll_that_fails_for_days_is_called_every_ten_minutes(world, each):
     """Its pauses grow to that and no further, and the service is back within one of them."""
@@ -635,6 +652,7 @@ def test_a_poll_that_fails_for_days_is_called_every_ten_minutes(world, each):
     assert len(one.polled) == 1100
 
 
+@pytest.mark.rule("12.4")
 @BOTH
 def test_a_change_is_run_when_the_first_poll_failed_after_the_run(event_injector, registry, each):
     """It began after the run, and failed: what the run has left was never seen."""
@@ -663,6 +681,7 @@ def test_a_change_is_run_when_the_first_poll_failed_after_the_run(event_injector
     assert runs == ["a", "a"]
 
 
+@pytest.mark.rule("12.5")
 @pytest.mark.parametrize("interval, takes", [(300, 200), (10, 50)], ids=["as-long-as-its-interval", "a-minute"])
 def test_a_poll_of_an_object_may_take_its_time(event_injector, registry, reconciled, interval, takes):
     """A minute, or its interval if that is longer."""

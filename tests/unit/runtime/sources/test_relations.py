@@ -9,6 +9,7 @@ WEBS = Resource("example.com", "v1", "webs", kind="Web")
 OWNER = {"apiVersion": "example.com/v1", "kind": "Web", "name": "a", "uid": "u1"}
 
 
+@pytest.mark.rule("13.1")
 @pytest.mark.parametrize(
     "difference",
     [
@@ -41,6 +42,7 @@ def test_an_owner_of_the_core_group_is_named_without_a_group():
     assert list(relate({"metadata": {"ownerReferences": [owner, {**owner, "apiVersion": "a.io/v1"}]}})) == ["u1"]
 
 
+@pytest.mark.rule("13.2")
 @pytest.mark.parametrize(
     ("result", "names"),
     [
@@ -67,6 +69,7 @@ def test_a_primary_without_a_namespace_has_none_whatever_a_mapper_says(result):
     assert list(named(result, "ns", namespaced=False)) == [(None, "a")]
 
 
+@pytest.mark.rule("13.2")
 @pytest.mark.parametrize("result", [1, True, b"a", {"a": "b"}, (1, "a"), [1], ["a", {"b": 1}]])
 def test_anything_else_is_refused(result):
     """It would be a name by chance."""

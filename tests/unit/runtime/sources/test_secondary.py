@@ -76,6 +76,7 @@ def test_an_unrelated_object_causes_nothing(event_injector, registry, owning):
     assert len(op.calls()) == before
 
 
+@pytest.mark.rule("13.4")
 def test_a_handlers_own_writes_of_its_children_cause_no_run(event_injector, registry, owning):
     """Creating and updating an own child is an echo, not an event."""
     op = event_injector(registry)
@@ -87,6 +88,7 @@ def test_a_handlers_own_writes_of_its_children_cause_no_run(event_injector, regi
     assert {one.by for one in op.refused()} == {"write-echo"}
 
 
+@pytest.mark.rule("13.3")
 def test_a_deleted_child_is_made_again(event_injector, registry, owning):
     """The end of an owned object leads to a run of its owner."""
     op = event_injector(registry)
@@ -97,6 +99,7 @@ def test_a_deleted_child_is_made_again(event_injector, registry, owning):
     assert op.exists("deployments", "a")
 
 
+@pytest.mark.rule("13.5")
 def test_the_first_run_sees_the_children_that_are_there(event_injector, registry, owning):
     """After a restart, primaries wait until their secondary objects are listed."""
     op = event_injector(registry)
@@ -108,6 +111,7 @@ def test_the_first_run_sees_the_children_that_are_there(event_injector, registry
     assert owning == [[4]]
 
 
+@pytest.mark.rule("13.1")
 @pytest.mark.parametrize("is_controller", [True, False], ids=["controller", "plain-owner"])
 def test_any_owner_reference_counts(event_injector, registry, owning, is_controller):
     """An owner reference leads back to the owner, whether it names the controller or not."""
@@ -126,6 +130,7 @@ def test_any_owner_reference_counts(event_injector, registry, owning, is_control
     assert len(op.calls()) == before + 1
 
 
+@pytest.mark.rule("13.1")
 def test_a_namesake_of_the_owner_is_not_the_owner(event_injector, registry, owning):
     """Owner references count by UID: an object of the same name that came later is another one."""
     op = event_injector(registry)
@@ -152,6 +157,7 @@ def mapping(registry, result, **filters):
     return reconcile
 
 
+@pytest.mark.rule("13.2")
 @pytest.mark.parametrize(
     ("result", "expected"),
     [
@@ -176,6 +182,7 @@ def test_a_mapper_names_many_primaries_or_none(event_injector, registry, result,
     assert {call.name for call in op.calls()[before:]} == expected
 
 
+@pytest.mark.rule("13.3")
 def test_a_mapper_is_asked_for_the_old_and_the_new_body(event_injector, registry):
     """A secondary object that moves from one primary to another concerns both."""
     handler = mapping(registry, lambda body: body["data"]["for"])
@@ -191,6 +198,7 @@ def test_a_mapper_is_asked_for_the_old_and_the_new_body(event_injector, registry
     assert handler.seen == {"a": [], "b": ["cm"], "c": []}
 
 
+@pytest.mark.rule("2.18")
 def test_secondary_filters_have_no_defaults(event_injector, registry):
     """Every update of a secondary object passes, if its own filters don't refuse it."""
     refuse = opkit.filter.update(lambda new, old: "quiet" not in new.labels)
@@ -219,6 +227,7 @@ def test_a_mapper_that_raises_harms_nobody(event_injector, registry, caplog):
     assert len(op.calls()) == 1
 
 
+@pytest.mark.rule("13.5")
 def test_one_watch_however_many_controllers(event_injector, registry):
     """Two controllers that own Deployments share one watch of them."""
     for number in (1, 2):
@@ -234,6 +243,7 @@ def test_one_watch_however_many_controllers(event_injector, registry):
     assert len(list(op._faults.streams("deployments"))) == 1
 
 
+@pytest.mark.rule("13.5")
 @pytest.mark.parametrize(
     ("owned", "told"),
     [
@@ -292,6 +302,7 @@ def test_a_primary_that_is_named_twice_is_named_once(event_injector, way):
     assert seen[-2:] == [("a", 0), ("b", 0)]
 
 
+@pytest.mark.rule("7.7")
 @pytest.mark.parametrize("how", ["patch", "create", "delete-and-create"])
 def test_a_run_that_writes_another_primary_wakes_it(event_injector, how):
     """For that one it is a change from outside, whoever wrote it; its own status is none."""
@@ -320,6 +331,7 @@ def test_a_run_that_writes_another_primary_wakes_it(event_injector, how):
     assert [call.name for call in op.calls()].count("a") == 2
 
 
+@pytest.mark.rule("13.4")
 @pytest.mark.parametrize("owner", ["own", "other"])
 def test_a_child_of_another_primary_wakes_that_one(event_injector, owner):
     """A run writes a child: its own object hears nothing of it, the object that the child belongs to does."""
@@ -343,6 +355,7 @@ def test_a_child_of_another_primary_wakes_that_one(event_injector, owner):
     assert len(op.calls(ref=webs["a"])) <= 3
 
 
+@pytest.mark.rule("13.3")
 @pytest.mark.parametrize("bad", [5, {"a": 1}, ["a", 5], "raise"], ids=["number", "dict", "half-bad", "raises"])
 def test_a_mapper_that_fails_for_one_object_harms_no_other(event_injector, bad, caplog):
     """It is told by name; the others of the same batch are mapped."""
@@ -371,6 +384,7 @@ def test_a_mapper_that_fails_for_one_object_harms_no_other(event_injector, bad, 
     assert seen == ["a"] and "failed on default/bad" in caplog.text
 
 
+@pytest.mark.rule("13.4")
 def test_a_child_that_one_controller_writes_is_news_to_the_other(event_injector, registry):
     """Both are for the same object: only the one whose own run has written knows of it."""
 
@@ -439,6 +453,7 @@ def test_nothing_is_kept_of_secondary_objects_that_concern_nobody_any_more():
     assert not dependents._uids
 
 
+@pytest.mark.rule("13.7")
 def test_what_was_met_and_is_not_listed_concerns_its_primary():
     """Once, and only where the list has looked; what a watch has shown tells of its end by itself."""
     store, asked = Store(), []
@@ -456,6 +471,7 @@ def test_what_was_met_and_is_not_listed_concerns_its_primary():
     assert [key for key, *_ in asked] == ["x", "u"]
 
 
+@pytest.mark.rule("13.7")
 def test_what_was_listed_before_the_answer_came_is_looked_at_at_once():
     """It may be gone by now, and no other list is to come."""
     asked = []
@@ -476,6 +492,7 @@ def test_not_all_that_was_ever_met_is_remembered():
     assert len(asked) == 10_000 and asked[0][0] == "u1"
 
 
+@pytest.mark.rule("13.3")
 def test_a_mapper_that_raises_loses_no_relation(event_injector, registry):
     """While it fails, those that a secondary object concerned before go on seeing it."""
     handler = mapping(registry, lambda body: body["data"]["for"])
@@ -618,6 +635,7 @@ async def search(cluster, name, owner):
         await create(cluster, name, owner)
 
 
+@pytest.mark.rule("13.7")
 @pytest.mark.parametrize("ensure", [apply, create, patch, look, search])
 @pytest.mark.parametrize("is_there", [True, False])
 def test_a_child_that_is_gone_before_a_watch_has_shown_it_is_made_again(event_injector, registry, ensure, is_there):

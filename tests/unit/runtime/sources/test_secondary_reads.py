@@ -62,6 +62,7 @@ def verbs(op):
     return [write.verb for write in op.writes() if write.resource.plural == "configmaps"]
 
 
+@pytest.mark.rule("13.6")
 @pytest.mark.parametrize("status", [403, 429, 500, "no response"])
 def test_an_unlisted_kind_raises(event_injector, scaler, status):
     op = event_injector(scaler)
@@ -76,6 +77,7 @@ def test_an_unlisted_kind_raises(event_injector, scaler, status):
     assert verbs(op) == ["create"] * 3
 
 
+@pytest.mark.rule("13.6")
 def test_a_cache_that_cannot_be_listed_again_raises(event_injector, scaler):
     op = event_injector(scaler)
     op.add("apps", "a", spec={"size": 1})
@@ -90,6 +92,7 @@ def test_a_cache_that_cannot_be_listed_again_raises(event_injector, scaler):
     assert len(op.list("configmaps")) == 1
 
 
+@pytest.mark.rule("13.6")
 @pytest.mark.parametrize("caught", [(), (opkit.TemporaryError,)])
 def test_an_empty_list_ends_the_wait_at_once(event_injector, registry, caught):
     seen = []
@@ -106,6 +109,7 @@ def test_an_empty_list_ends_the_wait_at_once(event_injector, registry, caught):
     assert seen == [([], 100)]
 
 
+@pytest.mark.rule("13.6")
 @pytest.mark.parametrize("groups, error", [([], type(None)), (["a.io", "b.io"], opkit.NotSynced)])
 def test_a_missing_crd_is_empty_and_an_ambiguous_name_is_not(event_injector, registry, groups, error):
     @opkit.reconcile(*APPS, owns=["routes"], registry=registry)
@@ -123,6 +127,7 @@ def test_a_missing_crd_is_empty_and_an_ambiguous_name_is_not(event_injector, reg
     assert [type(call.error) for call in op.calls()] == [error]
 
 
+@pytest.mark.rule("13.8")
 @pytest.mark.parametrize("lost", [None, "create", "delete"])
 def test_own_writes_are_seen_while_the_watch_lags(event_injector, scaler, lost):
     op = event_injector(scaler)
@@ -151,6 +156,7 @@ def test_an_own_child_that_was_deleted_meanwhile_is_replaced(event_injector, sca
     assert len(op.list("configmaps")) == 1
 
 
+@pytest.mark.rule("13.8")
 @pytest.mark.parametrize("lags", [False, True])
 @pytest.mark.parametrize("seed", range(3))
 def test_every_verb_is_reflected_at_once(event_injector, registry, lags, seed):
@@ -184,6 +190,7 @@ def test_every_verb_is_reflected_at_once(event_injector, registry, lags, seed):
     assert seen == [["1"], ["2"], [], ["3"], ["3 deleting"], [], ["4"], []]
 
 
+@pytest.mark.rule("13.8")
 def test_an_unknown_outcome_raises_until_it_is_checked(event_injector, registry):
     @opkit.reconcile(*APPS, owns=["configmaps"], registry=registry)
     async def reconcile(body, cluster, secondary):
@@ -201,6 +208,7 @@ def test_an_unknown_outcome_raises_until_it_is_checked(event_injector, registry)
     assert len(op.list("configmaps")) == 1
 
 
+@pytest.mark.rule("13.9")
 def test_a_new_leader_sees_the_children_of_the_previous_one(replicas, scaler):
     settings = opkit.Settings()
     settings.leader_election.mode, settings.leader_election.lease_name = "single", "apps"
@@ -215,6 +223,7 @@ def test_a_new_leader_sees_the_children_of_the_previous_one(replicas, scaler):
     assert len(group.list("configmaps")) == 3
 
 
+@pytest.mark.rule("13.9")
 @pytest.mark.parametrize("role", ["watch", "all"])
 def test_workers_see_each_others_children(scaler, role):
     with Group(scaler, role=role) as group:
@@ -275,6 +284,7 @@ def test_a_mapper_of_a_cluster_scoped_kind_needs_a_namespace(event_injector, reg
     assert "must return (namespace, name)" in caplog.text
 
 
+@pytest.mark.rule("13.3")
 def test_a_mapper_is_called_for_a_deleted_object(event_injector, registry):
     index = []
     opkit.secondary("secrets", of=APPS, registry=registry)(lambda: index)

@@ -110,6 +110,7 @@ def test_fields_that_the_definition_lacks_are_waited_for_once(loop):
     assert send(loop, writes, WITHOUT, {"status": {"n": 1, "m": 1}}) == pytest.approx(1.5)
 
 
+@pytest.mark.rule("14.5")
 def test_a_status_that_was_dropped_goes_to_the_subresource(deliver):
     """There is one by now."""
     sent, raised = deliver(WITHOUT, {"spec": {"x": 1}, "status": {"n": 1}}, object={"spec": {"x": 1}}, status=TAKEN)

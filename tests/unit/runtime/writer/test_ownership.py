@@ -32,6 +32,7 @@ def apply_as(op, manager, body, owner=None):
     op.store.apply(op.store.endpoint_of(body), "c", "default", body, Options(manager=manager, force=True))
 
 
+@pytest.mark.rule("7.15")
 @WATCHED
 @pytest.mark.parametrize("between", ["nothing", "drain", "restart", "lag", "no get permission"])
 def test_a_child_stays_with_its_first_owner(event_injector, registry, owns, between):
@@ -54,6 +55,7 @@ def test_a_child_stays_with_its_first_owner(event_injector, registry, owns, betw
     assert "ConfigMap default/c is controlled by App first" in op.list("events")[0]["message"]
 
 
+@pytest.mark.rule("7.15")
 def test_create_and_a_copied_body_report_the_other_owner(event_injector, registry):
     errors = []
 
@@ -87,6 +89,7 @@ def test_an_orphan_is_adopted_and_a_deleted_child_is_recreated(event_injector, r
     assert {call.error for call in op.calls()} == {None}
 
 
+@pytest.mark.rule("7.15")
 def test_a_recreated_owner_keeps_the_child_from_a_late_run_of_its_predecessor(event_injector, registry):
     declare(registry, [])
     op = event_injector(registry)
@@ -101,6 +104,7 @@ def test_a_recreated_owner_keeps_the_child_from_a_late_run_of_its_predecessor(ev
     assert stored(op) == (["a"], {"v": "new"})
 
 
+@pytest.mark.rule("7.16")
 @WATCHED
 @pytest.mark.parametrize("former", [["opkit"], ["opkit/old"], ["opkit", "opkit/old", "opkit/reconcile"]])
 @pytest.mark.parametrize("data", [{"size": "2", "debug": "on"}, {"size": "1"}], ids=["changed", "dropped"])
@@ -116,6 +120,7 @@ def test_the_fields_of_former_managers_are_taken_over(event_injector, registry, 
     assert {call.error for call in op.calls()} == {None}
 
 
+@pytest.mark.rule("7.16")
 @WATCHED
 @pytest.mark.parametrize("editor", [None, "kubectl"])
 def test_a_forced_apply_takes_over_although_all_common_fields_change(event_injector, registry, owns, editor):
@@ -130,6 +135,7 @@ def test_a_forced_apply_takes_over_although_all_common_fields_change(event_injec
     assert {call.error for call in op.calls()} == {None}
 
 
+@pytest.mark.rule("7.16")
 @pytest.mark.parametrize(
     "manager, is_owner, data",
     [
@@ -165,6 +171,7 @@ def test_two_operators_with_the_default_name_share_a_secret(event_injector, regi
     assert set(op.get("secrets", "c")["data"]) == {"ours", "theirs"}
 
 
+@pytest.mark.rule("7.16")
 def test_a_manager_that_returns_is_not_fought(event_injector, registry, caplog):
     declare(registry, ["configmaps"])
     op = event_injector(registry)
@@ -191,6 +198,7 @@ def test_a_takeover_works_if_old_and_new_values_are_invalid_together(event_injec
     assert [port["port"] for port in op.get("services", "c").spec["ports"]] == [8080]
 
 
+@pytest.mark.rule("7.17")
 def test_a_key_dropped_from_string_data_is_removed(event_injector, registry):
     @opkit.reconcile(*APPS, registry=registry)
     async def reconcile(spec, cluster):

@@ -26,6 +26,7 @@ def test_own_status_writes_wake_nobody_up(webapps, strategy):
     assert {one.by for one in op.refused()} == {"write-echo"}
 
 
+@pytest.mark.rule("7.6")
 @BOTH
 @pytest.mark.parametrize("way", ["patch", "status", "json", "replace", "apply"])
 def test_own_writes_in_any_way_wake_nobody_up(webapps, strategy, way):
@@ -80,6 +81,7 @@ def test_own_writes_at_once_all_arrive_and_wake_nobody_up(webapps, strategy):
     assert (op.get(web).labels, op.get(web).status) == ({"a": "b", "c": "d"}, {"phase": "Ready"})
 
 
+@pytest.mark.rule("7.7")
 @pytest.mark.parametrize("way", ["patch", "json", "replace", "apply"])
 def test_own_writes_in_any_way_are_news_to_other_controllers(registry, event_injector, way):
     """They did not make them; who did is not woken."""
@@ -113,6 +115,7 @@ def test_own_writes_in_any_way_are_news_to_other_controllers(registry, event_inj
     assert reader.seen == [1, 2] and len(op.calls("writer")) == 2
 
 
+@pytest.mark.rule("7.6")
 @BOTH
 def test_somebody_elses_write_in_between_still_counts(webapps, strategy):
     """Before our write, while its event is still on its way."""
@@ -131,6 +134,7 @@ def test_somebody_elses_write_in_between_still_counts(webapps, strategy):
     assert seen == [1, 2] and op.get(web).status == {"n": 2}
 
 
+@pytest.mark.rule("7.6")
 @BOTH
 def test_somebody_elses_write_is_not_lost_with_the_list_that_skips_its_event(webapps, strategy):
     """The list only shows what came last, which is ours: but not all that lies between."""
@@ -153,6 +157,7 @@ def test_somebody_elses_write_is_not_lost_with_the_list_that_skips_its_event(web
     assert seen == [1, 2] and op.get(web).status == {"n": 2}
 
 
+@pytest.mark.rule("7.8")
 def test_a_write_that_turns_out_to_change_nothing_claims_no_foreign_event(webapps):
     """The server answers it with the version of somebody else's change, whose event is no echo."""
     seen = []
@@ -172,6 +177,7 @@ def test_a_write_that_turns_out_to_change_nothing_claims_no_foreign_event(webapp
     assert seen == [{"n": "1"}, {"n": "2", "ready": "yes"}]
 
 
+@pytest.mark.rule("7.4")
 def test_a_merge_patch_that_would_change_nothing_is_not_sent(webapps):
     """Neither from `patch` nor from `cluster`; a null for what is not there neither."""
 
@@ -187,6 +193,7 @@ def test_a_merge_patch_that_would_change_nothing_is_not_sent(webapps):
     assert not op.writes() and len(op.skipped_writes()) == 3
 
 
+@pytest.mark.rule("7.4")
 def test_a_skipped_write_still_gives_the_body(webapps):
     """As the server would answer it."""
     answers = []
@@ -200,6 +207,7 @@ def test_a_skipped_write_still_gives_the_body(webapps):
     assert answers[0].spec == {"n": 1} and not op.writes()
 
 
+@pytest.mark.rule("7.1")
 def test_the_answer_to_an_own_write_is_what_the_next_run_sees(webapps):
     """Before its event has come."""
     seen = []
@@ -218,6 +226,7 @@ def test_the_answer_to_an_own_write_is_what_the_next_run_sees(webapps):
     assert seen == [0, 1, 2] and op.get(web).status == {"runs": 3}
 
 
+@pytest.mark.rule("15.1")
 @pytest.mark.parametrize("sent, skipped", [(True, False), (False, True)], ids=["sent", "skipped"])
 def test_writes_stand_among_the_decisions(webapps, sent, skipped):
     """Sent or not, and why not."""
@@ -232,6 +241,7 @@ def test_writes_stand_among_the_decisions(webapps, sent, skipped):
     assert (write["sent"], write["subresource"], bool(write["why"])) == (sent, "status", skipped)
 
 
+@pytest.mark.rule("11.3")
 def test_a_process_that_does_not_lead_writes_nothing(webapps):
     """Its own client refuses."""
     errors = []
@@ -276,6 +286,7 @@ def test_a_patch_for_the_newest_version_that_changes_nothing_claims_no_foreign_e
     assert labels == [{}, {"a": "b"}]
 
 
+@pytest.mark.rule("7.8")
 def test_an_apply_that_changes_nothing_claims_no_foreign_event(webapps):
     """The server answers it with the version of somebody else's change, which is no echo and no creation."""
     seen = []

@@ -165,6 +165,7 @@ def test_a_patch_that_changes_nothing_is_kept_back(type, shown, is_sent):
     assert room.notes == [("u1", "patch", is_sent)]
 
 
+@pytest.mark.rule("11.3")
 @pytest.mark.parametrize("verb", ["patch", "create", "apply", "replace", "delete"])
 def test_who_does_not_lead_sends_nothing(verb):
     """Nor is anything told or held back."""
@@ -212,6 +213,7 @@ def test_a_patch_for_one_object_is_not_sent_to_its_namesake(shown, looks, is_sen
     assert [verb for verb, _ in room.requests].count("get") == bool(looks)
 
 
+@pytest.mark.rule("7.9")
 @pytest.mark.parametrize(
     ("patch", "subresource", "fenced"),
     [
@@ -283,6 +285,7 @@ def test_an_object_that_ended_while_it_was_patched_is_gone(look):
     assert len(room.sent()) == 1
 
 
+@pytest.mark.rule("7.9")
 def test_a_patch_is_tried_ten_times():
     """An object that changes faster than that is left to the caller's backoff."""
     room = Room(*[ApiError(status=409)] * 20, looks=[webapp(version=str(number)) for number in range(2, 30)])
@@ -454,6 +457,7 @@ def test_who_writes_in_nobodys_name_writes_for_everyone(verb):
     assert room.echo_for() == EVERYONE
 
 
+@pytest.mark.rule("7.11")
 def test_a_field_managers_name_is_as_long_as_servers_allow():
     """Longer ones are cut."""
     assert field_manager("shop", "webs") == "shop/webs"

@@ -13,6 +13,7 @@ from opkit._endpoints.trigger_server import trigger
 from tests.unit.workqueue.backends.group import Group, add, settings
 
 
+@pytest.mark.rule("19.7")
 def test_watchers_only_put_and_workers_take(group, runs):
     names = add(group, 50)
     group.advance(60)
@@ -26,6 +27,7 @@ def test_watchers_only_put_and_workers_take(group, runs):
     assert all(process.operator.statistics().objects == 0 for process in group.processes.values())
 
 
+@pytest.mark.rule("19.3")
 def test_work_is_shared_while_runs_are_long(group, runs):
     """Nobody keeps what others could begin."""
     runs.seconds = 100.0
@@ -36,6 +38,7 @@ def test_work_is_shared_while_runs_are_long(group, runs):
     assert len(runs.going_on) == 12
 
 
+@pytest.mark.rule("19.4")
 def test_a_killed_worker_loses_nothing(group, runs):
     runs.seconds = 10.0
     names = add(group, 4)
@@ -50,6 +53,7 @@ def test_a_killed_worker_loses_nothing(group, runs):
     assert sorted(runs.names) == sorted(2 * names)
 
 
+@pytest.mark.rule("19.4")
 def test_a_worker_that_stops_gives_back_what_it_has(group, runs):
     """At once, and not when its time is over: a run that had to be cancelled too."""
     runs.seconds = 100.0
@@ -64,6 +68,7 @@ def test_a_worker_that_stops_gives_back_what_it_has(group, runs):
     assert sorted(runs.names) == sorted(2 * names)
 
 
+@pytest.mark.rule("19.5")
 @pytest.mark.parametrize("since", [0.1, 5.0])
 def test_a_worker_that_is_cut_off_ends_before_another_begins(group, runs, since):
     """By its own clock, as soon as it has anything; when it is back, it works again."""
@@ -86,6 +91,7 @@ def test_a_worker_that_is_cut_off_ends_before_another_begins(group, runs, since)
     assert runs.going_on == {"s000", "later"}
 
 
+@pytest.mark.rule("19.6")
 def test_what_changes_while_the_queue_is_away_is_kept(group, runs):
     group.watcher.is_cut = True
     group.start("a")
@@ -99,6 +105,7 @@ def test_what_changes_while_the_queue_is_away_is_kept(group, runs):
     assert readiness(group.operator).is_ready
 
 
+@pytest.mark.rule("19.6")
 def test_more_than_the_limit_is_put_again(registry, runs):
     """What did not fit into memory comes back as soon as the queue does."""
     with Group(registry, settings(queue__limit=3)) as group:
@@ -112,6 +119,7 @@ def test_more_than_the_limit_is_put_again(registry, runs):
         assert sorted(set(runs.names)) == names
 
 
+@pytest.mark.rule("19.6")
 def test_an_emptied_queue_is_filled_again(group, runs):
     names = add(group, 5)
     group.advance(3)
@@ -123,6 +131,7 @@ def test_an_emptied_queue_is_filled_again(group, runs):
     assert sorted(runs.names) == names
 
 
+@pytest.mark.rule("19.6")
 def test_runs_end_that_an_emptied_queue_knows_nothing_of(group, runs):
     """Before what is known is put again: so no other worker begins while they go on."""
     runs.seconds = 100.0
@@ -137,6 +146,7 @@ def test_runs_end_that_an_emptied_queue_knows_nothing_of(group, runs):
     assert sorted(runs.going_on) == names
 
 
+@pytest.mark.rule("19.4")
 def test_an_object_that_ends_its_workers_waits_longer_and_longer(registry, runs):
     """At first the next worker gets it at once, since most die of something else."""
     runs.seconds = 10_000.0
@@ -156,6 +166,7 @@ def test_an_object_that_ends_its_workers_waits_longer_and_longer(registry, runs)
         assert 28 <= pause - delay <= 40
 
 
+@pytest.mark.rule("19.1")
 def test_controllers_of_one_resource_take_turns(runs):
     """Whatever worker each of them runs in."""
     registry = Registry()
@@ -176,6 +187,7 @@ def test_controllers_of_one_resource_take_turns(runs):
         assert sorted(runs.names) == sorted(2 * names)
 
 
+@pytest.mark.rule("19.2")
 def test_retries_and_requeues_go_on_with_any_worker(runs):
     """Each run ends its worker here, in order: what it has left for the next run is in the queue."""
     registry, seen = Registry(), []
@@ -209,6 +221,7 @@ def test_an_object_that_is_gone_is_taken_out(group, runs):
     assert group.waiting() == [names[0], names[2]]
 
 
+@pytest.mark.rule("19.7")
 def test_a_namesake_is_another_object(group, runs):
     """It has an entry of its own; that of the old one leads to nothing."""
     add(group, 1)
@@ -284,6 +297,7 @@ def test_one_process_may_do_all(registry, runs):
         assert len(runs.names) == 11 or runs.names.count("s001") == 2
 
 
+@pytest.mark.rule("19.7")
 @pytest.mark.parametrize("role", [Role.WATCH, Role.WORK])
 def test_handlers_that_need_a_watch_are_refused(role):
     registry = Registry()
@@ -307,6 +321,7 @@ def test_handlers_that_need_a_watch_are_refused(role):
     assert registry.compile(settings(queue__strategy=opkit.backlog.memory()))
 
 
+@pytest.mark.rule("19.8")
 def test_a_trigger_is_answered_when_nothing_can_lose_it(group, runs):
     """The queue has it by then; while it can't be reached, the answer is 503."""
     add(group, 1)

@@ -92,6 +92,7 @@ class History:
         self.group.cut(*"abc", off=False)
 
 
+@pytest.mark.rule("19.1")
 @pytest.mark.parametrize("seed", range(3))
 def test_nothing_is_lost_or_run_twice_at_once(seed):
     History(seed).run(60)
