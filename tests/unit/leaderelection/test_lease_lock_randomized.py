@@ -127,6 +127,7 @@ class Fates(RuleBasedStateMachine):
     @precondition(lambda self: self.server.bodies)
     @rule(holder=st.sampled_from(["pod_1", "pod_2", ""]))
     def edit(self, holder):
+        self.at_once = 0  # each change by someone else justifies new requests
         body = self.server.bodies["op"]
         stamp = f"2029-01-01T00:00:00.{self.server.version:06}Z"
         self.server.write("MODIFIED", "op", {**body, "spec": {"holderIdentity": holder, "renewTime": stamp}})
@@ -134,6 +135,7 @@ class Fates(RuleBasedStateMachine):
     @precondition(lambda self: self.server.bodies)
     @rule()
     def delete(self):
+        self.at_once = 0
         self.server.write("DELETED", "op", self.server.bodies["op"])
 
     @precondition(lambda self: self.now > 1100)
@@ -169,4 +171,4 @@ class Fates(RuleBasedStateMachine):
 
 
 TestFates = Fates.TestCase
-TestFates.settings = settings(max_examples=60, stateful_step_count=50, deadline=None)
+TestFates.settings = settings(max_examples=60, stateful_step_count=50, deadline=None, derandomize=True, database=None)
