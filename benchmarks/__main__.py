@@ -1,4 +1,4 @@
-"""`python -m benchmarks`: run rows, print them, and write them down."""
+"""Run the benchmarks, and print or save their results."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from benchmarks.rows import ROWS
 from benchmarks.server import serving
 from benchmarks.table import render
 
-# Rows that look at opkit alone, without a server.
+# Benchmarks that need no shared server.
 _SERVERLESS = frozenset({"queue", "sync", "memory", "shared", "typed", "page", "first"})
 
 _PEERS = (*PEERS, *OPERATORS[1:])
@@ -35,10 +35,10 @@ _LIBRARIES = ("opkit", "kopf", "aiohttp", "uvloop")
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
 @click.argument("rows", nargs=-1, type=click.Choice(list(ROWS)))
-@click.option("--full", is_flag=True, help="The sizes of the goals: 50,000 objects and more. Takes an hour.")
-@click.option("--objects", type=click.IntRange(min=1), help="Objects, instead of the row's own number.")
-@click.option("--changes", type=click.IntRange(min=1), help="Changes (or writes) a round.")
-@click.option("--rounds", type=click.IntRange(min=1), help="Turns of each peer.")
+@click.option("--full", is_flag=True, help="Use the full sizes: 50,000 objects and more. All benchmarks take an hour.")
+@click.option("--objects", type=click.IntRange(min=1), help="Number of objects, instead of the benchmark's default.")
+@click.option("--changes", type=click.IntRange(min=1), help="Number of changes or writes in each round.")
+@click.option("--rounds", type=click.IntRange(min=1), help="Number of rounds for each peer.")
 @click.option(
     "--peer",
     "peers",
@@ -46,10 +46,14 @@ _LIBRARIES = ("opkit", "kopf", "aiohttp", "uvloop")
     type=click.Choice(_PEERS),
     help="Only these peers. May be repeated.",
 )
-@click.option("--json", "file", type=click.Path(dir_okay=False, path_type=Path), help="Also write the results there.")
-@click.option("--profile", type=click.Path(file_okay=False, path_type=Path), help="A folder for profiles of opkit.")
+@click.option(
+    "--json", "file", type=click.Path(dir_okay=False, path_type=Path), help="Also write the results to this file."
+)
+@click.option(
+    "--profile", type=click.Path(file_okay=False, path_type=Path), help="Write profiles of opkit to this directory."
+)
 def main(rows: tuple[str, ...], file: Path | None, **given: Any) -> None:
-    """Measure ROWS (all of them by default), opkit beside kopf on one server."""
+    """Run the benchmarks ROWS (default: all) for opkit and its peers."""
     options = Options(**given)
     if options.profile is not None:
         options.profile.mkdir(parents=True, exist_ok=True)
@@ -76,12 +80,12 @@ async def _measure(names: tuple[str, ...], options: Options) -> list[Row]:
 
 def _show_profiles(folder: Path) -> None:
     for profile in sorted(folder.glob("*.pstats")):
-        click.echo(f"{profile}: the functions that took longest by themselves")
+        click.echo(f"{profile}: functions by internal time")
         pstats.Stats(str(profile)).sort_stats("tottime").print_stats(30)
 
 
 def _surroundings() -> dict[str, Any]:
-    """What the numbers depend on."""
+    """Return the versions and the machine that the results depend on."""
     versions = {}
     for library in _LIBRARIES:
         with contextlib.suppress(importlib.metadata.PackageNotFoundError):
@@ -96,7 +100,7 @@ def _surroundings() -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    if sys.argv[1:2] == ["soak"]:  # not a measurement: it has options and a verdict of its own
+    if sys.argv[1:2] == ["soak"]:  # a pass/fail check with its own options
         from benchmarks import soak
 
         sys.exit(soak.main(sys.argv[2:]))

@@ -1,8 +1,4 @@
-"""
-Measures: the arithmetic of rounds and ratios.
-
-Takes one value per peer and round; gives medians, spreads and ratios. Never runs or prints anything.
-"""
+"""Compute medians, ranges and ratios from the values of each peer and round."""
 
 from __future__ import annotations
 
@@ -15,7 +11,7 @@ from typing import Any
 
 @dataclasses.dataclass(frozen=True)
 class Spread:
-    """A middle value and the ends."""
+    """Hold a median, a minimum and a maximum."""
 
     median: float
     low: float
@@ -23,15 +19,15 @@ class Spread:
 
     @classmethod
     def of(cls, values: Sequence[float]) -> Spread:
-        """Raises `ValueError` without values."""
+        """Summarize the values. Raises `ValueError` if there are none."""
         if not values:
-            raise ValueError("there is nothing to take the median of")
+            raise ValueError("cannot compute the median of no values")
         return cls(statistics.median(values), min(values), max(values))
 
 
 @dataclasses.dataclass
 class Measure:
-    """One quantity of one peer, a value for each round."""
+    """Hold one quantity of one peer, with a value for each round."""
 
     peer: str
     quantity: str
@@ -45,7 +41,7 @@ class Measure:
 
 @dataclasses.dataclass(frozen=True)
 class Goal:
-    """What opkit's value may be at most (or at least) in terms of a peer's, or, without a peer, by itself."""
+    """Bound opkit's value, as a ratio to a peer's or, without a peer, absolutely."""
 
     quantity: str
     bound: float
@@ -61,7 +57,7 @@ class Goal:
 
 
 class Row:
-    """What one benchmark measured."""
+    """Hold the results of one benchmark."""
 
     def __init__(self, name: str, title: str, goals: Sequence[Goal] = ()) -> None:
         self.name = name
@@ -86,9 +82,9 @@ class Row:
 
     def ratio(self, quantity: str, peer: str, subject: str = "opkit") -> Spread | None:
         """
-        The subject's value in terms of a peer's, round by round; `None` if one of them was not measured.
+        Return the subject's ratio to a peer, or `None` if either was not measured.
 
-        Values of one round were taken right after each other, so what slowed the machine then is in both.
+        Ratios are computed for each round, because a slow period of the machine affects both of its values.
         """
         ours, theirs = self.find(subject, quantity), self.find(peer, quantity)
         if ours is None or theirs is None:
@@ -97,7 +93,7 @@ class Row:
         return Spread.of([a / b for a, b in pairs]) if pairs else None
 
     def verdicts(self) -> list[tuple[Goal, float, bool]]:
-        """Each goal that could be judged: what was reached, and whether that is enough."""
+        """Return each measured goal, with its value and whether it is met."""
         found = []
         for goal in self.goals:
             reached = self._reached(goal)
@@ -113,7 +109,7 @@ class Row:
         return None if measure is None else measure.spread.median
 
     def as_dict(self) -> dict[str, Any]:
-        """Plain data, ready for JSON."""
+        """Return the results as JSON-compatible data."""
         return {
             "row": self.name,
             "title": self.title,
@@ -124,9 +120,9 @@ class Row:
 
 
 def percentile(values: Sequence[float], percent: float) -> float:
-    """The nearest-rank percentile: the smallest value that so many percent of them do not exceed."""
+    """Return the nearest-rank percentile."""
     if not values:
-        raise ValueError("there is nothing to take a percentile of")
+        raise ValueError("cannot compute a percentile of no values")
     ordered = sorted(values)
     rank = max(1, math.ceil(len(ordered) * percent / 100))
     return ordered[rank - 1]

@@ -1,4 +1,4 @@
-"""A cluster that shows the objects that it is given, and takes no time. Nothing can be written to it."""
+"""Provide a read-only, in-memory cluster without latency."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from opkit.settings import Settings
 
 
 class MemoryCluster:
-    """As much of the cluster protocol as a watching operator asks for."""
+    """Implement the part of the cluster protocol that a read-only operator uses."""
 
     def __init__(self, *plurals: str) -> None:
         self._resources = frozenset(
@@ -28,7 +28,7 @@ class MemoryCluster:
         self._count = 0
 
     def add(self, plural: str, name: str, spec: dict[str, Any] | None = None) -> None:
-        """Show a new object."""
+        """Send the watch event for a new object."""
         self._count += 1
         body = widget(name)
         if spec is not None:
@@ -66,7 +66,7 @@ class MemoryCluster:
 async def operating(
     registry: opkit.Registry, cluster: MemoryCluster, settings: Settings
 ) -> AsyncIterator[opkit.Operator]:
-    """An operator at work, which watches by now; stopped at the end."""
+    """Run an operator for the duration of the block, which starts once it watches all resources."""
     operator = opkit.Operator(registry=registry, cluster=cluster, settings=settings)
     task = asyncio.create_task(operator.run())
     try:

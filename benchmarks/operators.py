@@ -1,9 +1,7 @@
 """
-Operators: peers that do real work, each written as a good author of its framework would.
+Build the operators of the `work` benchmark, each written idiomatically for its framework.
 
-Takes a name; gives the command that starts it, after building what has to be built, in a folder outside of the sources.
-Each command wants one more word, the namespace to serve; `BENCHMARK_PARALLEL` tells how many objects
-to work on at once.
+Each command takes one more argument, the namespace to watch. `BENCHMARK_PARALLEL` sets its concurrency.
 """
 
 from __future__ import annotations
@@ -16,14 +14,14 @@ from pathlib import Path
 
 _PEERS = Path(__file__).parent / "peers"
 
-# Seconds for a build that has to fetch and compile everything.
-_PATIENCE = 1800.0
+# Seconds for a build that has to download and compile everything.
+_TIMEOUT = 1800.0
 
 Command = tuple[str, ...]
 
 
 class NotBuilt(Exception):
-    """A peer can't be built on this machine; the text says why, in one line."""
+    """Report that a peer can't be built on this machine."""
 
 
 async def _go(folder: Path) -> Command:
@@ -41,16 +39,16 @@ async def _java(folder: Path) -> Command:
 
 
 async def _build(peer: str, tool: str, *arguments: str) -> None:
-    """Run a tool in the folder of a peer's sources. Raises `NotBuilt`."""
+    """Run a build tool in a peer's source directory. Raises `NotBuilt`."""
     if shutil.which(tool) is None:
         raise NotBuilt(f"there is no {tool}")
     process = await asyncio.create_subprocess_exec(
         tool, *arguments, cwd=_PEERS / peer, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
     )
     try:
-        output, _ = await asyncio.wait_for(process.communicate(), _PATIENCE)
+        output, _ = await asyncio.wait_for(process.communicate(), _TIMEOUT)
     except TimeoutError:
-        raise NotBuilt(f"{tool} took longer than {_PATIENCE:g} s") from None
+        raise NotBuilt(f"{tool} took longer than {_TIMEOUT:g} s") from None
     finally:
         if process.returncode is None:
             process.kill()
@@ -60,7 +58,7 @@ async def _build(peer: str, tool: str, *arguments: str) -> None:
 
 
 def reason(output: str) -> str:
-    """The line of a failed build that says most: the first that is an error, or else the last."""
+    """Return the first error line of a failed build, or else its last line."""
     lines = [line.strip() for line in output.splitlines() if line.strip()]
     return next((line for line in lines if "error" in line.lower()), lines[-1] if lines else "it does not say why")
 
@@ -78,5 +76,5 @@ OPERATORS = tuple(_MADE)
 
 
 async def made(peer: str, folder: Path) -> Command:
-    """The command that starts a peer, whose parts may lie in this folder. Raises `NotBuilt`."""
+    """Build a peer into the directory, and return its command. Raises `NotBuilt`."""
     return await _MADE[peer](folder)

@@ -1,4 +1,4 @@
-"""Options: how large the measurements are. A quick look by default, the goals' own sizes with `--full`."""
+"""Define the options that set the size of each benchmark."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from benchmarks.server import Server
 
 @dataclasses.dataclass(frozen=True)
 class Options:
-    """What a row is given. `None` stands for the row's own size."""
+    """Hold the command-line options. `None` selects the benchmark's default."""
 
     server: Server | None = None
     full: bool = False
@@ -24,11 +24,11 @@ class Options:
         return given if given is not None else full if self.full else quick
 
     def chosen(self, *peers: str) -> tuple[str, ...]:
-        """opkit, and those of the peers that are wanted."""
+        """Return opkit and the selected peers."""
         return ("opkit", *(peer for peer in peers if not self.peers or peer in self.peers))
 
     def profile_of(self, row: str, peer: str) -> Path | None:
-        """Where the profile of opkit's process goes, if one is wanted. Peers are never profiled."""
+        """Return the path for opkit's profile, if one was requested. Peers are never profiled."""
         if self.profile is None or peer != "opkit":
             return None
         return self.profile / f"{row}.pstats"

@@ -1,9 +1,4 @@
-"""
-Process: one peer as a process of its own, measured from outside.
-
-Takes a command; gives its CPU time and peak memory as the kernel counts them, and the lines in which the peer reports
-what its handler saw. Always ends the process.
-"""
+"""Run a peer as a subprocess, and read its CPU time, peak memory and reported handler calls."""
 
 from __future__ import annotations
 
@@ -27,10 +22,10 @@ T = TypeVar("T")
 _PEERS = Path(__file__).parent / "peers"
 _ROOT = _PEERS.parents[1]
 
-# Seconds for a report of a peer; a peer that needs longer has failed.
-_PATIENCE = 900.0
+# Seconds to wait for a peer's report.
+_TIMEOUT = 900.0
 
-# A peer is at rest once it has used less CPU than this within that many seconds.
+# A peer is idle once it has used less than `_REST` CPU seconds in `_SETTLE` seconds.
 _REST, _SETTLE = 0.01, 1.5
 
 _COMMANDS = {
@@ -42,16 +37,16 @@ _COMMANDS = {
 
 PEERS = tuple(_COMMANDS)
 
-# What the commands of opkit load, also what they load late.
+# The modules that opkit's commands import, including the lazy ones.
 _IMPORTED = "opkit._cli.run, opkit._cli.check, opkit._client.remote, opkit._client.injected.clients"
 
 
 @functools.cache
 def _byte_code() -> str:
     """
-    A folder for the byte code of all that peers import.
+    Return a directory with the compiled bytecode of everything that the peers import.
 
-    Installed packages come with theirs; that a source tree may have none is no part of a start.
+    Installed packages include their bytecode, so compiling a source tree must not count as startup time.
     """
     folder = tempfile.mkdtemp(prefix="opkit-benchmarks-")
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
@@ -61,7 +56,7 @@ def _byte_code() -> str:
 
 
 def environment() -> dict[str, str]:
-    """What a measured process finds: this tree's modules, with their byte code."""
+    """Return the environment for a measured process: this source tree, with its bytecode."""
     return _environment(_byte_code())
 
 
@@ -71,11 +66,11 @@ def _environment(byte_code: str) -> dict[str, str]:
 
 
 class PeerFailed(Exception):
-    """A peer ended, or said nothing for too long."""
+    """Report that a peer exited or timed out."""
 
 
 class Process:
-    """A running peer. Times are seconds; those of the clock are monotonic, and the same in all processes."""
+    """Represent a running peer. Times are monotonic seconds, which are comparable across processes."""
 
     def __init__(self, name: str, process: asyncio.subprocess.Process, started: float) -> None:
         self.name = name
@@ -83,35 +78,35 @@ class Process:
         self._process = process
 
     async def report(self) -> list[str]:
-        """The words of the next line that the peer's handler reports. Raises `PeerFailed`."""
+        """Return the fields of the peer's next report. Raises `PeerFailed`."""
         assert self._process.stdout is not None
         try:
-            async with asyncio.timeout(_PATIENCE):
+            async with asyncio.timeout(_TIMEOUT):
                 while line := await self._process.stdout.readline():
                     if line.startswith(b"seen "):
                         return line.decode().split()[1:]
         except TimeoutError:
-            raise PeerFailed(f"{self.name} reported nothing for {_PATIENCE:g} s") from None
+            raise PeerFailed(f"{self.name} reported nothing for {_TIMEOUT:g} s") from None
         raise PeerFailed(f"{self.name} ended with {await self._process.wait()}; run its command by hand to see why")
 
     async def until(self, event: Awaitable[T]) -> T:
-        """Wait for something that the peer brings about. Raises `PeerFailed`."""
+        """Await a result, unless the peer exits or times out first. Raises `PeerFailed`."""
         waiting = asyncio.ensure_future(event)
         ended = asyncio.ensure_future(self._process.wait())
         try:
-            await asyncio.wait({waiting, ended}, timeout=_PATIENCE, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({waiting, ended}, timeout=_TIMEOUT, return_when=asyncio.FIRST_COMPLETED)
             if waiting.done():
                 return waiting.result()
             if ended.done():
                 raise PeerFailed(f"{self.name} ended with {ended.result()}; run its command by hand to see why")
-            raise PeerFailed(f"{self.name} was not done after {_PATIENCE:g} s")
+            raise PeerFailed(f"{self.name} was not done after {_TIMEOUT:g} s")
         finally:
             waiting.cancel()
             ended.cancel()
 
     @contextlib.contextmanager
     def stopped(self) -> Iterator[None]:
-        """Let it stand still for as long as the block lasts."""
+        """Suspend the process for the duration of the block."""
         self._process.send_signal(signal.SIGSTOP)
         try:
             yield
@@ -119,11 +114,11 @@ class Process:
             self._process.send_signal(signal.SIGCONT)
 
     def cpu(self) -> float:
-        """CPU seconds of all of its threads so far, and of those of the processes that it has started."""
+        """Return the CPU seconds of the process and its descendants."""
         return sum(map(_cpu, _family(self._process.pid))) / 1e9
 
     async def at_rest(self) -> float:
-        """Wait until the peer has nothing left to do; the CPU seconds that it has used up to then."""
+        """Wait until the peer is idle, and return its CPU seconds."""
         used = -1.0
         while (now := self.cpu()) - used > _REST:
             used = now
@@ -131,24 +126,24 @@ class Process:
         return now
 
     def memory(self, key: str = "VmHWM") -> float:
-        """Megabytes: the most that was ever resident (VmHWM), or what is now (VmRSS)."""
+        """Return the peak (VmHWM) or current (VmRSS) resident memory, in MB."""
         for line in Path(f"/proc/{self._process.pid}/status").read_text().splitlines():
             if line.startswith(f"{key}:"):
                 return int(line.split()[1]) / 1024
-        raise PeerFailed(f"the kernel does not tell {key} of {self.name}")
+        raise PeerFailed(f"/proc has no {key} for {self.name}")
 
 
 def _family(pid: int) -> Iterator[int]:
-    """A process, and all that run below it."""
+    """Yield a process and its descendants."""
     yield pid
     for children in Path(f"/proc/{pid}/task").glob("*/children"):
-        with contextlib.suppress(OSError):  # a thread that has just ended
+        with contextlib.suppress(OSError):  # the thread has just exited
             for child in children.read_text().split():
                 yield from _family(int(child))
 
 
 def _cpu(pid: int) -> int:
-    """CPU nanoseconds of all threads of one process."""
+    """Return the CPU nanoseconds of all threads of a process."""
     total = 0
     for statistics in Path(f"/proc/{pid}/task").glob("*/schedstat"):
         with contextlib.suppress(OSError):
@@ -167,10 +162,10 @@ async def running(
     variables: Mapping[str, str] | None = None,
 ) -> AsyncIterator[Process]:
     """
-    Run a peer until the block ends, by another command if one is given, and with these variables in its environment.
+    Run a peer for the duration of the block, optionally with another command and more environment variables.
 
-    `report` tells the peer's handler what to report (see `benchmarks.peers.observing`). With `profile` it runs under
-    cProfile, which writes there, and everything takes several times as long.
+    `report` selects the reported calls (see `benchmarks.peers.observing`). With `profile`, the peer runs several times
+    slower under cProfile, which writes to that path.
     """
     profiler = ("-m", "cProfile", "-o", str(profile)) if profile else ()
     program, *arguments = command or (sys.executable, *_COMMANDS[peer])

@@ -1,4 +1,4 @@
-"""A TCP proxy on loopback whose connections can be cut: what a network does to an operator."""
+"""Provide a loopback TCP proxy whose connections can be cut."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import contextlib
 
 
 class Proxy:
-    """Passes bytes on between a port of its own and a server's. To be used in one event loop."""
+    """Forward connections from a free port to the server's. Use it in one event loop."""
 
     def __init__(self, target_port: int) -> None:
         self.port = 0
@@ -28,7 +28,7 @@ class Proxy:
             await asyncio.wait(self._pipes)
 
     def cut(self) -> int:
-        """Cut all connections that there are now; how many there were."""
+        """Cut all current connections, and return their number."""
         for task in self._pipes:
             task.cancel()
         return len(self._pipes)
@@ -46,7 +46,7 @@ class Proxy:
         try:
             await asyncio.gather(_pipe(reader, far_writer), _pipe(far_reader, writer))
         except (OSError, asyncio.CancelledError):
-            pass  # cut by us, or by one of the ends
+            pass  # cut by the proxy, or closed by either end
         finally:
             self._pipes.discard(task)
             for one in (writer, far_writer):

@@ -1,11 +1,11 @@
 """
-Replicas that share the objects of a real API server, while everything happens to them that can.
+Measure the failover of sharded replicas on a real API server.
 
     python -m benchmarks replicas --objects 5000
 
-Three processes of `opkit run` form a ring. One after another they are stopped, killed, halted and cut off, Leases are
-deleted, the API server goes away, and a fourth one joins. Handlers write down each of their runs. What has to hold: no
-object is run by two at once, and none is left alone. What is measured: how long each disturbance keeps objects waiting.
+Three `opkit run` processes are stopped, killed, suspended and partitioned in turn. Then the API server is killed,
+Leases are deleted, and a fourth replica joins. The benchmark measures how long each fault delays changes, and fails if
+a change is missed or reconciled out of order.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")
 
 _AT_ONCE = 50
 
-# Changes while something goes wrong: each is to be seen by exactly one.
+# Number of objects that change during each fault.
 _TOUCHED = 300
 
-_PATIENCE = 120.0
+_TIMEOUT = 120.0
 
 HANDLERS = """
 import os, time
@@ -55,7 +55,7 @@ async def run(name, body):
 
 
 class Replica:
-    """One process."""
+    """Run one replica as a subprocess."""
 
     def __init__(self, name: str, folder: Path, server: KubeServer) -> None:
         self.name = name
@@ -102,14 +102,14 @@ class Replica:
         self._output.close()
 
     def runs(self) -> Iterator[tuple[float, str, int]]:
-        """All runs: when, of which object, and for which change."""
+        """Yield the time, object and change number of each run."""
         for line in self.log.read_text().splitlines():
             at, name, n = line.split()
             yield float(at), name, int(n)
 
 
 class Ring:
-    """The replicas, and the objects that they share."""
+    """Hold the replicas and their objects."""
 
     def __init__(self, cluster: RemoteCluster, folder: Path, server: KubeServer, objects: int) -> None:
         self.cluster, self.folder, self.server = cluster, folder, server
@@ -126,7 +126,7 @@ class Ring:
         )
 
     async def touch(self, count: int = _TOUCHED) -> None:
-        """Change some objects."""
+        """Change random objects."""
         names = self._chance.sample(sorted(self.wanted), min(count, len(self.wanted)))
         for name in names:
             self.wanted[name] += 1
@@ -135,7 +135,7 @@ class Ring:
         )
 
     def last(self) -> dict[str, tuple[int, str, float]]:
-        """The last run of each object: for which change, by whom, when."""
+        """Return the change number, replica and time of each object's last run."""
         found: dict[str, tuple[int, str, float]] = {}
         for replica in self.replicas:
             for at, name, n in replica.runs():
@@ -144,29 +144,29 @@ class Ring:
         return found
 
     async def served(self, since: float) -> float:
-        """The seconds until every object was run for its last change."""
+        """Return the seconds until every object's last change was reconciled."""
         while True:
             last = self.last()
             if all(name in last and last[name][0] == n for name, n in self.wanted.items()):
                 return max(max((at for _, _, at in last.values()), default=since) - since, 0.0)
-            if time.monotonic() - since > _PATIENCE:
+            if time.monotonic() - since > _TIMEOUT:
                 late = [name for name, n in self.wanted.items() if last.get(name, (0,))[0] != n]
-                raise AssertionError(f"left alone: {late[:10]} and {max(0, len(late) - 10)} more")
+                raise AssertionError(f"not reconciled: {late[:10]} and {max(0, len(late) - 10)} more")
             await asyncio.sleep(0.2)
 
     async def whole(self) -> None:
-        """Wait until all replicas have a part."""
+        """Wait until every replica owns some objects."""
         since = time.monotonic()
         while len(self.parts()) < len(self.replicas):
-            assert time.monotonic() - since < _PATIENCE, f"somebody has nothing: {dict(self.parts())}"
+            assert time.monotonic() - since < _TIMEOUT, f"a replica owns no objects: {dict(self.parts())}"
             await asyncio.sleep(0.2)
 
     def parts(self) -> collections.Counter[str]:
-        """Who has run how many objects last."""
+        """Count the objects that each replica reconciled last."""
         return collections.Counter(who for _, who, _ in self.last().values())
 
     def check_order(self) -> None:
-        """No change was run by one who was not the last to get the object: it would have been two at once."""
+        """Check that no older state was reconciled after a newer one, which would mean two owners."""
         runs = sorted((at, name, n, one.name) for one in self.replicas for at, name, n in one.runs())
         newest: dict[str, int] = {}
         for at, name, n, who in runs:
@@ -175,7 +175,7 @@ class Ring:
 
 
 async def together(requests: object) -> None:
-    """Carry out many requests, so many at once."""
+    """Send the requests with limited concurrency."""
     gate = asyncio.Semaphore(_AT_ONCE)
 
     async def one(request: object) -> None:
@@ -186,7 +186,7 @@ async def together(requests: object) -> None:
 
 
 def disturbances(ring: Ring) -> Iterator[tuple[str, object]]:
-    """What happens, in this order; each ends with everything as it was."""
+    """Yield each fault's name, with the functions that start and end it."""
     first, second, third = ring.replicas
 
     async def signalled(replica: Replica, number: int) -> None:
@@ -259,7 +259,7 @@ async def measure(objects: int) -> None:
             await happening
             seconds = await ring.served(began)
             ring.check_order()
-            print(f"{what:35} everything was run for its last change after {seconds:6.2f} s: {dict(ring.parts())}")
+            print(f"{what:35} all changes reconciled after {seconds:6.2f} s: {dict(ring.parts())}")
             end()
             await ring.whole()
             began = time.monotonic()

@@ -1,9 +1,8 @@
 """
-Server: the API server that all peers are measured against, and what is written to it.
+Start the API server that all peers use, and generate the load.
 
-A real kube-apiserver where `KUBEBUILDER_ASSETS` names the binaries, else opkit's embedded one. The objects are of
-0.7 KB, in one namespace, and look like what an operator has to do with. Rows that share them only add to them; whoever
-needs objects that nobody has touched takes a namespace of its own.
+It is kube-apiserver if `KUBEBUILDER_ASSETS` is set, and otherwise the embedded server. Benchmarks share the objects in
+one namespace and only add to them. One that needs unmodified objects creates its own namespace.
 """
 
 from __future__ import annotations
@@ -22,14 +21,14 @@ from opkit.testing._crds import permissive
 from opkit.testing._embedded import EmbeddedCluster
 from opkit.testing._kube import KubeServer, assets_from_environment
 
-# Writes under way at once: enough to keep the server busy on two cores.
+# Concurrent writes: enough to keep the server busy on two cores.
 _CONCURRENT = 16
 
 _DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 
 def widget(name: str) -> dict[str, Any]:
-    """An object of 0.7 KB once the server has added what is its own."""
+    """Return an object that has 0.7 KB once it is stored."""
     return {
         "apiVersion": "example.com/v1",
         "kind": "Widget",
@@ -45,7 +44,7 @@ def widget(name: str) -> dict[str, Any]:
 
 
 class Server:
-    """A running server, and the writes that make the load."""
+    """Write and watch the benchmark's objects in one namespace."""
 
     def __init__(
         self, kubeconfig: Path, url: str, session: aiohttp.ClientSession, kind: str, namespace: str = "default"
@@ -57,7 +56,7 @@ class Server:
         self._url = url
         self._session = session
         self.count = 0
-        """How many numbered objects there are."""
+        """The number of numbered objects."""
         self._extra: set[str] = set()
         self._touched = 0
 
@@ -71,7 +70,7 @@ class Server:
             return answer
 
     async def define(self) -> None:
-        """Make the server know the objects."""
+        """Create the CRD, and wait until it is served."""
         await self._send("POST", _DEFINITIONS, permissive("widgets", "Widget", "example.com"))
         async with asyncio.timeout(30):
             while True:
@@ -81,13 +80,13 @@ class Server:
                 await asyncio.sleep(0.1)
 
     async def apart(self) -> Server:
-        """The same server in a new namespace, which has no objects."""
+        """Return a client for a new, empty namespace."""
         body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"generateName": "benchmark-"}}
         made = await self._send("POST", "/api/v1/namespaces", body)
         return Server(self.kubeconfig, self._url, self._session, self.kind, made["metadata"]["name"])
 
     async def grow(self, count: int) -> None:
-        """Create objects until there are so many: `w0`, `w1` and so on."""
+        """Create the objects `w0`, `w1` and so on, until there are `count`."""
         names = [f"w{number}" for number in range(self.count, count)]
         await _all(names, self.create)
         self.count = max(self.count, count)
@@ -96,27 +95,27 @@ class Server:
         await self._send("POST", self._path, widget(name))
 
     async def ensure(self, name: str) -> None:
-        """Create an object beside the numbered ones, unless it is there."""
+        """Create an additional named object, unless it exists."""
         if name not in self._extra:
             await self.create(name)
             self._extra.add(name)
 
     @property
     def total(self) -> int:
-        """How many objects there are."""
+        """Return the number of objects."""
         return self.count + len(self._extra)
 
     async def relabel(self, number: int) -> None:
-        """A change that leaves the generation as it is: the n-th of a series over all objects."""
+        """Change a label of the next object in turn, which keeps its generation."""
         patch = {"metadata": {"labels": {"round": str(number)}}}
         await self._patch(f"w{number % self.count}", patch)
 
     async def respecify(self, number: int) -> None:
-        """A change of the spec: the n-th of a series over all objects."""
+        """Change the spec of the next object in turn."""
         await self._patch(f"w{number % self.count}", {"spec": {"n": number}})
 
     async def touch(self, name: str) -> None:
-        """A change of one object's spec."""
+        """Change one object's spec."""
         self._touched += 1
         await self._patch(name, {"spec": {"n": self._touched}})
 
@@ -124,10 +123,10 @@ class Server:
         await self._send("PATCH", f"{self._path}/{name}", patch, "application/merge-patch+json")
 
     async def watch(self) -> AsyncGenerator[dict[str, Any]]:
-        """All objects as they are, and then each as it becomes, until somebody stops asking."""
+        """Yield all objects, and then each change."""
         parameters = {"watch": "true", "resourceVersion": "0"}
         forever = aiohttp.ClientTimeout(total=None)
-        while True:  # a server ends watches when it likes; the next one begins with all objects again
+        while True:  # the server may end a watch at any time; the next one starts with all objects
             async with self._session.get(self._url + self._path, params=parameters, timeout=forever) as response:
                 response.raise_for_status()
                 async for line in response.content:
@@ -138,17 +137,17 @@ class Server:
             await asyncio.sleep(0.1)
 
     async def children(self) -> dict[str, dict[str, str]]:
-        """The data of all ConfigMaps, by name."""
+        """Return the data of all ConfigMaps, by name."""
         answer = await self._send("GET", f"/api/v1/namespaces/{self.namespace}/configmaps")
         return {item["metadata"]["name"]: item.get("data", {}) for item in answer["items"]}
 
     async def change(self, numbers: Iterable[int], write: Callable[[int], Awaitable[None]]) -> None:
-        """Make a series of changes as fast as the server takes them."""
+        """Write the changes as fast as the server accepts them."""
         await _all(list(numbers), write)
 
 
 async def _all(items: list[Any], write: Callable[[Any], Awaitable[None]]) -> None:
-    """Write them all, some at a time, in order."""
+    """Write the items in order, with limited concurrency."""
     waiting = iter(items)
 
     async def work() -> None:
@@ -172,7 +171,7 @@ def _started() -> Iterator[tuple[Path, str, str, ssl.SSLContext | None, str]]:
 
 @contextlib.asynccontextmanager
 async def serving() -> AsyncIterator[Server]:
-    """A new server that knows the objects and has none."""
+    """Start a server with the CRD and no objects."""
     with _started() as (kubeconfig, url, token, context, kind):
         connector = aiohttp.TCPConnector(ssl=context if context is not None else True, limit=_CONCURRENT)
         headers = {"Authorization": f"Bearer {token}"}

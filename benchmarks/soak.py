@@ -1,12 +1,11 @@
 """
-The soak: an operator under everything that a cluster can do to it, for as long as one likes.
+Run an operator under random faults, and check that it converges.
 
     python -m benchmarks soak --minutes 10
 
-A real API server is changed at random, killed and started, its history forgotten, its connections cut; definitions come
-and go, gain and lose versions and subresources, namespaces come and go; and handlers fail, time out, block and are
-slow. At the end the chaos stops, and everything has to converge: nothing lost, nothing
-run twice at once, nothing left over, and memory as it was.
+A real API server is modified, killed, compacted and disconnected. CRDs, their versions and subresources, and namespaces
+are added and removed. Handlers fail, time out and block. When the faults stop, no change may be lost, no object may
+have had concurrent runs, and no state or memory may have leaked.
 """
 
 from __future__ import annotations
@@ -46,10 +45,10 @@ GROUP = "soak.opkit.dev"
 NAMES = 60
 NAMESPACES = ("soak-a", "soak-b")
 COMING_AND_GOING = "soak-x"
-"""A namespace that is made and removed again and again, with all that is in it."""
-PATIENCE = 60.0
+"""A namespace that is repeatedly created and deleted, with its contents."""
+TIMEOUT = 60.0
 BLOCKS_MORE = 50_000
-"""Journals and the like may fill up to their limits; a leak of one body a run is past this within a minute."""
+"""Room for bounded structures such as the decision log. Leaking one body per run exceeds it within a minute."""
 RSS_MORE_MB = 16.0
 _RESYNC = frozenset({Trigger.RESYNC})
 
@@ -57,10 +56,10 @@ _RESYNC = frozenset({Trigger.RESYNC})
 @dataclasses.dataclass(frozen=True)
 class Memory:
     """
-    What the process holds: blocks that Python has allocated, and megabytes of the machine.
+    Hold the process's allocated Python blocks and resident megabytes.
 
-    The blocks show what the code keeps, to the object. The megabytes also hold what neither is Python's nor leaks: the
-    stacks of threads, the buffers of up to a hundred TLS connections, holes between live blocks.
+    The blocks show leaks exactly. The megabytes also include thread stacks, the buffers of up to a hundred TLS
+    connections, and fragmentation.
     """
 
     blocks: int
@@ -68,9 +67,9 @@ class Memory:
 
     @classmethod
     def now(cls) -> Memory:
-        """Look, after everything that is free was given back."""
+        """Measure the memory after releasing what is free."""
         gc.collect()
-        with contextlib.suppress(OSError, AttributeError):  # only glibc can be asked to
+        with contextlib.suppress(OSError, AttributeError):  # glibc only
             ctypes.CDLL(None).malloc_trim(0)
         pages = int(Path("/proc/self/statm").read_text().split()[1])
         return cls(sys.getallocatedblocks(), round(pages * os.sysconf("SC_PAGE_SIZE") / 2**20, 1))
@@ -78,7 +77,7 @@ class Memory:
 
 @dataclasses.dataclass
 class Verdict:
-    """What a soak has found."""
+    """Hold the findings of a soak."""
 
     actions: dict[str, int]
     runs: int
@@ -86,15 +85,15 @@ class Verdict:
     lost: list[str]
     explained: dict[str, list[dict[str, Any]]]
     overlaps: list[str]
-    told_gone: list[str]
-    """Living objects that a delete handler was told of."""
+    false_deletions: list[str]
+    """Existing objects for which a delete handler was called."""
     leaked: list[str]
     bugs: list[str]
     memory: list[Memory]
 
     @property
     def grown(self) -> list[str]:
-        """What the second half of the soak has added to the process, beyond what its traffic explains."""
+        """Describe any memory growth in the second half of the soak that exceeds the limits."""
         middle, end = self.memory
         found = []
         if end.blocks > middle.blocks + BLOCKS_MORE:
@@ -105,11 +104,11 @@ class Verdict:
 
     @property
     def ok(self) -> bool:
-        return not (self.lost or self.overlaps or self.told_gone or self.leaked or self.bugs or self.grown)
+        return not (self.lost or self.overlaps or self.false_deletions or self.leaked or self.bugs or self.grown)
 
 
 class Handlers(Observer):
-    """An operator's handlers, as bad as the chaos wants them to be."""
+    """Declare handlers that misbehave at random, and record their calls."""
 
     def __init__(self, chance: random.Random) -> None:
         self.registry = opkit.Registry()
@@ -117,7 +116,7 @@ class Handlers(Observer):
         self.runs = self.failures = 0
         self.overlaps: list[str] = []
         self.bugs: list[str] = []
-        self.told_gone: list[str] = []
+        self.false_deletions: list[str] = []
         self._chance = chance
         self._inside: collections.Counter[str] = collections.Counter()
         self._lock = threading.Lock()
@@ -162,7 +161,7 @@ class Handlers(Observer):
             with self._once(uid):
                 patch.status["n"] = spec.get("n")
 
-        # Named without a version: it is served in whatever version is the preferred one at the time.
+        # Without a version, the controller follows the preferred one.
         @opkit.reconcile(GROUP, "changelings", retry=retry, registry=registry)
         async def changeling(spec: Any, patch: Any, uid: str) -> None:
             with self._once(uid):
@@ -172,11 +171,13 @@ class Handlers(Observer):
         @opkit.delete(GROUP, "changelings", registry=registry)
         async def changeling_gone(name: str, namespace: str, reason: Any) -> None:
             when = datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds")
-            self.told_gone.append(f"the changeling {namespace}/{name} was told to be gone at {when}: {reason}")
+            self.false_deletions.append(
+                f"the changeling {namespace}/{name} was reported as deleted at {when}: {reason}"
+            )
 
     @contextlib.contextmanager
     def _once(self, uid: str) -> Any:
-        """Notice when an object is run twice at once."""
+        """Record concurrent runs of one object."""
         with self._lock:
             self._inside[uid] += 1
             if self._inside[uid] > 1:
@@ -210,7 +211,7 @@ class Handlers(Observer):
 
 
 class Chaos:
-    """Somebody else's hands on the cluster."""
+    """Change the cluster and inject outages at random."""
 
     def __init__(self, server: KubeServer, proxy: Proxy, cluster: RemoteCluster, chance: random.Random) -> None:
         self.actions: collections.Counter[str] = collections.Counter()
@@ -221,7 +222,7 @@ class Chaos:
         self._serial = 0
 
     async def run(self, seconds: float) -> None:
-        """Do something, again and again; now and then something worse."""
+        """Make random changes for this many seconds, with an outage every 20 s."""
         until = time.monotonic() + seconds
         next_outage = time.monotonic() + 15
         while time.monotonic() < until:
@@ -245,7 +246,7 @@ class Chaos:
                 await action(name, namespace)
                 self.actions[action.__name__.strip("_")] += 1
             except ApiError:
-                self.actions["refused"] += 1  # not there, there already, or nobody answers
+                self.actions["refused"] += 1  # not found, already exists, or no response
             await asyncio.sleep(0.005)
 
     async def _outage(self) -> None:
@@ -286,7 +287,7 @@ class Chaos:
         await self._cluster.delete(await self._resource("things"), name, namespace)
 
     async def _child(self, name: str, namespace: str) -> None:
-        """Change or delete a child behind the operator's back."""
+        """Change or delete a child."""
         configmaps = await self._cluster.resolve(ResourceSelector.parse("v1", "configmaps"))
         if self._chance.random() < 0.5:
             await self._cluster.delete(configmaps, name, namespace)
@@ -294,7 +295,7 @@ class Chaos:
             await self._cluster.patch(configmaps, name, namespace, {"data": {"n": "by hand"}})
 
     async def _visitors(self, name: str, namespace: str) -> None:
-        """A definition comes and goes, with what it defines."""
+        """Create or delete a CRD, or create one of its objects."""
         crds = await self._cluster.resolve(ResourceSelector.parse("apiextensions.k8s.io", "customresourcedefinitions"))
         what = self._chance.random()
         if what < 0.3:
@@ -311,7 +312,7 @@ class Chaos:
             await self._cluster.create(await self._resource("visitors"), body, namespace)
 
     async def _changeling(self, name: str, namespace: str) -> None:
-        """Change an object of the kind whose definition changes; it lives in the namespaces that stay."""
+        """Change an object of the kind whose CRD changes. It lives in the permanent namespaces."""
         self._serial += 1
         changelings, namespace = await self._resource("changelings"), self._chance.choice(NAMESPACES)
         name, spec = f"c{self._chance.randrange(10)}", {"n": self._serial}
@@ -324,7 +325,7 @@ class Chaos:
             await self._cluster.create(changelings, body, namespace)
 
     async def _definition(self, name: str, namespace: str) -> None:
-        """The definition gains or loses a version, or the status subresource."""
+        """Add or remove a version or the status subresource of the CRD."""
         crds = await self._cluster.resolve(ResourceSelector.parse("apiextensions.k8s.io", "customresourcedefinitions"))
         status = {"status": {}} if self._chance.random() < 0.7 else None
         (first,) = permissive("changelings", "Changeling", GROUP)["spec"]["versions"]
@@ -334,7 +335,7 @@ class Chaos:
         await self._cluster.patch(crds, f"changelings.{GROUP}", None, {"spec": {"versions": versions}})
 
     async def _namespace(self, name: str, namespace: str) -> None:
-        """A namespace goes, with all that is in it, or comes back: what the namespace controller does is done here."""
+        """Create or delete a namespace, and do the work of the namespace controller."""
         namespaces = await self._cluster.resolve(ResourceSelector.parse("v1", "namespaces"))
         try:
             body = await self._cluster.get(namespaces, COMING_AND_GOING)
@@ -347,7 +348,7 @@ class Chaos:
             await self._cluster.delete(namespaces, COMING_AND_GOING)
 
     async def end_namespace(self) -> None:
-        """Go on with the removal of the namespace, if it is on its way out: nothing else would ever end it."""
+        """Continue deleting the namespace if it is terminating, because there is no namespace controller."""
         namespaces = await self._cluster.resolve(ResourceSelector.parse("v1", "namespaces"))
         try:
             body = await self._cluster.get(namespaces, COMING_AND_GOING)
@@ -357,7 +358,7 @@ class Chaos:
             await self._empty(body)
 
     async def _empty(self, namespace: dict[str, Any]) -> None:
-        """Delete what is in a namespace that is being deleted; let the namespace go once it is empty."""
+        """Delete the contents of a terminating namespace, and finalize it once it is empty."""
         contents = [
             await self._resource("things"),
             await self._cluster.resolve(ResourceSelector.parse("v1", "configmaps")),
@@ -377,7 +378,7 @@ class Chaos:
             await self._cluster.json("PUT", f"/api/v1/namespaces/{COMING_AND_GOING}/finalize", payload=body)
 
     async def problems(self) -> list[str]:
-        """What has not converged."""
+        """Describe each object that has not converged."""
         things = await self._resource("things")
         configmaps = await self._cluster.resolve(ResourceSelector.parse("v1", "configmaps"))
         found = []
@@ -407,7 +408,7 @@ class Chaos:
         try:
             visitors = await self._cluster.list(await self._resource("visitors"))
         except opkit.NotFound:
-            return []  # the definition is away
+            return []  # the CRD is not installed
         return [
             f"the visitor {raw['metadata']['namespace']}/{raw['metadata']['name']} was not seen"
             for raw in visitors
@@ -427,7 +428,7 @@ async def _client(kubeconfig: Path) -> AsyncIterator[RemoteCluster]:
 
 
 def _through(proxy: Proxy, server: KubeServer) -> Path:
-    """A kubeconfig that leads through the proxy."""
+    """Write a kubeconfig that uses the proxy."""
     config = yaml.safe_load(server.kubeconfig.read_text())
     config["clusters"][0]["cluster"]["server"] = f"https://127.0.0.1:{proxy.port}"
     path = server.directory / "through-the-proxy"
@@ -469,7 +470,7 @@ async def soak(minutes: float, seed: int) -> Verdict:
             handlers.calm = True
             lost = await _converge(chaos, operator)
             end = Memory.now()
-            leaked, explained = _leftovers(operator), _explain(operator, lost + handlers.told_gone[:3])
+            leaked, explained = _leftovers(operator), _explain(operator, lost + handlers.false_deletions[:3])
             operator.stop()
             await running
             await asyncio.sleep(0.5)
@@ -482,7 +483,7 @@ async def soak(minutes: float, seed: int) -> Verdict:
         lost=lost,
         explained=explained,
         overlaps=handlers.overlaps,
-        told_gone=handlers.told_gone,
+        false_deletions=handlers.false_deletions,
         leaked=leaked,
         bugs=handlers.bugs,
         memory=[middle, end],
@@ -490,35 +491,35 @@ async def soak(minutes: float, seed: int) -> Verdict:
 
 
 async def _converge(chaos: Chaos, operator: opkit.Operator) -> list[str]:
-    """Wait until nothing is left to do, and give what is not as it should be then."""
-    deadline = time.monotonic() + PATIENCE
+    """Wait until the operator is idle, and describe what has not converged."""
+    deadline = time.monotonic() + TIMEOUT
     while True:
         await asyncio.sleep(1)
-        idle = not _is_busy(operator)  # asked first: what runs now may still change what is looked at
+        idle = not _is_busy(operator)  # checked first, because an active run may still change the objects
         try:
-            await chaos.end_namespace()  # until then children can't be made in it, and runs fail for ever
+            await chaos.end_namespace()  # until then, creating children in it fails
             problems = await chaos.problems()
         except ApiError as error:
             problems = [str(error)]
         if idle and not problems:
             return []
         if time.monotonic() > deadline:
-            return problems or [f"the operator does not come to rest: {one}" for one in _still_due(operator)]
+            return problems or [f"the operator does not become idle: {one}" for one in _still_due(operator)]
 
 
 def _is_busy(operator: opkit.Operator) -> bool:
-    """Whether anything runs, such as a handler that began before the calm, or is to run soon."""
+    """Return whether a run is active, or one other than a resync is scheduled."""
     return operator.statistics().running > 0 or operator.next_due(ignoring=_RESYNC) is not None
 
 
 def _still_due(operator: opkit.Operator) -> list[str]:
-    """What keeps it from its rest, the first few."""
+    """Describe the first few runs that keep the operator busy."""
     pending = [one for one in operator.pending() if one.running or not one.triggers <= _RESYNC]
-    return [str(one) for one in pending[:5]] or ["what kept it ended this very moment"]
+    return [str(one) for one in pending[:5]] or ["the last run has just ended"]
 
 
 def _explain(operator: opkit.Operator, lost: list[str]) -> dict[str, list[dict[str, Any]]]:
-    """What the operator knows of the objects that these texts are about."""
+    """Return the last decisions about the objects that these messages name."""
     found = {}
     for text in lost:
         kind = "changelings" if "changeling" in text else "visitors" if "visitor" in text else "things"
@@ -530,12 +531,12 @@ def _explain(operator: opkit.Operator, lost: list[str]) -> dict[str, list[dict[s
 
 
 def _leftovers(operator: opkit.Operator) -> list[str]:
-    """What is kept for objects that are not there any more."""
+    """Describe the state that is still kept for deleted objects."""
     found = []
     for served in operator._watches or ():
         known = {uid for store in served.stores.values() for uid in store}
         if len(served.kind.decision_log) > len(known):
-            found.append(f"{served.resource}: {len(served.kind.decision_log)} journals for {len(known)} objects")
+            found.append(f"{served.resource}: {len(served.kind.decision_log)} decision logs for {len(known)} objects")
         if served.kind.memos.keys() - known:
             found.append(f"{served.resource}: memos of objects that are gone")
         for store in served.stores.values():
@@ -553,7 +554,7 @@ def _leftovers(operator: opkit.Operator) -> list[str]:
 
 
 def main(arguments: list[str]) -> int:
-    """The command; its exit status is 1 if anything was lost, run twice, left or grown."""
+    """Run the soak, and return 1 if it found a problem."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=1.0)
     parser.add_argument("--seed", type=int, default=1)

@@ -1,4 +1,4 @@
-"""Tables: measured rows for people."""
+"""Format the results as Markdown tables."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _HEADER = ("peer", "quantity", "median", "low to high", "opkit / peer")
 
 
 def render(row: Row) -> str:
-    """One row as a Markdown table with its goals and notes."""
+    """Format one benchmark, with its goals and notes."""
     lines = [f"### {row.name}: {row.title}", "", *_table(_HEADER, [_cells(row, measure) for measure in row.measures])]
     for goal, reached, met in row.verdicts():
         lines += ["", f"- goal: {goal}; reached {number(reached)}: {'met' if met else 'NOT met'}"]
@@ -43,7 +43,7 @@ def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
 
 
 def number(value: float) -> str:
-    """Three significant digits, without an exponent."""
+    """Format a number with three significant digits and no exponent."""
     if value == 0:
         return "0"
     size = abs(value)

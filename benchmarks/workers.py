@@ -1,11 +1,10 @@
 """
-One watcher and several workers over a shared queue, whose workers are killed at random.
+Check a shared queue with one watcher and several workers, which are killed at random.
 
     python -m benchmarks workers --objects 5000 --queue postgresql://postgres@127.0.0.1:5432/postgres
 
-They are processes of `opkit run` on a real API server. While objects change, workers are killed (SIGKILL), halted and
-started again, and the watcher is killed, too. Handlers write down the begin and the end of each run. What has to hold:
-each change is run at least once after it, and no object is run by two at once.
+They are `opkit run` processes on a real API server. Every change must be followed by a run, and no object may have
+concurrent runs.
 """
 
 from __future__ import annotations
@@ -28,10 +27,10 @@ from benchmarks.replicas import CONFIGMAPS, together
 from opkit._client.remote import RemoteCluster
 from opkit.testing._kube import KubeServer
 
-# Seconds after which a killed worker's objects are another one's.
+# Seconds until the claims of a killed worker expire.
 HOLD = 5.0
 
-_PATIENCE = 120.0
+_TIMEOUT = 120.0
 
 HANDLERS = f"""
 import asyncio, os, random, time
@@ -53,7 +52,7 @@ async def run(name, body):
 
 
 class Worker:
-    """One process, and those that took its place after it was killed."""
+    """Run one process, and restart it after each kill."""
 
     def __init__(self, name: str, role: str, folder: Path, server: KubeServer, queue: str) -> None:
         self.name = name
@@ -61,7 +60,7 @@ class Worker:
         self.log.touch()
         self.output = folder / f"{name}.output"
         self.killed: list[float] = []
-        """When it was killed: what ran then has ended."""
+        """The times at which it was killed, which ended its active runs."""
         self._command = [
             sys.executable,
             "-m",
@@ -95,13 +94,13 @@ class Worker:
         self.killed.append(time.monotonic())
 
     def runs(self) -> Iterator[tuple[float, float, str, int]]:
-        """All runs: from when to when, of which object, and for which change."""
+        """Yield the start, end, object and change number of each run."""
         going_on: dict[str, tuple[float, int]] = {}
         for line in self.log.read_text().splitlines():
             at, what, name, n = line.split()
             if name in going_on:
                 begin, change = going_on.pop(name)
-                # One without an end was killed.
+                # A run without an end was killed.
                 end = float(at) if what == "end" else next(moment for moment in self.killed if moment >= begin)
                 yield begin, end, name, change
             if what == "begin":
@@ -111,7 +110,7 @@ class Worker:
 
 
 class Crew:
-    """The processes, and the objects that they work on."""
+    """Hold the processes and their objects."""
 
     def __init__(self, cluster: RemoteCluster, folder: Path, server: KubeServer, queue: str, objects: int) -> None:
         self._cluster = cluster
@@ -130,7 +129,7 @@ class Crew:
         )
 
     async def change(self, count: int) -> None:
-        """Change some objects."""
+        """Change random objects."""
         names = self._chance.sample(sorted(self.wanted), min(count, len(self.wanted)))
         for name in names:
             self.wanted[name] += 1
@@ -139,14 +138,14 @@ class Crew:
         )
 
     async def disturb(self) -> None:
-        """Kill one of them, and start it again a little later."""
+        """Kill a random process, and restart it shortly afterward."""
         unlucky = self._chance.choice([*self.workers, *self.workers, self.watcher])
         unlucky.kill()
         await asyncio.sleep(self._chance.random() * 2)
         unlucky.start()
 
-    async def finished(self, within: float = _PATIENCE) -> float:
-        """The seconds until every object was run for its last change. Raises `AssertionError` if one was lost."""
+    async def finished(self, within: float = _TIMEOUT) -> float:
+        """Return the seconds until every last change was reconciled. Raises `AssertionError` if one was lost."""
         since = time.monotonic()
         while True:
             last: dict[str, int] = {}
@@ -160,7 +159,7 @@ class Crew:
             await asyncio.sleep(0.5)
 
     def check_alone(self) -> int:
-        """How many runs there were. Raises `AssertionError` if two of one object went on at the same time."""
+        """Return the number of runs. Raises `AssertionError` if two runs of one object overlapped."""
         runs = collections.defaultdict(list)
         for worker in self.workers:
             for begin, end, name, _ in worker.runs():
@@ -178,7 +177,7 @@ class Crew:
 
 @contextlib.asynccontextmanager
 async def working(server: KubeServer, folder: Path, queue: str, objects: int) -> AsyncIterator[Crew]:
-    """A crew at work; ended at the end."""
+    """Run the processes for the duration of the block."""
     cluster = RemoteCluster(kubeconfig=server.kubeconfig)
     await cluster.open()
     crew = Crew(cluster, folder, server, queue, objects)

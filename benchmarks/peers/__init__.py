@@ -1,6 +1,6 @@
 """
-The programs that are compared.
+Provide the programs that are compared.
 
-Most call `observing.observe` from their handler, and do nothing else. Those of the row `work` write to the server
-instead: `opkit_work`, `kopf_work`, and the folders `controller_runtime` and `josdk`.
+Most handlers only call `observing.observe`. Those of the `work` benchmark write to the server: `opkit_work`,
+`kopf_work`, `controller_runtime` and `josdk`.
 """

@@ -1,4 +1,4 @@
-"""kopf with one async handler of creations and updates that does nothing: what kopf has for a reconciliation."""
+"""Run kopf with a no-op create and update handler, its closest equivalent to a reconcile handler."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ kopf.on.login()(kopf.login_with_kubeconfig)
 
 @kopf.on.startup()
 async def configure(settings: kopf.OperatorSettings, **_: Any) -> None:
-    settings.posting.enabled = False  # Kubernetes Events would be requests that opkit does not make either
+    settings.posting.enabled = False  # opkit posts no Events here either
 
 
 @kopf.on.create("example.com", "v1", "widgets")

@@ -1,4 +1,4 @@
-"""kopf with one async handler of raw events that does nothing."""
+"""Run kopf with a no-op handler of raw events."""
 
 from __future__ import annotations
 

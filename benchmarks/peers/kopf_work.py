@@ -1,8 +1,7 @@
 """
-kopf with real work: a ConfigMap and a status for each object.
+Write a ConfigMap and a status for each object, with kopf.
 
-The ConfigMap goes through a session of its own, since kopf has no client for handlers; the status goes into kopf's own
-patch, which it sends anyway.
+The ConfigMap uses a separate session, because kopf has no client for handlers. The status uses kopf's patch.
 """
 
 from __future__ import annotations
@@ -23,10 +22,10 @@ def login(**arguments: Any) -> kopf.ConnectionInfo | None:
 
 @kopf.on.startup()
 async def configure(settings: kopf.OperatorSettings, memo: kopf.Memo, **_: Any) -> None:
-    settings.posting.enabled = False  # Kubernetes Events would be requests that no other peer makes
+    settings.posting.enabled = False  # no other peer posts Events
     credentials = kopf.login_with_kubeconfig(settings=settings)
     assert credentials is not None
-    # The limit of parallel work: kopf's own, `worker_limit`, also counts objects that were done seconds ago.
+    # This limits concurrency. kopf's `worker_limit` also counts objects that finished seconds ago.
     connector = aiohttp.TCPConnector(ssl=credentials.as_ssl_context(), limit=int(os.environ["BENCHMARK_PARALLEL"]))
     headers = {**credentials.as_http_headers(), "Content-Type": "application/apply-patch+yaml"}
     memo.session = aiohttp.ClientSession(f"{credentials.server}/", connector=connector, headers=headers)

@@ -1,11 +1,11 @@
 """
-Observing: the body of every peer's handler.
+Report handler calls to the benchmark, on standard output.
 
-`BENCHMARK_REPORT` tells what is reported to whoever started the peer, one line each:
+`BENCHMARK_REPORT` selects the calls:
 
-    count:N   a line when N calls have been made
-    name:X    a line for each call for an object of that name
-    each      a line for each call
+    count:N   the N-th call
+    name:X    each call for the object X
+    each      every call
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""opkit with one handler that needs 2 ms of CPU time for each object, and writes nothing."""
+"""Run opkit with a handler that uses 2 ms of CPU and writes nothing."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _WORK = 0.002
 
 
 @opkit.reconcile("example.com", "v1", "widgets")
-async def reconcile(name: Any, **_: Any) -> None:
+async def reconcile(name: Any) -> None:
     end = time.thread_time() + _WORK
     while time.thread_time() < end:
         pass

@@ -1,4 +1,4 @@
-"""opkit with one async handler that does nothing."""
+"""Run opkit with a no-op async handler."""
 
 from __future__ import annotations
 
@@ -9,5 +9,5 @@ from benchmarks.peers.observing import observe
 
 
 @opkit.reconcile("example.com", "v1", "widgets")
-async def reconcile(name: Any, **_: Any) -> None:
+async def reconcile(name: Any) -> None:
     observe(name)

@@ -1,4 +1,4 @@
-"""opkit with real work: a ConfigMap and a status for each object."""
+"""Write a ConfigMap and a status for each object, with opkit."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
 """
-kopf's raw stream with a dict, a deque and four tasks: a sketch of the least that an operator in Python does.
+Run kopf's raw watch with a dict, a deque and four tasks, as a lower bound for an operator in Python.
 
-No filters, no retries, no errors, no finalizers, no arguments; each object's body is kept, its name is queued once, and
-one of the tasks calls the handler.
+It caches each body and queues each object once. It has no filters, retries, finalizers or arguments.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _WIDGETS = references.Resource(group="example.com", version="v1", plural="widget
 
 
 class Operator:
-    """The sketch."""
+    """Implement the minimal operator."""
 
     def __init__(self) -> None:
         self._bodies: dict[str, Any] = {}
@@ -59,7 +58,7 @@ class Operator:
 
 
 async def main() -> None:
-    # The login is opkit's, from the same kubeconfig; the stream below is kopf's own, which looks for it in this place.
+    # Log in with opkit, and put the credentials where kopf's watch looks for them.
     cluster = RemoteCluster()
     await cluster.open()
     login = vars(cluster.credentials().current())
@@ -71,7 +70,7 @@ async def main() -> None:
 
 
 def loop_factory() -> Any:
-    """The same loop as the others take."""
+    """Return uvloop's factory if it is installed, as the other peers do."""
     with contextlib.suppress(ImportError):
         import uvloop
 

@@ -1,7 +1,7 @@
 """
-The rows: what is measured. Each module has one `async def measure(options) -> Row`, or one for each of its rows.
+List the benchmarks. Each is an `async def measure(options) -> Row`.
 
-A module is loaded when its row is asked for: some need libraries that the others can do without.
+Modules are imported on demand, because some need optional libraries.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ ROWS = {
     "sync": _of("sync"),
     "linear": _of("linear"),
     "memory": _of("memory"),
-    "rooms": _of("rooms"),
+    "runtime": _of("runtime"),
     "typed": _of("typed"),
     "page": _of("page"),
     "processes": _of("processes"),

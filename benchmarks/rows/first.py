@@ -1,9 +1,4 @@
-"""
-First: the first second of an operator, and of a check of its handlers.
-
-The CPU time of the whole process until the embedded server gets its first request for the objects, and that of a whole
-`opkit check`. The median counts, since a start is short.
-"""
+"""Measure the CPU time of a process until its first list request, and of a whole `opkit check`."""
 
 from __future__ import annotations
 
@@ -27,18 +22,18 @@ _HANDLERS = Path(__file__).parents[1] / "peers" / "opkit_reconcile.py"
 
 
 class Requests(FaultPlan):
-    """A plan without faults, which tells when a resource is listed for the first time."""
+    """Call a function when a resource is first listed, and inject no faults."""
 
-    def __init__(self, plural: str, tell: Callable[[], None]) -> None:
+    def __init__(self, plural: str, notify: Callable[[], None]) -> None:
         super().__init__()
         self._plural = plural
-        self._tell = tell
+        self._notify = notify
         self._seen = False
 
     def take(self, verb: str, resource: str, subresource: str | None = None) -> Fault:
         if verb == "list" and resource == self._plural and not self._seen:
             self._seen = True
-            self._tell()
+            self._notify()
         return super().take(verb, resource, subresource)
 
 
@@ -53,7 +48,7 @@ async def measure(options: Options) -> Row:
 
 async def _until_first_list(peer: str) -> float:
     listed: asyncio.Future[float] = asyncio.get_running_loop().create_future()
-    # Told before the request is answered, so what the peer does with the answer is no part of it.
+    # Read before the response is sent, so that processing the list is not included.
     requests = Requests("widgets", lambda: listed.set_result(process.cpu()))
     definition = permissive("widgets", "Widget", "example.com")
     async with (
@@ -64,7 +59,7 @@ async def _until_first_list(peer: str) -> float:
 
 
 def _check() -> float:
-    """Nothing else that this process has started may end meanwhile."""
+    """Return the CPU seconds of `opkit check`. No other child process may exit meanwhile."""
     before = _cpu_of_children()
     command = (sys.executable, "-m", "opkit", "check", str(_HANDLERS))
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL, env=environment())

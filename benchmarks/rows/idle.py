@@ -1,4 +1,4 @@
-"""Idle: what a peer costs that knows many objects while nothing happens."""
+"""Measure the CPU and memory of an idle peer with many objects."""
 
 from __future__ import annotations
 

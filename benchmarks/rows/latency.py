@@ -1,7 +1,7 @@
 """
-Latency: from the API server's answer to a write until the handler's first line.
+Measure the time from the response to a write until the handler starts.
 
-May be negative: the event can overtake the answer. One write at a time, on a server with nothing else to do.
+Writes are sent one at a time to an idle server. The result can be negative, because the event can arrive first.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from benchmarks.process import Process, running
 
 _GOALS = (Goal("median", 1.0, "kopf on.event"), Goal("99th percentile", 1.0, "kopf on.event"))
 
-# Seconds between two writes, so that each finds a peer at rest.
+# Seconds between writes, so that the peer is idle for each.
 _PAUSE = 0.01
 _WARM = 20
 
 
 async def measure(options: Options) -> Row:
     samples = options.size(200, 1_000, options.changes)
-    row = Row("latency", "from the answer to a write until the handler's first line", _GOALS)
+    row = Row("latency", "from the response to a write until the handler starts", _GOALS)
     row.notes.append(f"{samples:,} writes each round")
     await options.target.ensure("sentinel")
     for _ in range(options.size(3, 5, options.rounds)):

@@ -1,4 +1,4 @@
-"""Linear: the cost of an object does not depend on how many there are."""
+"""Check that the cost of an object does not grow with the number of objects."""
 
 from __future__ import annotations
 
@@ -10,11 +10,7 @@ _GOALS = (Goal("cost of an object, largest to middle", 1.25),)
 
 
 async def measure(options: Options) -> Row:
-    """
-    Starts with more and more objects.
-
-    What the process costs by itself is taken off: the smallest size stands for it.
-    """
+    """Measure startup at three sizes, and subtract the smallest as the fixed cost."""
     largest = options.size(6_000, 100_000, options.objects)
     row = Row("linear", f"the cost of an object at the start, up to {largest:,} of them", _GOALS)
     sizes = sorted({max(options.target.count, largest // share) for share in (100, 10, 1)})
@@ -27,12 +23,12 @@ async def measure(options: Options) -> Row:
         row.add("opkit", "CPU of an object beyond it", "us", after * 1e6)
         row.add("opkit", "cost of an object, largest to middle", "", after / before)
     else:
-        row.notes.append("the server holds too many objects already to begin with few; run this row by itself")
+        row.notes.append("the server already has too many objects; run this benchmark by itself")
     return row
 
 
 async def _cost(options: Options, row: Row, size: int, rounds: int) -> tuple[int, float]:
-    """The objects that there are, and the least CPU seconds of a start with them."""
+    """Return the number of objects, and the lowest CPU seconds of a startup with them."""
     server = options.target
     await server.grow(size)
     one = Row(row.name, "")

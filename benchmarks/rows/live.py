@@ -1,10 +1,8 @@
 """
-Live changes: how much CPU time a change costs while it happens.
+Measure the CPU time of a watch event, until the peer is idle again.
 
-In bursts: the peer is stopped while the changes are written, finds them in its socket, and goes on; so it counts
-what it does with them, not how often it was woken for them by a server that is slower than all peers. One by one: the
-changes are written as fast as the server takes them, and the peer sees each when it happens. What is taken is the CPU
-time of the peer's process until it is at rest again.
+In bursts, the peer is suspended while the changes are written, which excludes the cost of a wakeup for each event. One
+by one, it receives each change as the server sends it.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ from benchmarks.server import Server
 
 _SENTINEL = "sentinel"
 
-# Few enough for the buffers of a socket: a server cuts a watch that does not take its events.
+# Small enough for the socket's buffers, because the server closes a watch that does not read its events.
 _BURST = 200
 
 _BURSTS = "changes per CPU second, in bursts"
@@ -39,13 +37,13 @@ Write = Callable[[int], Awaitable[None]]
 
 
 async def measure_refused(options: Options) -> Row:
-    """Changes of labels: opkit's default filters refuse them, kopf's handlers of raw events see them."""
-    row = Row("live-refused", "changes of labels, which no reconciliation is interested in", _REFUSED)
+    """Measure label changes, which opkit filters out and kopf's event handlers receive."""
+    row = Row("live-refused", "label changes, which trigger no reconcile", _REFUSED)
     return await _measure(options, row, options.target.relabel, "kopf on.event", "kopf raw stream")
 
 
 async def measure_reconciled(options: Options) -> Row:
-    """Changes of specs: each is a call of the handler."""
+    """Measure spec changes, each of which calls the handler."""
     row = Row("live-reconciled", "changes of specs, each with a no-op call", _RECONCILED)
     return await _measure(options, row, options.target.respecify, "kopf on.event", "kopf raw stream", "kopf on.create")
 
@@ -72,7 +70,7 @@ async def _measure(options: Options, row: Row, write: Write, *peers: str) -> Row
 
 
 async def _change(server: Server, process: Process, numbers: list[int], write: Write, burst: int | None) -> None:
-    """Make the changes, in bursts or not, and wait until the last one has reached the handler."""
+    """Write the changes, and wait until the last one has reached the handler."""
     size = burst or len(numbers)
     for first in range(0, len(numbers), size):
         with process.stopped() if burst else contextlib.nullcontext():

@@ -1,7 +1,7 @@
 """
-Memory: what the store needs for an object, beside what the decoded JSON of a list needs by itself.
+Compare the cache's memory for each object with that of plain decoded JSON.
 
-No two objects are alike: as in a cluster, they differ in what is their own, in a label, and in their spec.
+As in a cluster, the objects differ in their metadata, a label and their spec.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def _stored(pages: list[bytes]) -> Store:
 
 
 def _traced(make: Any) -> float:
-    """The bytes of what is made, once the rest is gone."""
+    """Return the bytes that the function's result keeps allocated."""
     gc.collect()
     tracemalloc.start()
     try:
@@ -60,7 +60,7 @@ def _traced(make: Any) -> float:
 
 
 def _pages(objects: int) -> Iterator[bytes]:
-    """What a server answers to a list."""
+    """Yield the pages of a list response."""
     for first in range(0, objects, _PAGE):
         items = [_as_served(number) for number in range(first, min(first + _PAGE, objects))]
         yield json.dumps({"kind": "WidgetList", "items": items}, separators=(",", ":")).encode()

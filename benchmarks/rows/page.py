@@ -1,4 +1,4 @@
-"""Page: for how long an answer about a running operator holds its loop, however many objects it has."""
+"""Measure how long a status API request blocks the event loop, with many objects."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from opkit._endpoints.status.authentication import Authenticator
 from opkit._endpoints.status.state import State
 from opkit.settings import Settings
 
-_SLOWEST = "the slowest answer"
+_SLOWEST = "the slowest request"
 
-# The answers that have to do with all objects, and those that the page asks for most.
+# The requests that cover all objects, and those that the web UI sends most often.
 _PATHS = (
     "overview",
     "failures",
@@ -41,7 +41,7 @@ async def measure(options: Options) -> Row:
     collect_rarely()
     count = options.size(50_000, 100_000, options.objects)
     goals = [Goal("overview", 5.0), Goal(_SLOWEST, 20.0)]
-    row = Row("page", f"CPU of the longest turn of the loop for an answer about {count:,} objects", goals)
+    row = Row("page", f"CPU of the longest event loop iteration during a request, with {count:,} objects", goals)
     async with operating(_registry(), cluster := MemoryCluster("widgets"), _settings()) as operator:
         for number in range(count):
             cluster.add("widgets", f"w{number}")
@@ -68,7 +68,7 @@ def _registry() -> opkit.Registry:
 
 
 def _settings() -> Settings:
-    """What fails stays as it is, and is not told: the answers are measured, and nothing else."""
+    """Disable retries, logs and Events for failures, so that only the requests are measured."""
     logging.getLogger("opkit.objects").setLevel(logging.CRITICAL)
     settings = Settings(retry=opkit.Retry(initial=3600, maximum=3600))
     settings.events.failures = False
@@ -76,7 +76,7 @@ def _settings() -> Settings:
 
 
 async def _settled(session: aiohttp.ClientSession, count: int) -> None:
-    """Wait until each object has had its run."""
+    """Wait until every object has been reconciled."""
     while True:
         (one,) = (await _ask(session, "overview"))["controllers"]
         if (one["objects"], one["scheduled"]) == (count, count):
@@ -90,14 +90,14 @@ async def _ask(session: aiohttp.ClientSession, path: str) -> Any:
 
 
 async def _longest_turn(session: aiohttp.ClientSession, path: str) -> float:
-    """CPU seconds of the longest turn of the loop until the answer is there."""
-    await asyncio.sleep(0.6)  # an answer is given to all who ask within half a second
+    """Return the CPU seconds of the longest event loop iteration during a request."""
+    await asyncio.sleep(0.6)  # responses are cached for half a second
     longest = 0.0
 
     async def watch() -> None:
         nonlocal longest
         while True:
-            # Not the time of day: other programs of this machine may have the processor meanwhile.
+            # CPU time, because other processes may preempt this one.
             begin = time.thread_time()
             await asyncio.sleep(0)
             longest = max(longest, time.thread_time() - begin)

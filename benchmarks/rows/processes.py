@@ -1,7 +1,7 @@
-"""Processes: how much more two processes do than one, if handlers need the CPU and nothing else.
+"""
+Compare the throughput of two processes with that of one, for CPU-bound handlers.
 
-On a machine that is busy with other things, only the CPU time of each object says something: whoever has more processes
-gets more of such a machine.
+On a busy machine, only the CPU time for each object is meaningful, because more processes get a larger share of it.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ async def measure(options: Options) -> Row:
 
 
 async def _measure_one(options: Options, row: Row, peer: str, objects: int) -> None:
-    """From the first call to the last: how long they take to start is no part of it."""
+    """Measure from the first handler call to the last, which excludes startup."""
     async with running(peer, options.target.kubeconfig, "each", command=_COMMANDS[peer]) as process:
         moments: dict[str, float] = {}
         before = 0.0

@@ -1,4 +1,4 @@
-"""The queue: a million requests that wait, without anything around it."""
+"""Measure the in-memory work queue by itself, with up to a million requests."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def measure(options: Options) -> Row:
     dice = random.Random(1)
     for _ in range(options.size(2, 5, options.rounds)):
         await asyncio.to_thread(_measure_rates, row, keys, list(map(float, range(count))), "")
-        # The worst case: each addition and each removal is somewhere else in memory.
+        # The worst case: random due times defeat the CPU cache.
         await asyncio.to_thread(_measure_rates, row, keys, [dice.random() for _ in keys], ", due in disorder")
     row.add("opkit", "memory of a request", "bytes", _memory(keys))
     return row
@@ -66,7 +66,7 @@ def _seconds(step: Callable[[], None]) -> float:
 
 
 def _memory(keys: list[str]) -> float:
-    """Bytes for each request with its places in the dict and in the heap; the key is the store's."""
+    """Return the bytes of each queued request, without its key, which the cache owns."""
     gc.collect()
     tracemalloc.start()
     try:

@@ -1,4 +1,4 @@
-"""Shared: no-op runs a second through a queue in PostgreSQL or Redis, beside the queue in memory."""
+"""Compare no-op runs per second with the queue in memory, in PostgreSQL and in Redis."""
 
 from __future__ import annotations
 
@@ -59,6 +59,6 @@ async def _throughput(queue: Any, count: int, turn: int) -> float:
     async with operating(registry, cluster, settings):
         begin = time.perf_counter()
         for number in range(count):
-            cluster.add("widgets", f"w{turn}-{number}")  # each time others: the queue still knows the last ones
+            cluster.add("widgets", f"w{turn}-{number}")  # new names, because the queue still has the previous ones
         await done.wait()
         return count / (time.perf_counter() - begin)

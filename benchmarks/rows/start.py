@@ -1,4 +1,4 @@
-"""Start: from the start of the process until the handler has been called for every object that is there."""
+"""Measure the time from process start until the handler has been called for every existing object."""
 
 from __future__ import annotations
 
@@ -22,12 +22,14 @@ async def measure(options: Options) -> Row:
 
 
 def _slow(options: Options) -> tuple[str, ...]:
-    """Peers that write to each object: only on request, since a later round finds the objects changed by it."""
+    """
+    Return the peers that write to each object, only if requested, because they change the objects for later rounds.
+    """
     return tuple(peer for peer in ("kopf on.create",) if peer in options.peers)
 
 
 async def measure_one(options: Options, row: Row, peer: str, objects: int) -> None:
-    """One start of one peer."""
+    """Measure one startup of one peer."""
     profile = options.profile_of(row.name, peer)
     async with running(peer, options.target.kubeconfig, f"count:{objects}", profile=profile) as process:
         _name, ended = await process.report()

@@ -1,8 +1,4 @@
-"""
-Waiting handlers: plain functions that sleep don't delay async ones, and async ones that wait cost little.
-
-In this process, over an in-memory cluster: the server has no part in it.
-"""
+"""Check that sleeping threads don't delay async handlers, and that waiting async handlers are cheap."""
 
 from __future__ import annotations
 
@@ -37,15 +33,15 @@ async def measure(options: Options) -> Row:
 
 
 async def _latency(asleep: int) -> float:
-    """The worst time from an event to the first line of an async handler, in seconds."""
+    """Return the longest time from an event until an async handler starts, in seconds."""
     registry, called = opkit.Registry(), asyncio.Event()
 
     @opkit.reconcile("example.com", "v1", "sleepers", registry=registry)
-    def sleep(**_: Any) -> None:
+    def sleep() -> None:
         time.sleep(_SLEEP)
 
     @opkit.reconcile("example.com", "v1", "widgets", registry=registry)
-    async def see(**_: Any) -> None:
+    async def see() -> None:
         called.set()
 
     cluster = MemoryCluster("sleepers", "widgets")
@@ -64,11 +60,11 @@ async def _latency(asleep: int) -> float:
 
 
 async def _memory_of(count: int) -> float:
-    """What so many handlers that wait add to the process, in MB."""
+    """Return the memory that this many waiting handlers add, in MB."""
     registry, full, going, running = opkit.Registry(), asyncio.Event(), asyncio.Event(), 0
 
     @opkit.reconcile("example.com", "v1", "widgets", registry=registry)
-    async def wait(body: Any, patch: Any, logger: Any, cluster: Any, **_: Any) -> None:
+    async def wait(body: Any, patch: Any, logger: Any, cluster: Any) -> None:
         nonlocal running
         running += 1
         if running == count:

@@ -1,4 +1,4 @@
-"""Typed: what a run costs more if its handler asks for a model of ten fields, and not for the dict."""
+"""Measure the extra CPU of a run whose handler takes a model with ten fields instead of a dict."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def measure(options: Options) -> Row:
     count = options.size(5_000, 20_000, options.objects)
     row = Row("typed", f"a model of ten fields in place of a dict, {count:,} runs", [Goal("more for a run", 25.0)])
     for _ in range(options.size(5, 9, options.rounds)):
-        # One right after the other: what slows the machine slows both.
+        # Back to back, so that a slow period affects both.
         plain, typed = await _cost(_plain, count), await _cost(_typed, count)
         row.add("a dict", "CPU of a run", "us", plain * 1e6)
         row.add("opkit", "CPU of a run", "us", typed * 1e6)
@@ -80,7 +80,7 @@ def _typed(ended: Callable[[], None]) -> Handler:
 
 
 async def _cost(make: Callable[[Callable[[], None]], Handler], count: int) -> float:
-    """CPU seconds of an object from its event to the end of its run."""
+    """Return the CPU seconds for each object, from its event to the end of its run."""
     registry, cluster, done, runs = opkit.Registry(), MemoryCluster("widgets"), asyncio.Event(), 0
 
     def ended() -> None:

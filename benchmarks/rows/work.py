@@ -1,11 +1,10 @@
 """
-Work: what an operator costs that writes a ConfigMap and a status for each object.
+Measure operators that write a ConfigMap and a status for each object.
 
-From the start of the process until the last of the existing objects is finished, and, after a rest, from the first
-change of their specs until the last of them is finished again. An object is finished once the server has both writes:
-the status comes second, and tells for which generation. The benchmark sees that by a watch of its own, since most
-frameworks write the status after the handler has returned. The operators are in `benchmarks.operators`. Each works on
-ten objects at once, none throttles its client, and each turn has a new namespace, so all find the same.
+The first phase lasts from process start until all existing objects are finished. The second lasts from the first spec
+change until all are finished again. An object is finished when its status, the second write, has its generation. The
+benchmark watches for that itself, because most frameworks write the status after the handler returns. Each operator
+reconciles ten objects at a time, has no client rate limit, and gets a new namespace in each round.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ async def measure(options: Options) -> Row:
 
 
 async def _commands(options: Options, row: Row, folder: Path) -> dict[str, Command]:
-    """How each peer is started that this machine can build; a note tells of the others."""
+    """Return the command of each peer that can be built, and add a note for the others."""
     commands = {}
     for peer in options.chosen(*OPERATORS[1:]):
         try:
@@ -76,7 +75,7 @@ async def _measure_one(options: Options, row: Row, peer: str, command: Command, 
         row.add(peer, "start, cpu", "s", process.cpu())
         await _check(server, peer, dict.fromkeys(range(objects), 0))
 
-        # It watches before the changes begin, so that it has read by then how the objects are.
+        # Start watching first, so that the initial list is not part of the measurement.
         last = asyncio.create_task(finished(server.watch(), objects, generation=2))
         await asyncio.sleep(_REST)
         before, began = await process.at_rest(), time.monotonic()
@@ -90,7 +89,7 @@ async def _measure_one(options: Options, row: Row, peer: str, command: Command, 
 
 
 async def finished(bodies: AsyncGenerator[dict[str, Any]], objects: int, generation: int) -> float:
-    """Wait until so many objects have a status that was written for this generation; the moment of the last one."""
+    """Wait until this many objects have a status for the generation, and return the time."""
     done = set()
     async with contextlib.aclosing(bodies):
         async for body in bodies:
@@ -102,7 +101,7 @@ async def finished(bodies: AsyncGenerator[dict[str, Any]], objects: int, generat
 
 
 async def _check(server: Server, peer: str, specs: dict[int, int]) -> None:
-    """Raise `PeerFailed` unless each object has the ConfigMap that its spec asks for."""
+    """Raise `PeerFailed` unless each object's ConfigMap matches its spec."""
     children = await server.children()
     wrong = [number for number, n in specs.items() if children.get(f"w{number}", {}).get("n") != str(n)]
     if wrong:

@@ -1,9 +1,8 @@
 """
-ConfigMaps mirrored into other namespaces.
+Mirror ConfigMaps into other namespaces.
 
-A ConfigMap with the label `mirror.example.com/enabled=true` is copied, under its own name, into the namespaces that
-its annotation `mirror.example.com/namespaces` lists. ConfigMaps have no generation, so every change of one is
-worth a run.
+A ConfigMap with the label `mirror.example.com/enabled=true` is copied into the namespaces that its annotation
+`mirror.example.com/namespaces` lists. ConfigMaps have no generation, so every change triggers a run.
 """
 
 import logging
@@ -19,7 +18,7 @@ NAMESPACES = "mirror.example.com/namespaces"
 SOURCE = "mirror.example.com/source-uid"
 SOURCE_NAMESPACE = "mirror.example.com/source-namespace"
 
-LOOK_AGAIN = 60
+REQUEUE_DELAY = 60
 
 
 # Owner references cannot cross namespaces, so a label leads from a changed or deleted copy to its original.
@@ -28,7 +27,7 @@ def original_of(name: str, labels: dict[str, str]) -> tuple[str, str] | None:
     return (labels[SOURCE_NAMESPACE], name) if SOURCE_NAMESPACE in labels else None
 
 
-# For `opkit generate rbac`: to reconcile them takes no more than to read and to patch them.
+# For `opkit generate`: reconciling a resource grants only read and patch permissions.
 @opkit.rbac("configmaps", verbs=["create", "delete"])
 @opkit.reconcile(*CONFIGMAPS, label_selector={ENABLED: "true"})
 async def mirror(
@@ -46,18 +45,18 @@ async def mirror(
         try:
             existing = await find(cluster, name, target)
             if existing is not None and existing.labels.get(SOURCE) != uid:
-                event("NotMirrored", f"There is another ConfigMap {name} in {target}.", type="Warning")
+                event("NotMirrored", f"A different ConfigMap {name} already exists in {target}.", type="Warning")
                 continue
             await cluster.apply(copy_of(body, target), force=True)  # `force` reverts manual edits
         except opkit.NotFound:
             missing.add(target)
     if missing:
-        logger.warning("There are no namespaces %s yet.", ", ".join(sorted(missing)))
-        return opkit.success(requeue_after=LOOK_AGAIN)
+        logger.warning("Waiting for the namespaces %s.", ", ".join(sorted(missing)))
+        return opkit.success(requeue_after=REQUEUE_DELAY)
     return opkit.success()
 
 
-# Owner references don't reach into other namespaces: without a finalizer, the copies would stay for ever.
+# Owner references cannot cross namespaces, so a finalizer has to delete the copies.
 @opkit.finalizer(*CONFIGMAPS, name="mirror.example.com/copies")
 async def remove_all_copies(uid: str, cluster: Cluster) -> None:
     await remove_copies(cluster, uid, keep=set())
@@ -67,20 +66,20 @@ async def remove_all_copies(uid: str, cluster: Cluster) -> None:
 async def stop_mirroring(
     uid: str, reason: opkit.DeleteReason, cluster: Cluster, logger: logging.LoggerAdapter[logging.Logger]
 ) -> None:
-    # Also told when the label is taken away. The ConfigMap lives on then, so its finalizer is not called, but nobody
-    # wants its copies any more. Of one that is really gone there are none left, and this does nothing.
-    logger.info("Not mirrored any more (%s).", reason)
+    # This is also called when the label is removed. The ConfigMap still exists then, so its finalizer is not called.
+    # After a real deletion, the finalizer has already removed the copies.
+    logger.info("Stopped mirroring (%s).", reason)
     await remove_copies(cluster, uid, keep=set())
 
 
 def wanted_namespaces(body: Body) -> set[str]:
-    """The namespaces in the annotation, apart from the one in which the original is."""
+    """Return the namespaces in the annotation, except the original's."""
     words = body.annotations.get(NAMESPACES, "").split(",")
     return {word.strip() for word in words} - {"", body.namespace or ""}
 
 
 def copy_of(body: Body, namespace: str) -> dict[str, Any]:
-    """The copy. It has none of the original's labels: with them, it would be mirrored in its turn."""
+    """Return a copy of the ConfigMap. It omits the original's labels, or it would be mirrored too."""
     labels = {SOURCE: body.uid, SOURCE_NAMESPACE: body.namespace}
     return {
         "apiVersion": "v1",
@@ -92,7 +91,7 @@ def copy_of(body: Body, namespace: str) -> dict[str, Any]:
 
 
 async def find(cluster: Cluster, name: str, namespace: str) -> Body | None:
-    """The ConfigMap of that name, or None."""
+    """Return the ConfigMap, or `None` if it does not exist."""
     try:
         return await cluster.get(CONFIGMAPS, name, namespace)
     except opkit.NotFound:
@@ -100,10 +99,10 @@ async def find(cluster: Cluster, name: str, namespace: str) -> Body | None:
 
 
 async def remove_copies(cluster: Cluster, uid: str, keep: Collection[str]) -> None:
-    """Delete the copies of an original in all namespaces but these."""
+    """Delete an original's copies, except in the namespaces to keep."""
     for copy in await cluster.list(CONFIGMAPS, label_selector=f"{SOURCE}={uid}"):
         if copy.namespace not in keep:
             try:
                 await cluster.delete(CONFIGMAPS, str(copy.name), copy.namespace, uid=copy.uid)
             except opkit.NotFound:
-                pass  # somebody was faster
+                pass  # already deleted

@@ -1,4 +1,4 @@
-"""The mirror's handlers, in virtual time."""
+"""Test the ConfigMap mirror in virtual time."""
 
 from pathlib import Path
 
@@ -24,7 +24,7 @@ def original(op):
 
 
 def test_copies_into_the_named_namespaces(op, original):
-    """The data is the original's, the labels that make it one are not."""
+    """The copies have the original's data, but not its labels."""
     for namespace in ("one", "two"):
         copy = op.get("configmaps", "cm", namespace)
         assert copy["data"] == {"a": "1"}
@@ -32,7 +32,6 @@ def test_copies_into_the_named_namespaces(op, original):
 
 
 def test_follows_the_original(op, original):
-    """A ConfigMap has no generation: every change counts."""
     op.modify(original, {"data": {"a": "2"}})
     op.settle()
     assert op.get("configmaps", "cm", "two")["data"] == {"a": "2"}
@@ -47,16 +46,14 @@ def test_restores_edited_and_deleted_copies(op, original):
     assert op.get("configmaps", "cm", "two")["data"] == {"a": "1"}
 
 
-def test_removes_what_is_not_wanted_any_more(op, original):
-    """A namespace that is taken off the list loses its copy."""
+def test_removes_the_copy_from_an_unlisted_namespace(op, original):
     op.modify(original, {"metadata": {"annotations": {TARGETS: "one"}}})
     op.settle()
     assert op.exists("configmaps", "cm", "one")
     assert not op.exists("configmaps", "cm", "two")
 
 
-def test_leaves_a_namesake_alone(op):
-    """What somebody else has made under that name is theirs, and a warning says so."""
+def test_does_not_overwrite_an_unrelated_configmap(op):
     op.add("configmaps", "cm", "one", data={"theirs": "yes"})
     op.add("configmaps", "cm", labels=LABELS, annotations={TARGETS: "one"}, data={"a": "1"})
     op.settle()
@@ -65,7 +62,6 @@ def test_leaves_a_namesake_alone(op):
 
 
 def test_waits_for_a_namespace(op):
-    """A namespace that is not there yet is looked for once a minute."""
     op.add("configmaps", "cm", labels=LABELS, annotations={TARGETS: "late"}, data={"a": "1"})
     op.drain()
     op.add("namespaces", "late")
@@ -73,15 +69,13 @@ def test_waits_for_a_namespace(op):
     assert op.exists("configmaps", "cm", "late")
 
 
-def test_the_copies_go_with_the_original(op, original):
-    """The finalizer removes them before the original is gone."""
+def test_deleting_the_original_deletes_the_copies(op, original):
     op.delete(original)
     op.settle()
     assert op.list("configmaps") == []
 
 
-def test_the_copies_go_when_the_label_does(op, original):
-    """Without the label it is no mirrored ConfigMap any more, and can be deleted like any other."""
+def test_removing_the_label_deletes_the_copies_and_the_finalizer(op, original):
     op.modify(original, {"metadata": {"labels": {"mirror.example.com/enabled": None}}})
     op.settle()
     assert [body.namespace for body in op.list("configmaps")] == ["default"]

@@ -1,4 +1,4 @@
-"""The same operator with opkit: what `kopf_handlers.py` does in nine functions is one, and a cleanup."""
+"""Implement the operator of `kopf_handlers.py` with opkit: one reconcile handler and one finalizer."""
 
 from collections.abc import Callable
 from typing import Any
@@ -26,7 +26,7 @@ def website_of(labels: dict[str, str]) -> str | None:
     return labels.get("website")
 
 
-# `owns`: an index that somebody changes or deletes is written again.
+# With `owns`, an index that is changed or deleted is written again.
 @opkit.reconcile(*WEBSITES, owns=[("v1", "configmaps")])
 def reconcile(
     website: Body,

@@ -1,4 +1,4 @@
-"""The operator as it was: `kopf run --standalone -A samples/from_kopf/kopf_handlers.py`."""
+"""Implement the operator with kopf: `kopf run --standalone -A samples/from_kopf/kopf_handlers.py`."""
 
 import asyncio
 
@@ -43,7 +43,7 @@ def write_index(name, namespace, spec, memo, pages, **_):
 
 @kopf.on.event("v1", "configmaps", labels={"website": kopf.PRESENT})
 def page_changed(event, meta, namespace, labels, **_):
-    """An index calls nobody: let the website change, so that its update handler is called."""
+    """Annotate the Website to trigger its update handler, because a kopf index triggers nothing."""
     patch = {"metadata": {"annotations": {"example.com/page": f"{event['type']} {meta['resourceVersion']}"}}}
     api = kubernetes.client.CustomObjectsApi()
     try:
@@ -72,7 +72,7 @@ def count_pages(name, namespace, pages, patch, **_):
 
 @kopf.daemon(*WEBSITES)
 async def guard_index(stopped, name, namespace, body, **kwargs):
-    """Somebody may delete the index."""
+    """Recreate the index if it is deleted."""
     api = kubernetes.client.CoreV1Api()
     while not stopped:
         await stopped.wait(60)

@@ -1,4 +1,4 @@
-"""The new handlers, in virtual time."""
+"""Test the opkit version of the operator in virtual time."""
 
 from pathlib import Path
 
@@ -16,7 +16,7 @@ def op(event_injector):
 
 @pytest.fixture
 def shop(op):
-    """A website with one page."""
+    """Create a Website with one page."""
     op.add("configmaps", "prices", labels={"website": "shop"})
     website = op.add("websites", "shop", spec={"title": "The shop", "host": "shop.example.com"})
     op.drain()
@@ -28,7 +28,7 @@ def index(op):
 
 
 def test_follows_its_pages(op, shop):
-    """The index names each page, and the status counts them."""
+    """The index lists each page, and the status counts them."""
     assert index(op)[1:-1] == ["- prices"]
     op.add("configmaps", "jobs", labels={"website": "shop"})
     op.drain()
@@ -36,8 +36,7 @@ def test_follows_its_pages(op, shop):
     assert op.get(shop).status["pages"] == 2
 
 
-def test_moves_while_nobody_looks(op, shop):
-    """A host that changes while the operator is down is moved all the same."""
+def test_moves_a_host_that_changed_while_the_operator_was_down(op, shop):
     with op.burst():
         op.modify(shop, {"spec": {"host": "new.example.com"}})
         op.restart(kill=True)
@@ -45,8 +44,7 @@ def test_moves_while_nobody_looks(op, shop):
     assert op.get("configmaps", "hosts")["data"] == {"new.example.com": "shop"}
 
 
-def test_guards_its_index(op, shop):
-    """One that somebody deletes is there again."""
+def test_recreates_a_deleted_index(op, shop):
     op.delete(("configmaps", "shop-index"))
     op.drain()
     assert index(op)[0] == "# The shop"
@@ -58,8 +56,7 @@ def test_reverts_an_edit_of_its_index(op, shop):
     assert index(op)[0] == "# The shop"
 
 
-def test_leaves_nothing_behind(op, shop):
-    """Its host is free again before it goes."""
+def test_deletion_releases_the_host(op, shop):
     op.delete(shop)
     op.settle()
     assert not op.exists(shop)
@@ -67,5 +64,4 @@ def test_leaves_nothing_behind(op, shop):
 
 
 def test_is_idempotent(op, shop):
-    """Another run has nothing to do."""
     op.check_idempotent(shop)

@@ -1,4 +1,4 @@
-"""Tests of the minimal sample: the shortest there can be."""
+"""Test the minimal sample."""
 
 from pathlib import Path
 
@@ -6,15 +6,13 @@ HANDLERS = Path(__file__).with_name("handlers.py")
 
 
 def test_greets(event_injector):
-    """The greeting stands in the status."""
     op = event_injector(HANDLERS)
     greeting = op.add("greetings", "first", spec={"name": "you"})
     op.drain()
     assert op.get(greeting).status["message"] == "Hello, you!"
 
 
-def test_greets_somebody_else(event_injector):
-    """A change of the spec is a new greeting; a label is none."""
+def test_a_spec_change_triggers_a_run_and_a_label_does_not(event_injector):
     op = event_injector(HANDLERS)
     greeting = op.add("greetings", "first", spec={"name": "you"})
     op.drain()

@@ -1,4 +1,4 @@
-"""What a WebApp consists of in the cluster: pure functions from a WebApp to the objects that it wants."""
+"""Build the manifests of a WebApp's children."""
 
 import hashlib
 import json
@@ -11,7 +11,7 @@ PORT = 80
 
 
 def config_map(webapp: Body) -> dict[str, Any]:
-    """The settings of the application, as it reads them from its environment."""
+    """Return the ConfigMap with the application's environment variables."""
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -21,7 +21,7 @@ def config_map(webapp: Body) -> dict[str, Any]:
 
 
 def deployment(webapp: Body) -> dict[str, Any]:
-    """The processes. They are replaced when the settings change, which only a change of the template brings about."""
+    """Return the Deployment. A checksum in its template restarts the Pods when the settings change."""
     container = {
         "name": "web",
         "image": webapp.spec.get("image", DEFAULT_IMAGE),
@@ -48,7 +48,7 @@ def deployment(webapp: Body) -> dict[str, Any]:
 
 
 def service(webapp: Body) -> dict[str, Any]:
-    """The address inside of the cluster."""
+    """Return the Service."""
     return {
         "apiVersion": "v1",
         "kind": "Service",
@@ -74,7 +74,7 @@ def address(webapp: Body) -> str:
 
 
 def _metadata(webapp: Body) -> dict[str, Any]:
-    # No namespace: opkit puts in that of the object which is being handled.
+    # The namespace defaults to that of the handled object.
     return {"name": webapp.name, "labels": _labels(webapp)}
 
 

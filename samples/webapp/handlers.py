@@ -1,8 +1,7 @@
 """
-A web application from one custom resource: a Deployment, a Service, a ConfigMap, and a name outside of the cluster.
+Manage a Deployment, a Service, a ConfigMap and an external DNS record for each WebApp.
 
-Read `reconcile` first. It says what should be there, is called whenever that may not be so, and may be called
-once more than needed at any time.
+Start reading at `reconcile`. It may be called again at any time, so it is idempotent.
 """
 
 import logging
@@ -15,7 +14,7 @@ import opkit
 from opkit import Body, Meta
 
 WEBAPPS = ("example.com", "v1", "webapps")
-LOOK_AGAIN = 5
+REQUEUE_DELAY = 5
 
 
 @opkit.filter.generic
@@ -25,7 +24,7 @@ def is_paused(body: Body) -> bool:
 
 @opkit.filter.update
 def only_contact_changed(new: Body, old: Body) -> bool:
-    """The contact is for people. Nothing in the cluster depends on it."""
+    """Return whether only `spec.contact` changed, which no child depends on."""
 
     def rest(body: Body) -> dict[str, Any]:
         return {key: value for key, value in body.spec.items() if key != "contact"}
@@ -35,9 +34,9 @@ def only_contact_changed(new: Body, old: Body) -> bool:
 
 @opkit.reconcile(
     *WEBAPPS,
-    # A child that somebody changes or deletes leads to a run of its owner, which puts it right.
+    # Changing or deleting a child triggers its owner, which repairs it.
     owns=[("apps/v1", "deployments"), ("v1", "services"), ("v1", "configmaps")],
-    # Asked before every run, whatever the reason for it: a paused one is left alone in every way, but can be deleted.
+    # Checked before every run, whatever triggered it. A paused WebApp can still be deleted.
     when=~is_paused,
     on_update=~only_contact_changed,
     retry=opkit.Retry(maximum=60),
@@ -53,13 +52,13 @@ def reconcile(
     event: opkit.Event,
     logger: logging.LoggerAdapter[logging.Logger],
 ) -> opkit.Result:
-    # Server-side apply: makes what is missing, repairs what differs, leaves the rest alone. Fields that somebody else
-    # has taken over are taken back by `force`. The owner takes all of them along when it is deleted.
+    # Server-side apply creates or updates each child. `force` reverts manual edits, and `owner` deletes the child with
+    # the WebApp.
     cluster.apply(children.config_map(webapp), owner=webapp, force=True)
     cluster.apply(children.service(webapp), owner=webapp, force=True)
     deployment = cluster.apply(children.deployment(webapp), owner=webapp, force=True)
 
-    # What is outside of the cluster has no owner reference: the status remembers what there is to be tidied up.
+    # The DNS record has no owner reference, so the status records which one to clean up.
     host, former_host = spec.get("host"), status.get("host")
     if former_host and former_host != host:
         drop_dns(former_host)
@@ -72,7 +71,7 @@ def reconcile(
     if ready < wanted:
         conditions.set("Ready", False, "ReplicasMissing", message)
         logger.info("%s of %s replicas are ready.", ready, wanted)
-        return opkit.success(requeue_after=LOOK_AGAIN)
+        return opkit.success(requeue_after=REQUEUE_DELAY)
     conditions.set("Ready", True, "AllReplicasReady", message)
     if not was_ready:
         event("Ready", f"All {wanted} replicas are ready.")
@@ -81,7 +80,7 @@ def reconcile(
 
 @opkit.finalizer(*WEBAPPS)
 def drop_dns_records(spec: dict[str, Any], status: dict[str, Any]) -> None:
-    """Until this has succeeded, the object stays: there is no other trace of the records."""
+    """Delete the DNS records. The WebApp stays until this succeeds, because it is the only reference to them."""
     for host in {spec.get("host"), status.get("host")}:
         if host is not None:
             drop_dns(host)
@@ -89,5 +88,5 @@ def drop_dns_records(spec: dict[str, Any], status: dict[str, Any]) -> None:
 
 @opkit.delete(*WEBAPPS)
 def say_goodbye(name: str, reason: opkit.DeleteReason, logger: logging.LoggerAdapter[logging.Logger]) -> None:
-    """Told afterwards, and not at all if it happens while the operator is down: good for a log, not for a cleanup."""
-    logger.info("%s is gone (%s).", name, reason)
+    """Log the deletion. This is skipped if the operator is down, so don't use it for cleanup."""
+    logger.info("%s was deleted (%s).", name, reason)

@@ -1,18 +1,17 @@
 """
-A name server outside of the cluster. Here it is a dict: put the client of your DNS provider in its place.
+Simulate an external name server. Replace this with your DNS provider's client.
 
-Both functions may be called again with the same arguments, which an operator does whenever it is not sure that the
-last call got through.
+Both functions are idempotent, because the operator repeats a call whenever it can't be sure that it succeeded.
 """
 
 _records: dict[str, str] = {}
 
 
 def create_dns(host: str, target: str) -> None:
-    """Let `host` point to `target`, whether there is such a record already or not."""
+    """Create or update the record that points `host` to `target`."""
     _records[host] = target
 
 
 def drop_dns(host: str) -> None:
-    """Take the record of `host` away; one that is not there is as good as one that was taken away."""
+    """Delete the record of `host`, if it exists."""
     _records.pop(host, None)

@@ -1,4 +1,4 @@
-"""The web application's handlers, in virtual time: no cluster, no waiting. `event_injector` comes with opkit."""
+"""Test the web application's handlers in virtual time, with opkit's `event_injector` fixture."""
 
 import itertools
 from pathlib import Path
@@ -18,13 +18,13 @@ def op(event_injector):
 
 @pytest.fixture
 def dns(op, mocker):
-    """The outside world: what was asked of the name server."""
+    """Mock the name server."""
     return mocker.patch("handlers.create_dns"), mocker.patch("handlers.drop_dns")
 
 
 @pytest.fixture
 def shop(op, dns):
-    """A web application that is up: its Deployment has all of its replicas."""
+    """Create a WebApp whose replicas are all ready."""
     web = op.add("webapps", "shop", spec={"replicas": 2, "host": "shop.example.com", "settings": {"COLOUR": "red"}})
     op.drain()
     op.modify_status(("deployments", "shop"), {"readyReplicas": 2, "replicas": 2})
@@ -43,16 +43,15 @@ def test_creates_its_children(op, shop, dns):
     create_dns.assert_called_with("shop.example.com", "shop.default.svc")
 
 
-def test_says_in_its_status_how_it_is(op, shop):
-    """The status has a Ready condition, and the generation that it speaks of."""
+def test_reports_its_status(op, shop):
+    """The status has a Ready condition and the observed generation."""
     status = op.get(shop).status
     (condition,) = status["conditions"]
     assert (condition["type"], condition["status"], condition["reason"]) == ("Ready", "True", "AllReplicasReady")
     assert status["observedGeneration"] == op.get(shop).metadata["generation"] == 1
 
 
-def test_looks_again_while_replicas_are_missing(op, dns):
-    """Until all replicas are ready, the handler asks to come back every five seconds."""
+def test_requeues_while_replicas_are_missing(op, dns):
     op.add("webapps", "shop", spec={"replicas": 2})
     op.drain()
     (waiting,) = op.scheduled()
@@ -60,20 +59,18 @@ def test_looks_again_while_replicas_are_missing(op, dns):
     op.advance(15)
     assert len(op.calls("reconcile")) == 4
     op.modify_status(("deployments", "shop"), {"readyReplicas": 2})
-    op.settle()  # nothing is due any more, so nothing polls
+    op.settle()  # the requeues have stopped
     assert op.get("webapps", "shop").status["readyReplicas"] == 2
 
 
 def test_follows_its_spec(op, shop):
-    """A change of the spec is a change of the children."""
     op.modify(shop, {"spec": {"replicas": 3, "settings": {"COLOUR": "blue"}}})
     op.drain()
     assert op.get("deployments", "shop").spec["replicas"] == 3
     assert op.get("configmaps", "shop")["data"] == {"COLOUR": "blue"}
 
 
-def test_puts_right_what_somebody_changed(op, shop):
-    """Drift: a Deployment that was scaled by hand is as it should be again, after one run."""
+def test_reverts_manual_scaling_in_one_run(op, shop):
     before = len(op.calls("reconcile"))
     op.modify(("deployments", "shop"), {"spec": {"replicas": 9}})
     op.settle()
@@ -81,15 +78,13 @@ def test_puts_right_what_somebody_changed(op, shop):
     assert len(op.calls("reconcile")) == before + 1
 
 
-def test_makes_again_what_somebody_deleted(op, shop):
-    """Drift: a Service that was deleted is there again."""
+def test_recreates_a_deleted_service(op, shop):
     op.delete(("services", "shop"))
     op.settle()
     assert op.exists("services", "shop")
 
 
-def test_has_nothing_to_do_when_nothing_has_changed(op, shop):
-    """Reconciling once more changes nothing in the cluster."""
+def test_is_idempotent(op, shop):
     op.check_idempotent(shop)
 
 
@@ -101,8 +96,7 @@ def test_has_nothing_to_do_when_nothing_has_changed(op, shop):
         pytest.param({"metadata": {"labels": {"tier": "front"}}}, "default", id="only-a-label"),
     ],
 )
-def test_ignores_what_does_not_concern_it(op, shop, patch, by):
-    """The filters refuse, and say which of them did."""
+def test_filters_out_irrelevant_changes(op, shop, patch, by):
     before = len(op.calls())
     op.modify(shop, patch)
     op.drain()
@@ -111,7 +105,7 @@ def test_ignores_what_does_not_concern_it(op, shop, patch, by):
 
 
 def test_retries_with_backoff_while_the_name_server_is_down(op, dns):
-    """Failures are retried later and later, at most a minute apart, until one succeeds."""
+    """The delay doubles, up to a minute, until a run succeeds."""
     create_dns, _ = dns
     create_dns.side_effect = OSError("no answer")
     op.add("webapps", "shop", spec={"replicas": 0, "host": "shop.example.com"})
@@ -128,15 +122,13 @@ def test_retries_with_backoff_while_the_name_server_is_down(op, dns):
 
 
 def test_a_former_host_is_dropped(op, shop, dns):
-    """The status remembers which record there is to be dropped when the host changes."""
     _, drop_dns = dns
     op.modify(shop, {"spec": {"host": "store.example.com"}})
     op.drain()
     drop_dns.assert_called_once_with("shop.example.com")
 
 
-def test_drops_its_record_before_it_goes(op, shop, dns):
-    """The finalizer holds the object until the record is gone."""
+def test_deletion_waits_until_the_dns_record_is_dropped(op, shop, dns):
     _, drop_dns = dns
     drop_dns.side_effect = OSError("no answer")
     op.delete(shop)
@@ -148,8 +140,7 @@ def test_drops_its_record_before_it_goes(op, shop, dns):
     assert op.calls()[-1].handler == "say_goodbye"
 
 
-def test_a_pause_does_not_hold_up_its_deletion(op, shop, dns):
-    """A paused WebApp can be deleted like any other."""
+def test_a_paused_webapp_can_be_deleted(op, shop, dns):
     op.modify(shop, {"spec": {"paused": True}})
     op.delete(shop)
     op.settle()
@@ -157,7 +148,7 @@ def test_a_pause_does_not_hold_up_its_deletion(op, shop, dns):
 
 
 def test_a_restart_in_the_middle_of_a_cleanup(op, shop, dns):
-    """Killed between the cleanup and the removal of the finalizer: the next process does both."""
+    """If the operator is killed during a cleanup, the next process finishes it."""
     _, drop_dns = dns
     with op.hold("drop_dns_records"):
         op.delete(shop)
@@ -168,8 +159,7 @@ def test_a_restart_in_the_middle_of_a_cleanup(op, shop, dns):
     drop_dns.assert_called_once_with("shop.example.com")
 
 
-def test_somebody_else_has_changed_the_deployment_in_between(op, shop):
-    """A conflict is tried again within a second, and is no failed attempt."""
+def test_a_conflict_is_retried_without_backoff(op, shop):
     op.fail("apply", "deployments").once(status=409)
     op.modify(shop, {"spec": {"replicas": 3}})
     op.advance(1)
@@ -179,8 +169,7 @@ def test_somebody_else_has_changed_the_deployment_in_between(op, shop):
     assert op.get("deployments", "shop").spec["replicas"] == 3
 
 
-def test_an_answer_that_is_lost(op, dns):
-    """The Deployment was made, and nobody was told: the next attempt does not make another."""
+def test_a_lost_response_creates_no_duplicate(op, dns):
     op.fail("apply", "deployments").reply_lost()
     op.add("webapps", "shop", spec={"replicas": 0})
     op.settle()
@@ -189,8 +178,7 @@ def test_an_answer_that_is_lost(op, dns):
 
 
 @pytest.mark.opkit_interleavings(5)
-def test_many_at_once_in_any_order(op, dns):
-    """Whatever the order in which ten of them are handled, each has its children in the end."""
+def test_concurrent_objects_converge_in_any_order(op, dns):
     for number in range(10):
         op.add("webapps", f"shop-{number}", spec={"replicas": 0})
     op.settle()

@@ -1,8 +1,8 @@
 """
-Disks: a PersistentVolumeClaim for each Disk, by the `kubernetes` client.
+Create a PersistentVolumeClaim for each Disk, with the `kubernetes` client.
 
-The parameter that is annotated with `kubernetes.client.ApiClient` receives a client which is logged in as the operator
-is. The client blocks, so the handler is a plain `def`: it runs in a thread.
+A parameter annotated with `kubernetes.client.ApiClient` receives a client with the operator's credentials. The client
+blocks, so the handler is a plain `def`, which runs in a thread.
 """
 
 import logging
@@ -37,19 +37,19 @@ def claim(
 
     claimed = existing.spec.resources.requests["storage"]
     if parse_quantity(spec["size"]) < parse_quantity(claimed):
-        # No retry can help: the object has to change first.
+        # Retrying can't help until the spec changes.
         raise opkit.PermanentError(f"a disk can't shrink from {claimed} to {spec['size']}")
     if parse_quantity(spec["size"]) > parse_quantity(claimed):
         larger = {"spec": {"resources": {"requests": {"storage": spec["size"]}}}}
         core.patch_namespaced_persistent_volume_claim(name, namespace, larger)
-        logger.info("Asked for %s instead of %s.", spec["size"], claimed)
+        logger.info("Requested %s instead of %s.", spec["size"], claimed)
 
     patch.status["size"] = spec["size"]
     patch.status["phase"] = existing.status.phase if existing.status else None
 
 
 def claim_for(disk: Body) -> dict[str, Any]:
-    """The claim that a disk wants. It goes with the disk, by its owner reference."""
+    """Return the Disk's claim, with an owner reference so that it is deleted with the Disk."""
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",

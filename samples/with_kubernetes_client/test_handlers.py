@@ -1,4 +1,4 @@
-"""A handler that uses the `kubernetes` client: a mock takes the client's place, all else is as in production."""
+"""Test a handler that uses the `kubernetes` client, which a mock replaces."""
 
 from pathlib import Path
 
@@ -10,7 +10,7 @@ HANDLERS = Path(__file__).with_name("handlers.py")
 
 @pytest.fixture
 def core(mocker):
-    """The part of the client that the handler uses."""
+    """Mock the API that the handler uses."""
     return mocker.patch("kubernetes.client.CoreV1Api").return_value
 
 
@@ -28,8 +28,7 @@ def claim(size, phase="Bound"):
     )
 
 
-def test_claims_what_is_missing(op, core):
-    """A new Disk gets a claim that it owns."""
+def test_creates_an_owned_claim(op, core):
     core.read_namespaced_persistent_volume_claim.side_effect = kubernetes.client.ApiException(status=404)
     core.create_namespaced_persistent_volume_claim.return_value = claim("1Gi", "Pending")
     disk = op.add("disks", "data", spec={"size": "1Gi"})
@@ -40,16 +39,14 @@ def test_claims_what_is_missing(op, core):
     assert op.get(disk).status == {"size": "1Gi", "phase": "Pending"}
 
 
-def test_asks_for_more(op, core):
-    """A larger Disk is a larger claim."""
+def test_expands_the_claim(op, core):
     core.read_namespaced_persistent_volume_claim.return_value = claim("1Gi")
     op.add("disks", "data", spec={"size": "2Gi"})
     op.drain()
     core.patch_namespaced_persistent_volume_claim.assert_called_once()
 
 
-def test_gives_up_on_less_until_it_is_changed(op, core):
-    """No retry can make a disk shrink; a change of the object is a new start."""
+def test_shrinking_fails_until_the_spec_changes(op, core):
     core.read_namespaced_persistent_volume_claim.return_value = claim("2Gi")
     disk = op.add("disks", "data", spec={"size": "1Gi"})
     op.settle()
@@ -67,7 +64,7 @@ def test_claims_again_when_the_claim_is_deleted(op, core):
     ((_, body), _) = core.create_namespaced_persistent_volume_claim.call_args
     created = op.add(
         "persistentvolumeclaims", "data", metadata=body["metadata"], spec=body["spec"]
-    )  # as the mock did not
+    )  # the mock did not store it
     op.drain()
     core.reset_mock()
     op.delete(created)

@@ -1,8 +1,8 @@
 """
-Passwords: a Secret with a random password for each Password, by `pykube`.
+Create a Secret with a random password for each Password, with pykube.
 
-The parameter that is annotated with `pykube.HTTPClient` receives a client which is logged in as the operator is. The
-client blocks, so the handler is a plain `def`: it runs in a thread.
+A parameter annotated with `pykube.HTTPClient` receives a client with the operator's credentials. The client blocks, so
+the handler is a plain `def`, which runs in a thread.
 """
 
 import base64
@@ -34,13 +34,13 @@ def generate(
     existing = pykube.Secret.objects(api, namespace=namespace).get_or_none(name=name)
     if existing is None:
         pykube.Secret(api, secret_for(password, length)).create()
-        logger.info("Made a password of %s characters.", length)
-    # One that is there stays, whatever the length: a password in use must not change because a number did.
+        logger.info("Generated a password of %s characters.", length)
+    # An existing password is kept even if `length` changes, because it may be in use.
     patch.status["secret"] = name
 
 
 def secret_for(password: Body, length: int) -> dict[str, Any]:
-    """The Secret that a Password wants. It goes with the Password, by its owner reference."""
+    """Return a Secret with a new password, and an owner reference so that it is deleted with the Password."""
     word = "".join(secrets.choice(ALPHABET) for _ in range(length))
     return {
         "apiVersion": "v1",

@@ -1,4 +1,4 @@
-"""A handler that uses `pykube`: a mock takes the client's place, all else is as in production."""
+"""Test a handler that uses pykube, which a mock replaces."""
 
 import base64
 from pathlib import Path
@@ -10,7 +10,7 @@ HANDLERS = Path(__file__).with_name("handlers.py")
 
 @pytest.fixture
 def secret(mocker):
-    """The class of Secrets, of which there is none yet."""
+    """Mock `pykube.Secret`, with no existing Secrets."""
     found = mocker.patch("pykube.Secret")
     found.objects.return_value.get_or_none.return_value = None
     return found
@@ -21,8 +21,7 @@ def op(event_injector, mocker, secret):
     return event_injector(HANDLERS, clients={"pykube": mocker.sentinel.client})
 
 
-def test_makes_a_password(op, secret):
-    """A new Password gets a Secret with as many characters as it asks for."""
+def test_generates_a_password_of_the_requested_length(op, secret):
     password = op.add("passwords", "db", spec={"length": 12})
     op.drain()
     ((_, body), _) = secret.call_args
@@ -31,8 +30,7 @@ def test_makes_a_password(op, secret):
     assert op.get(password).status == {"secret": "db"}
 
 
-def test_leaves_a_password_that_is_there(op, secret):
-    """A password in use does not change because its length does."""
+def test_keeps_an_existing_password(op, secret):
     secret.objects.return_value.get_or_none.return_value = secret
     op.add("passwords", "db", spec={"length": 99})
     op.drain()

@@ -43,7 +43,7 @@ spec:
                   type: integer
                   minimum: 0
                 host:
-                  description: The name under which the application is reached from outside.
+                  description: The external DNS name of the application.
                   type: string
                 settings:
                   description: Environment variables of the application.
@@ -51,10 +51,10 @@ spec:
                   additionalProperties:
                     type: string
                 contact:
-                  description: Whom to ask. For people only.
+                  description: A contact for this application. The operator ignores it.
                   type: string
                 paused:
-                  description: Leave everything as it is, whatever this object says.
+                  description: Whether to stop reconciling this WebApp.
                   type: boolean
             status:
               type: object

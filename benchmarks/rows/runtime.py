@@ -1,8 +1,4 @@
-"""
-Rooms: what opkit itself costs for an object, and while nothing happens, with few objects and with many.
-
-In this process, over an in-memory cluster: neither the server nor HTTP has a part in it.
-"""
+"""Measure the runtime's CPU for each object and while idle, on an in-memory cluster without HTTP."""
 
 from __future__ import annotations
 
@@ -19,14 +15,14 @@ from opkit._cli import collect_rarely
 from opkit._endpoints.metrics.samples import read
 from opkit.settings import Settings
 
-# Seconds in which nothing happens.
+# Seconds of idle time to measure.
 _IDLE = 8.0
 
 
 async def measure(options: Options) -> Row:
     collect_rarely()
     largest = options.size(10_000, 100_000, options.objects)
-    row = Row("rooms", f"opkit's own cost of an object, up to {largest:,} of them")
+    row = Row("runtime", f"opkit's own cost of an object, up to {largest:,} of them")
     for size in (largest // 100, largest // 10, largest):
         cost, idle, scrape = await _costs(size)
         row.add("opkit", f"CPU of an object, {size:,} objects", "us", cost * 1e6)
@@ -37,14 +33,13 @@ async def measure(options: Options) -> Row:
 
 async def _costs(count: int) -> tuple[float, float, float]:
     """
-    CPU seconds of an object from its event to the end of its run, the share of a core when all is done, and the
-    seconds for which the loop waits while metrics are read.
+    Return the CPU seconds for each object, the idle share of a core, and the seconds that a scrape blocks the loop.
     """
     registry, cluster, runs = opkit.Registry(), MemoryCluster("widgets"), 0
     done = asyncio.Event()
 
     @opkit.reconcile("example.com", "v1", "widgets", registry=registry)
-    async def nothing(**_: Any) -> None:
+    async def nothing() -> None:
         nonlocal runs
         runs += 1
         if runs == count:
