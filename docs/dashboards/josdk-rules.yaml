@@ -1,6 +1,6 @@
 # opkit's metrics under the names of the Java Operator SDK (its MicrometerMetricsV2), for the SDK's own dashboard.
-# A rule file of Prometheus. The dashboard asks for `service_name="josdk"`; change it here if yours has another one.
-# Other programs have metrics of the same names: `and on (job, instance) opkit_info` leaves them out.
+# This is a Prometheus rule file. The dashboard selects `service_name="josdk"`; change it here if yours has another one.
+# `and on (job, instance) opkit_info` excludes other programs that use the same metric names.
 groups:
   - name: josdk
     rules:
@@ -19,7 +19,7 @@ groups:
           label_replace(controller_runtime_reconcile_errors_total, "controller_name", "$1", "controller", "(.*)")
           and on (job, instance) opkit_info
         labels: {service_name: josdk}
-      # Each failure is tried again, but for the terminal ones.
+      # Every failure is retried, except the terminal ones.
       - record: reconciliations_retries_total
         expr: |
           label_replace(controller_runtime_reconcile_errors_total - controller_runtime_terminal_reconcile_errors_total, "controller_name", "$1", "controller", "(.*)")
@@ -55,8 +55,8 @@ groups:
           label_replace(sum without (type, verdict, by) (opkit_events_total{type="deleted"}), "controller_name", "$1", "controller", "(.*)")
           and on (job, instance) opkit_info
         labels: {service_name: josdk, event: ResourceEvent, action: DELETED}
-      # Milliseconds, as the SDK has them where it exports through OpenTelemetry, and as its dashboard expects.
-      # Prometheus 3 stores the bound 1 as 1.0, Prometheus 2 as it is.
+      # The dashboard expects milliseconds, as the SDK exports them through OpenTelemetry.
+      # Prometheus 3 stores the bound 1 as 1.0, and Prometheus 2 as 1.
       - record: reconciliations_execution_duration_milliseconds_count
         expr: |
           label_replace(controller_runtime_reconcile_time_seconds_count, "controller_name", "$1", "controller", "(.*)")

@@ -60,7 +60,7 @@ def read_documents(checkout):
     files = [
         checkout / "README.md",
         checkout / "CHANGELOG.md",
-        *checkout.glob("docs/*.md"),
+        *checkout.glob("docs/**/*.md"),
         *checkout.glob("samples/**/*.py"),
     ]
     texts = {file: file.read_text() for file in files}

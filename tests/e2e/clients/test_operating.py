@@ -1,4 +1,4 @@
-"""What docs/operating.md tells people to type works beside the sample operator."""
+"""What docs/operations/troubleshooting.md tells people to type works beside the sample operator."""
 
 import contextlib
 import os
@@ -17,7 +17,7 @@ from tests.support.client import eventually
 
 from . import programs
 
-BLOCKS = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/operating.md").read_text(), re.DOTALL | re.MULTILINE)
+BLOCKS = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/operations/troubleshooting.md").read_text(), re.DOTALL | re.MULTILINE)
 START = shlex.split(BLOCKS[0].replace("\\\n", ""))
 # Those that ask for a Deployment need a cluster in which the operator runs.
 COMMANDS = [line for block in BLOCKS[1:] for line in block.splitlines() if "deploy/" not in line]

@@ -1,4 +1,4 @@
-"""What docs/deploying.md tells people to type works, from the first line to the last."""
+"""What docs/operations/deploying.md tells people to type works, from the first line to the last."""
 
 import os
 import re
@@ -14,7 +14,7 @@ import pytest
 from tests.support import ROOT
 from tests.support.client import Api
 
-BLOCKS = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/deploying.md").read_text(), re.DOTALL | re.MULTILINE)
+BLOCKS = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/operations/deploying.md").read_text(), re.DOTALL | re.MULTILINE)
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/webapp-operator-system/deployments"
 

@@ -50,7 +50,7 @@ class Side:
             "create_dns": self.dns.add,
             "drop_dns": self.dns.discard,
             "has_dns": self.dns.__contains__,
-            "tell": self.told.append,
+            "notify": self.told.append,
         }
 
     # What others do.

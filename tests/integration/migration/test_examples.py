@@ -7,7 +7,7 @@ import pytest
 from tests.integration.migration.sides import Side, run_kopf, run_opkit
 from tests.support import ROOT
 
-DOCUMENT = ROOT / "docs" / "migrating-from-kopf.md"
+DOCUMENT = ROOT / "docs" / "guides" / "migrating-from-kopf.md"
 
 PAIRS = {
     section.split("\n", 1)[0]: blocks

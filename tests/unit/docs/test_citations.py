@@ -4,7 +4,7 @@ import re
 
 from tests.support import ROOT
 
-DOCUMENT = (ROOT / "docs/semantics.md").read_text()
+DOCUMENT = (ROOT / "docs/reference/guarantees.md").read_text()
 RULES = set(re.findall(r"^- \*\*([\d.]+)\*\* ", DOCUMENT, re.MULTILINE))
 
 
@@ -14,6 +14,10 @@ def numbers(folder, pattern):
     return {
         number for text in texts for match in re.findall(pattern, text) for number in re.findall(r"\d+\.\d+", match)
     }
+
+
+def test_cited_rules_exist():
+    assert numbers("tests", r"mark\.rule\([^)]*\)") | numbers("opkit", r"\(guarantees?[\s#][^)]*\)") <= RULES
 
 
 def test_every_rule_has_a_test():

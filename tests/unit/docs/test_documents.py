@@ -9,7 +9,8 @@ import opkit
 from opkit.testing import FakeEventInjector
 from tests.support import ROOT
 
-DOCUMENTS = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").glob("*.md"))]
+DOCUMENTS = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
+READMES = [ROOT / "benchmarks/README.md", *sorted(ROOT.glob("samples/*/README.md"))]
 
 
 def blocks(path):
@@ -65,9 +66,15 @@ def test_the_readmes_example_works(event_injector):
     assert op.exists("configmaps", "home")
 
 
-@pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.name)
-def test_links_lead_somewhere(path):
-    """Each relative link of a document names something that is there."""
-    links = re.findall(r"\]\(([^)#:]+)\)", path.read_text())
-    missing = [link for link in links if not (path.parent / link).exists()]
-    assert missing == []
+def anchors(path):
+    """Return the anchors that GitHub gives to a document's headings."""
+    headings = re.findall(r"^#+ (.*)", path.read_text(), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+@pytest.mark.parametrize("path", DOCUMENTS + READMES, ids=lambda path: str(path.relative_to(ROOT)))
+def test_relative_links_resolve(path):
+    for file, anchor in re.findall(r"\]\(([\w./-]*)(?:#([\w-]+))?\)", path.read_text()):
+        target = path.parent / file if file else path
+        assert target.exists(), file
+        assert not anchor or anchor in anchors(target), f"{file}#{anchor}"

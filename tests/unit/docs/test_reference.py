@@ -1,7 +1,10 @@
-"""The reference: the page says what the code says, and leaves nothing out."""
+"""Check that the generated reference is current and complete."""
 
-import importlib.util
+import importlib
 import inspect
+import runpy
+
+import pytest
 
 import opkit
 from opkit._registry.declarations.arguments import ARGUMENTS
@@ -9,37 +12,20 @@ from opkit._registry.declarations.signature import Role
 from opkit._runtime.handlers.run import Run
 from tests.support import ROOT
 
-DOCS = ROOT / "docs"
+FOLDER = ROOT / "docs" / "reference"
+GENERATOR = runpy.run_path(str(FOLDER / "generate.py"))
 
 
-def make():
-    spec = importlib.util.spec_from_file_location("reference", DOCS / "reference.py")
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
+def test_the_pages_are_current():
+    for name, text in GENERATOR["pages"]().items():
+        assert (FOLDER / name).read_text() == text, "run `python docs/reference/generate.py`"
 
 
-def test_the_page_is_what_the_code_gives():
-    """After a change: `python docs/reference.py > docs/reference.md`."""
-    assert (DOCS / "reference.md").read_text() == make().page()
-
-
-def test_the_tables_of_metrics_are_what_the_code_gives():
-    """They are made anew with the reference."""
-    text = (DOCS / "operating.md").read_text()
-    assert "`workqueue_depth`" in text
-    assert text == make().operating(text)
-
-
-def test_every_decorator_and_setting_is_there():
-    """What is public has its place in it."""
-    page = (DOCS / "reference.md").read_text()
-    for name in opkit.__all__:
-        thing = getattr(opkit, name)
-        if inspect.isfunction(thing) and thing.__module__ == "opkit._registry.decorators":
-            assert f"`@opkit.{name}`" in page
-    for group in ("reconcile", "watch", "parallel", "retry", "finalizers", "leader_election", "queue", "shutdown"):
-        assert f"### `settings.{group}`" in page
+@pytest.mark.parametrize("module", ["opkit", *(f"opkit.{name}" for name in GENERATOR["MODULES"])])
+def test_every_exported_name_is_documented(module):
+    page = (FOLDER / "api.md").read_text()
+    names = [name for name in importlib.import_module(module).__all__ if not inspect.ismodule(getattr(opkit, name, 0))]
+    assert [name for name in names if f"{module}.{name}`\n" not in page] == []
 
 
 def test_every_argument_can_be_made():
