@@ -1,0 +1,20 @@
+"""Check that the tutorial's edits work in a new project."""
+
+import re
+import subprocess
+import sys
+
+from tests.support import ROOT
+
+
+def test_the_tutorials_edits_pass_its_test(tmp_path):
+    blocks = re.findall(r"^```(\w*)\n(.*?)^```$", (ROOT / "docs/tutorial.md").read_text(), re.DOTALL | re.MULTILINE)
+    decorator, addition, test = (code for language, code in blocks if not language)
+    subprocess.run([sys.executable, "-m", "opkit", "init", "shop"], cwd=tmp_path, check=True, capture_output=True)
+    handlers, tests = tmp_path / "shop/handlers.py", tmp_path / "shop/test_handlers.py"
+    source = re.sub(r"@opkit\.reconcile.*\n", decorator, handlers.read_text())
+    handlers.write_text(source.replace("\n\ndef deployment_of", f"{addition}\n\ndef deployment_of"))
+    tests.write_text(f"{tests.read_text()}\n\n{test}")
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:asyncio"]
+    done = subprocess.run(command, cwd=tmp_path / "shop", capture_output=True, text=True)
+    assert "4 passed" in done.stdout, done.stdout
