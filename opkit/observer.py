@@ -1,9 +1,8 @@
 """
-Observers: what an author needs for one of their own, to be given in `Operator(observers=[...])`.
+Write a custom observer, to pass to `Operator(observers=[...])`.
 
-Subclass `Observer` and override the methods that you are interested in. They are called in the event loop, for every
-object, so they must be quick; nothing that they do changes what happens. One that raises is logged, and is told nothing
-any more.
+Subclass `Observer` and override the methods that you need. They are called in the event loop for every object, so they
+must be fast. An observer can't change what the operator does, and is disabled if it raises an exception.
 """
 
 from __future__ import annotations

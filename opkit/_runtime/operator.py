@@ -1,14 +1,7 @@
 """
-The operator, for running it from code.
+Run an operator from code.
 
-    operator = opkit.Operator(registry=registry, namespaces=["shop"])
-    await operator.run()
-
-Connections: what an operator is connected to, and who decides whether it works.
-
-Takes what was given to the operator for tests, or else finds it: the cluster that the credentials lead to, the real
-time, the pod that this process runs in. Clients are imported when they are needed, so that what never connects never
-loads them.
+API clients and the election are imported lazily, so that commands that never connect don't load them.
 """
 
 from __future__ import annotations
@@ -58,22 +51,22 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Given:
-    """What an operator is to use instead of what it would find."""
+    """Hold the caller's overrides for the cluster, clock, clients and pod identity."""
 
     cluster: ClusterApi | None = None
     clock: Clock | None = None
     clients: Mapping[str, Any] | None = None
-    """Clients of other libraries, by their names."""
+    """Third-party clients, by library name."""
     kubeconfig: str | Path | None = None
     context: str | None = None
     pod_identity: PodIdentity | None = None
 
 
 class Connections:
-    """The connections of one operator."""
+    """Open an operator's API connections and join its election."""
 
     def __init__(self, plan: Plan, given: Given, random: random.Random, counters: Counters, on_write: OnWrite) -> None:
-        """`on_write` receives the writes of injected clients."""
+        """Store the configuration. `on_write` receives the writes of injected clients."""
         self._on_write = on_write
         self._plan = plan
         self._given = given
@@ -83,7 +76,7 @@ class Connections:
 
     @contextlib.asynccontextmanager
     async def open(self, settings: Settings, lead: LeaderState) -> AsyncIterator[ClusterApi]:
-        """The operator's own connection, which sends no write without the lead."""
+        """Open the operator's main connection, which sends writes only while it is the leader."""
         if self._given.cluster is not None:
             yield self._given.cluster
             return
@@ -91,7 +84,7 @@ class Connections:
 
         fence = lead.check if lead.is_elected else None
         async with self._opened(settings, on_attempt=self._counters.requests.count, fence=fence) as cluster:
-            # Only what a handler asks for is imported: these clients are large.
+            # Import only the clients that handlers request, because they are large.
             libraries = {library for handler in self._plan.handlers() for _, library in handler.clients}
             if libraries:
                 live = cluster.credentials()
@@ -122,19 +115,17 @@ class Connections:
             await cluster.close()
 
     def client(self, library: str) -> Any:
-        """The client of another library. Raises `TypeError` where there is no server for it."""
+        """Return a third-party client. Raises `TypeError` if there is no API server to connect it to."""
         if library not in self._clients:
             raise TypeError(
-                f"a {library} client has no server to talk to in virtual time: give the injector "
+                f"a {library} client needs an API server, and virtual time has none: give the injector "
                 f"clients={{{library!r}: ...}}, or test against an embedded server"
             )
         return self._clients[library]
 
-    # The election.
-
     def elect(self, settings: Settings, leading: LeadershipManager) -> Election:
-        """Take part in the election that the settings want. To be called in the operator's loop."""
-        # Most operators take part in none.
+        """Join the election that the settings configure. Call it in the operator's event loop."""
+        # Imported lazily, because most operators have no election.
         from opkit._leaderelection.custom import CustomElection, ScopeElector
         from opkit._leaderelection.election import Candidate, LeaseElection
         from opkit._leaderelection.loops import OwnThread, SameLoop
@@ -157,7 +148,7 @@ class Connections:
             last_call=leading.call_last,
             stats=self._counters.lease,
         )
-        # With a cluster of its own making comes a time of its own, which no other thread could share.
+        # An injected cluster may run in virtual time, which another thread can't share.
         place = OwnThread("opkit-lease") if self._given.cluster is None else SameLoop()
         return LeaseElection(candidate, place, lambda: self._open_for_leases(settings), self._clock)
 
@@ -166,7 +157,7 @@ class Connections:
 
     @contextlib.asynccontextmanager
     async def _open_for_leases(self, settings: Settings) -> AsyncIterator[tuple[ClusterApi, str | None]]:
-        """A connection that shares nothing with the operator's own, and tries nothing twice: the election does."""
+        """Open a separate connection for Leases. It has no retries, because the election does its own."""
         if self._given.cluster is not None:
             yield self._given.cluster, "default"
             return
@@ -179,21 +170,36 @@ T = TypeVar("T")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class OperatorStatistics:
-    """A snapshot of a running operator."""
+    """
+    Hold a snapshot of a running operator's counts, as returned by `Operator.statistics`.
+
+    ```python
+    def is_idle(operator: opkit.Operator) -> bool:
+        statistics = operator.statistics()
+        return statistics.listed and statistics.running == 0
+    ```
+    """
 
     listed: bool
-    """Everything that is served has been listed completely."""
+    """Whether all caches are synced."""
     running: int
     waiting: int
     objects: int
     failing: dict[str, str]
-    """Objects (UID) whose last run failed, with the message."""
+    """The error message of each object whose last run failed, by `namespace/name`."""
     streams: tuple[WatchStatistics, ...]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Pending:
-    """One run that waits or goes on."""
+    """
+    Describe one queued or active run, as returned by `Operator.pending`. `lane` names its controller queue.
+
+    ```python
+    def retrying(operator: opkit.Operator) -> list[str]:
+        return [run.name for run in operator.pending() if run.attempt > 1]
+    ```
+    """
 
     lane: str
     key: str
@@ -207,10 +213,19 @@ class Pending:
 
 class Operator:
     """
-    An operator that runs the handlers of a registry.
+    Run the handlers of a registry from your own code, instead of with `opkit run`.
 
-    `namespaces` are names, lists (`a,b`) or patterns (`shop-*,!shop-test`); without any, or with `clusterwide`, all
-    namespaces are served. Startup handlers may still change the settings given here; after that they are frozen.
+    `namespaces` are names, lists (`a,b`) or patterns (`shop-*,!shop-test`). Without any, or with `clusterwide`, all
+    namespaces are watched. Startup handlers can still change the settings; after that, they are frozen.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "widgets")
+    def reconcile(name, logger):
+        logger.info("Reconciling %s", name)
+
+    async def main():
+        await opkit.Operator(namespaces=["shop"]).run()
+    ```
     """
 
     def __init__(
@@ -232,15 +247,15 @@ class Operator:
         give_up: GiveUp | None = None,
     ) -> None:
         """
-        Compile the registry's declarations. Raises `RegistrationError` with every problem at once.
+        Compile the registry's declarations. Raises `RegistrationError`, which lists all problems.
 
-        `kubeconfig` names a file, and `context` one of its contexts, instead of what there is to be found.
-        `observers` are told what happens; they change nothing. `cluster`, `clock`, `random_source`, `make_invoker` and
-        `clients` are for tests: without them it is the cluster that the credentials lead to, and the real time.
-        `whereabouts` tell other replicas of this one; without them it is the pod that this process runs in.
+        `kubeconfig` and `context` select a kubeconfig file and one of its contexts, instead of the defaults.
+        `observers` are notified of events, runs and writes. `cluster`, `clock`, `random_source`, `make_invoker` and
+        `clients` are replacements for tests. `whereabouts` identifies this replica to the others, and defaults to the
+        current pod.
 
-        `give_up` is for whoever owns the process, and has to end it at once: it is called from another thread, with
-        what goes on here although another replica is about to work. Without it, `run` raises `LeadershipLost`.
+        `give_up` must end the process at once. It is called from another thread, with the names of the active runs, if
+        any are left when another replica may take over. Without it, `run` raises `LeadershipLost`.
         """
         if namespaces and clusterwide:
             raise TypeError("give either namespaces or clusterwide, not both")
@@ -249,7 +264,7 @@ class Operator:
         self.settings = settings or Settings()
         self.plan: Plan = (registry or default_registry()).compile(self.settings)
         self._namespaces = frozenset(namespace_patterns.split(namespaces))
-        # As kopf, but without its warning: no namespace means all of them.
+        # No namespaces means all, as in kopf, but without its warning.
         self._clusterwide = clusterwide or not namespaces
         self._clock = clock
         self._random = random_source or random.Random()
@@ -278,11 +293,11 @@ class Operator:
 
     async def run(self) -> None:
         """
-        Run until `stop` is called; then stop gracefully and return.
+        Run until `stop` is called, then shut down gracefully and return.
 
-        Raises `CredentialsError` if no usable credentials are found, `ApiError` with status 401 if the server refuses
-        the credentials at the start, `StartupError` if a startup handler fails permanently, `LeadershipLost` if another
-        replica is about to work, and a handler does not end.
+        Raises `CredentialsError` if no usable credentials are found, and `ApiError` with status 401 if the API server
+        rejects them at startup. Raises `StartupError` if a startup handler fails permanently, and `LeadershipLost` if a
+        handler is still running when another replica may take over.
         """
         self._loop = asyncio.get_running_loop()
         self._internals.manager = manager = Manager(
@@ -298,11 +313,11 @@ class Operator:
             clients=self._connections.client,
             make_invoker=self._make_invoker,
             elect=self._connections.elect,
-            # Given a clock, there is no other time than that.
+            # An injected clock also drives the election.
             moment=moment if self._clock is None else self._clock.now,
             give_up=self._give_up,
         )
-        # Between the making and the running, from another thread or a signal.
+        # Another thread or a signal may have called `stop` before the manager existed.
         if self._stop_called:
             manager.stop()
         try:
@@ -311,18 +326,17 @@ class Operator:
             self._loop = None
 
     def stop(self) -> None:
-        """Start the graceful stop. Can be called from any thread, and more than once."""
+        """Start a graceful shutdown. You can call this from any thread, and more than once."""
         self._stop_called = True
         loop, manager = self._loop, self._manager
         if loop is not None and manager is not None:
-            # At once, and not when the loop comes to it: until then it could begin hundreds of runs.
+            # Block new runs immediately: hundreds could start before the loop runs the callback.
             manager.hold_back()
-            # From whatever thread: a signal handler and a web framework stop it in the same way.
             loop.call_soon_threadsafe(manager.stop)
 
     @property
     def is_stopping(self) -> bool:
-        """Whether `stop` has been called."""
+        """Return whether `stop` has been called."""
         return self._stop_called
 
     def trigger(
@@ -334,7 +348,7 @@ class Operator:
         controller: str | None = None,
     ) -> bool:
         """
-        Request a run of an object, from any thread: for webhooks, message consumers and the like.
+        Queue a run of an object, for example from a webhook or a message consumer. This works from any thread.
 
         `after` is in seconds. Returns `False` if the object is unknown or the operator accepts no requests.
         """
@@ -350,22 +364,22 @@ class Operator:
         return runtime.in_loop(schedule)
 
     def in_loop(self, function: Callable[..., T], *args: Any) -> T:
-        """Call a function that looks into the operator, from any thread. It waits for the loop while that runs."""
+        """Call a function in the operator's event loop from any thread, and block until it returns its result."""
         runtime = self._runtime if self._loop is not None else None
         return function(*args) if runtime is None else runtime.in_loop(function, *args)
 
     @property
     def cluster(self) -> ClusterApi | None:
-        """The connection to the API server, once there is one. For questions: handlers write by their own arguments."""
+        """Return the API client, or `None` before it is connected. Use it for reads; handlers write with `cluster`."""
         return self._runtime.cluster if self._runtime is not None else None
 
     @property
     def is_ready(self) -> bool:
-        """Whether requests are accepted: everything is listed, and the operator is not stopping."""
+        """Return whether all caches are synced and the operator is not stopping."""
         return not self._stop_called and self._watches is not None and self._watches.listed
 
     def knows(self, resource: ResourceName, name: str, namespace: str | None = None) -> bool:
-        """Whether an object of this name is known, or may be another replica's. To be called in the loop's thread."""
+        """Return whether an object is cached, or may belong to another replica. Call it in the event loop's thread."""
         served = self._internals.resource(resource)
         if served is None or not served.controllers:
             return False
@@ -374,33 +388,35 @@ class Operator:
 
     def explain(self, resource: ResourceName, name: str, namespace: str | None = None) -> list[dict[str, Any]]:
         """
-        The last 50 decisions about an object, oldest first: events and the filters that accepted or refused them, runs,
-        writes, and what is due next. `at` is in seconds of the operator's monotonic clock, `at_wall` the time of day.
+        Return the last 50 decisions about an object, oldest first.
+
+        They cover events and their filter results, runs, writes, and the next scheduled run. `at` is in seconds on the
+        operator's monotonic clock, and `at_wall` is the wall-clock time.
         """
         served = self._internals.resource(resource)
         decisions = served.explain(name, namespace) if served is not None else []
         return [{"at": one["at"], "at_wall": time_of(self.clock, one["at"]), **one} for one in decisions]
 
     def statistics(self) -> OperatorStatistics:
-        """A snapshot of the operator's numbers. Call it in the event loop's thread."""
+        """Return a snapshot of the operator's counts. Call it in the event loop's thread."""
         served = list(self._watches or ())
         failing = {one.name_of(uid): why for one in served for uid, why in one.failing().items()}
         return OperatorStatistics(
             listed=self._watches is not None and self._watches.listed,
             running=sum(one.coordinator.statistics().running for one in self._kinds()),
             waiting=sum(one.coordinator.statistics().waiting for one in self._kinds()),
-            # By UID: two watches, or two versions of a kind, show the same objects.
+            # Count UIDs, because several watches or API versions can contain the same object.
             objects=len({uid for one in served for store in one.stores.values() for uid in store}),
             failing=failing,
             streams=self.streams(),
         )
 
     def _kinds(self) -> list[ServedResource]:
-        """One of the rooms of each kind: versions of one kind share their coordinator."""
+        """Return one served resource per kind, because the versions of a kind share their coordinator."""
         return list({id(served.coordinator): served for served in self._watches or ()}.values())
 
     def pending(self) -> list[Pending]:
-        """All waiting and running runs. Call it in the event loop's thread."""
+        """Return all queued and active runs. Call it in the event loop's thread."""
         if self._manager is None or self._watches is None:
             return []
         found, now = [], self._manager.clock.now()
@@ -415,26 +431,26 @@ class Operator:
 
     @property
     def is_connected(self) -> bool:
-        """Whether the startup is over: what there is to serve is being found out."""
+        """Return whether the startup handlers and the login have finished, and API discovery has begun."""
         return self._watches is not None
 
     @property
     def clock(self) -> Clock:
-        """The clock of all times that are shown. To be asked for in the loop."""
+        """Return the clock that all reported times refer to. Call it in the event loop's thread."""
         return self._manager.clock if self._manager is not None else self._clock or LoopClock()
 
     def leadership(self) -> Leadership:
-        """This replica's part among all of them. Call it in the event loop's thread."""
+        """Return a snapshot of this replica's leader election state. Call it in the event loop's thread."""
         mode = self.settings.leader_election.mode
         return Leadership(mode) if self._manager is None else self._manager.leading.leadership(mode)
 
     def owner(self, resource: ResourceName, name: str, namespace: str | None = None) -> str | None:
-        """The name of the replica that works on an object; `None` if nobody does, or the object is not known."""
+        """Return the identity of the replica that owns an object, or `None` if it has no owner or is not cached."""
         found = self._member(resource, name, namespace)
         return found.process if found is not None else None
 
     async def address(self, resource: ResourceName, name: str, namespace: str | None = None) -> str | None:
-        """Where the replica that works on an object takes triggers over HTTP, if it is another. Raises `ApiError`."""
+        """Return the HTTP trigger address of an object's owner, if that is another replica. Raises `ApiError`."""
         if self._manager is None or (served := self._internals.resource(resource)) is None:
             return None
         found = await self._manager.leading.seek(served, name, namespace if served.resource.namespaced else None)
@@ -449,28 +465,28 @@ class Operator:
 
     @property
     def leads(self) -> bool:
-        """Whether this process is the one that works, and no other replica."""
+        """Return whether this replica currently holds leadership. Without leader election, it always does."""
         return self._runtime is None or self._runtime.lead.is_held
 
     def slots(self) -> dict[str, int] | None:
-        """How many slots it has of each kind with handlers, where several replicas share the objects."""
+        """Return the number of shards that this replica owns for each primary kind, or `None` without sharding."""
         watches, runtime = self._watches, self._runtime
         if watches is None or runtime is None or (shares := runtime.lead.shares) is None:
             return None
         return {kind: shares.count(kind) for kind in watches.kinds()}
 
     def streams(self) -> tuple[WatchStatistics, ...]:
-        """A snapshot of all streams. Call it in the event loop's thread."""
+        """Return a snapshot of every watch. Call it in the event loop's thread."""
         return tuple(stream.statistics() for stream in self._watches.streams()) if self._watches is not None else ()
 
     def unserved(self) -> list[str] | None:
-        """The resources with handlers that the cluster does not serve; None before it has said what it serves."""
+        """Return the primary resources that the cluster does not serve, or `None` before API discovery."""
         if self._watches is None or not self._watches.is_known:
             return None
         return [str(one.resource) for one in self.plan.resources if self._watches.find(one.resource) is None]
 
     def next_due(self, *, ignoring: frozenset[Trigger]) -> float | None:
-        """Seconds until the next waiting request is due that is not only there for one of these triggers."""
+        """Return the seconds until the next queued run is due, skipping runs that have only the `ignoring` triggers."""
         if self._manager is None or self._watches is None:
             return None
 
@@ -482,32 +498,32 @@ class Operator:
 
     def lose_lead(self) -> None:
         """
-        Stop working, because another replica leads: runs are cancelled, requests and writes refused. Watches go on.
+        Stop working as the leader: cancel the runs, and reject requests and writes. Watches continue.
 
-        To be called in the loop's thread by whoever takes part in the election.
+        This is for applications that run their own election. Call it in the event loop's thread.
         """
         if self._manager is not None:
             self._manager.leading.lose()
 
     def gain_lead(self) -> None:
-        """Start working (again): every known object is reconciled. To be called in the loop's thread."""
+        """Start working as the leader, and reconcile every cached object. Call it in the event loop's thread."""
         if self._manager is not None:
             self._manager.leading.gain()
 
     def stuck(self) -> list[str]:
-        """Handlers whose threads still run after the stop: nothing can end them but the end of the process."""
+        """Return the handlers whose threads are still running after shutdown. Only exiting the process stops them."""
         return self._manager.stuck() if self._manager is not None else []
 
     def dead(self) -> list[str]:
-        """Streams whose task has ended though nobody asked for it. There is no way to get there but a bug."""
+        """Return the watches and polls whose tasks have ended unexpectedly, which indicates a bug."""
         return self._watches.dead() if self._watches is not None else []
 
     def polls(self) -> dict[str, str]:
-        """The state of each poll by name: `ok`, or the error of its last call."""
+        """Return the state of each poll by name: `ok`, or the error of its last call."""
         return {one.name: one.error or "ok" for one in (self._watches.pollers() if self._watches is not None else ())}
 
     async def probe(self) -> dict[str, Any]:
-        """The results of the probes by name; for a probe that raised an error, its text."""
+        """Call the probes, and return their results by name. A probe that raises gives its error message."""
         return await self._manager.probe() if self._manager is not None else {}
 
     @property
@@ -524,7 +540,7 @@ class Operator:
 
     @property
     def served(self) -> list[Resource]:
-        """The resources that are served at this moment."""
+        """Return the resources that the operator currently serves."""
         return [served.resource for served in self._watches] if self._watches is not None else []
 
     @property

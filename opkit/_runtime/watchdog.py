@@ -1,10 +1,8 @@
 """
-The watchdog: says who blocks the event loop.
+Warn when the event loop is blocked, and name the handler, object and line that block it.
 
-Takes the loop of the thread that makes it; gives a warning, once for each time that the loop does not turn for
-longer than the limit, with the handler, its object and the line where it blocks. Once there is an end to the patience,
-since a stop was asked for, it tells who has outlasted it. A thread of its own, since whoever is blocked can't tell.
-Only for real time: the command line starts it, tests in virtual time have their own means.
+The watchdog runs in its own thread. During shutdown, it calls `give_up` if the block outlasts a timeout. It uses real
+time, so only the command line starts it.
 """
 
 from __future__ import annotations
@@ -29,25 +27,25 @@ from opkit._runtime.handlers.run import Run
 logger = logging.getLogger("opkit.watchdog")
 
 LIMIT = 1.0
-"""Seconds for which the loop may be busy with one thing."""
+"""The seconds for which one callback may block the loop."""
 
-# Seconds between two looks: a block is noticed after the limit and at most this.
+# Seconds between checks. A block is detected at most this long after the limit.
 _PAUSE = 0.25
 
 _OURS = os.path.join(Path(__file__).parents[1], "")
 _PATHS = sysconfig.get_paths()
 _LIBRARIES = tuple(os.path.join(_PATHS[name], "") for name in ("stdlib", "purelib", "platlib"))
 
-# Where a loop waits for something to happen: asyncio's in a selector, uvloop's below the runner or the loop's own call.
+# The files in which an idle loop waits: a selector for asyncio, and the runner or the loop itself for uvloop.
 _LOOP = (os.path.join("asyncio", "runners.py"), os.path.join("asyncio", "base_events.py"))
 _IDLE = ("selectors.py", *_LOOP)
 
-# Who blocks the loop, where no handler does.
+# The name to log when the blocking code is not in a handler.
 _SOMETHING = "something"
 
 
 class Watchdog:
-    """Watches the loop of the current thread for the time of a `with` block."""
+    """Monitor the current thread's event loop for the duration of a `with` block."""
 
     def __init__(
         self,
@@ -76,7 +74,7 @@ class Watchdog:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._stopped.set()
-        self._turned.set()  # the loop can't turn now: this is its thread
+        self._turned.set()  # the loop can't respond, because this is its thread
         self._thread.join()
 
     def _watch(self) -> None:
@@ -92,7 +90,7 @@ class Watchdog:
             self._wait_for(turned)
 
     def _wait_for(self, turned: threading.Event) -> None:
-        """Wait until the loop turns; for as long as there is patience, beginning with the first look that finds one."""
+        """Wait until the loop responds. Once a shutdown timeout is set, call `give_up` when it expires."""
         until: float | None = None
         while not turned.wait(self._pause) and not self._stopped.is_set():
             if until is not None and time.monotonic() >= until:
@@ -105,7 +103,7 @@ class Watchdog:
         return list(_frames_in_loop(sys._current_frames().get(self._watched)))
 
     def _blocking(self) -> str:
-        """Who blocks the loop now, and where."""
+        """Describe the code that is blocking the loop, and its location."""
         frames = self._frames()
         if not frames:
             return _SOMETHING
@@ -114,7 +112,7 @@ class Watchdog:
 
     def _report(self) -> None:
         frames = self._frames()
-        # A process that was stopped and goes on looks late, though nothing blocks it.
+        # A process that resumes after being suspended is late, but not blocked.
         if not frames or frames[0].f_code.co_filename.endswith(_IDLE):
             return
         what, run = _named(frames)
@@ -122,12 +120,12 @@ class Watchdog:
         if run is not None:
             extra = {"k8s_ref": object_reference(run.raw), "controller": run.controller}
         authors = next((frame for frame in frames if _is_authors(frame)), None)
-        # A start on a slow machine loads modules for this long, which nobody can help.
+        # Imports can take this long on a slow machine, which the user can't fix.
         level = logging.DEBUG if authors is None and what == _SOMETHING else logging.WARNING
         logger.log(
             level,
-            "The event loop has been blocked for more than %g s by %s, at %s. Nothing else runs meanwhile: "
-            "await, or make it a plain function (`def`), which runs in a thread.",
+            "The event loop has been blocked for more than %g s by %s, at %s. Nothing else can run: use "
+            "await, or make it a synchronous function (`def`), which runs in a thread.",
             self._limit,
             what,
             _place(authors or frames[0]),
@@ -136,7 +134,7 @@ class Watchdog:
 
 
 def _frames_in_loop(innermost: FrameType | None) -> Iterator[FrameType]:
-    """From the innermost outward, as far as the loop; what has started the loop is no part of it."""
+    """Yield the stack frames from the innermost one up to, but excluding, the event loop."""
     frame = innermost
     while frame is not None:
         yield frame
@@ -146,7 +144,7 @@ def _frames_in_loop(innermost: FrameType | None) -> Iterator[FrameType]:
 
 
 def _named(frames: Sequence[FrameType]) -> tuple[str, Run | None]:
-    """What is being called, for people, and its run."""
+    """Return the display name of the active call, and its run."""
     handler, run = _running(frames)
     what = handler.name if handler is not None else _SOMETHING
     if run is not None:
@@ -155,7 +153,7 @@ def _named(frames: Sequence[FrameType]) -> tuple[str, Run | None]:
 
 
 def _running(frames: Sequence[FrameType]) -> tuple[Handler | None, Run | None]:
-    """The handler that is being called, and its run: looked up in opkit's own frames, never in an author's."""
+    """Find the active handler and its run. Only opkit's own frames are inspected, never the user's."""
     handler: Handler | None = None
     for frame in frames:
         if not frame.f_code.co_filename.startswith(_OURS):
@@ -173,7 +171,7 @@ def _is_authors(frame: FrameType) -> bool:
 
 
 def _place(frame: FrameType) -> str:
-    # Between two lines, as when a function has just been entered, a frame is in none.
+    # A frame has no line number at some instructions, such as a function's entry.
     file, line = frame.f_code.co_filename, frame.f_lineno or frame.f_code.co_firstlineno
     source = linecache.getline(file, line).strip()
     return f"{file}:{line} in {frame.f_code.co_name}" + (f", `{source}`" if source else "")

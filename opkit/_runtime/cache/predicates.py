@@ -1,14 +1,12 @@
 """
-The sieve: which changes are worth a run of one controller.
+Decide which changes trigger a reconcile of one controller.
 
-Takes a `Change`, gives a `PredicateResult` that names who decided. For each kind of change the checks stand in a fixed
-order and the first refusal ends it (semantics: 2.1):
+The filters run in a fixed order, and the first rejection decides (guarantee 2.1): the default filters (only for updates
+of primary objects), the generic filter, then the filter for the event type.
 
-    the default filters (updates of primary objects only) AND generic AND the filter of the event's kind
-
-What was refused by the author's filters, or accepted and lost on its way to the queue, is not over with that: later
-changes are compared with the body that was accepted last (semantics: 2.13). Never writes, waits or raises: a filter
-that raises accepts, since a spare run is cheap and a lost one is not.
+After a user's filter has rejected a change, or the queue has dropped its request, later changes are compared with the
+last accepted body (guarantee 2.13). A filter that raises accepts the event, because an extra run is cheap and a missed
+one is not.
 """
 
 from __future__ import annotations
@@ -27,13 +25,13 @@ from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
 
 logger = logging.getLogger("opkit.sieve")
 
-# Seconds between two log lines about one filter that keeps raising.
+# Minimum seconds between two log lines about the same failing filter.
 _ERROR_LOG_INTERVAL = 60.0
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class PredicateResult:
-    """Whether a change is worth a run, and who said so: a filter's printed form, or one of opkit's own rules."""
+    """Record whether a change was accepted, and the name of the filter or built-in rule that rejected it."""
 
     accepted: bool
     by: str
@@ -46,16 +44,16 @@ _BY_ECHO = PredicateResult(False, "write-echo")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Behind:
-    """An object with changes that have led to no run."""
+    """Track an object whose changes have not triggered a run."""
 
     accepted: Raw | None
-    """The body that was accepted last; `None` if none was yet."""
+    """The last accepted body, or `None` if there is none yet."""
     dropped: bool
-    """The filters accepted them all, but no queue took the request."""
+    """Whether the filters accepted the changes, but the queue dropped the request."""
 
 
 class PredicateChain:
-    """The filters of one controller over its primary resource, or over one of its secondary ones."""
+    """Evaluate one controller's filters for its primary resource or for one secondary resource."""
 
     def __init__(
         self,
@@ -69,7 +67,7 @@ class PredicateChain:
         now: Callable[[], float],
         errors: collections.Counter[str] | None = None,
     ) -> None:
-        """`errors` counts what each filter has raised."""
+        """Create the chain. `errors` counts the exceptions of each filter."""
         self._controller = controller
         self._filters = filters
         self._accepts = default_filter(strategy)
@@ -82,13 +80,11 @@ class PredicateChain:
         self._logged: dict[str, float] = {}
         self._errors = errors if errors is not None else collections.Counter()
         self.behind: dict[str, _Behind] = {}
-        """Objects (UID) with changes that have led to no run."""
-
-    # Judging.
+        """The objects whose changes have not triggered a run, by UID."""
 
     def judge(self, change: Change) -> PredicateResult:
-        """Whether this change is worth a run."""
-        # A controller knows of what it writes to the object that it is run for, and of nothing else that it writes.
+        """Return whether a change needs a run."""
+        # A controller ignores only its own writes to the object that it was reconciling.
         if change.origin is not None and change.origin in (EVERYONE, (self._controller, change.uid)):
             return _BY_ECHO
         if change.type is ChangeType.DELETED:
@@ -102,19 +98,19 @@ class PredicateChain:
             verdict = self._judge_difference(change.body, change.old)
         else:
             verdict = self._judge_all_since(change, behind)
-        # What an author's filter refused has to be kept in mind only because the default filters could drop the later
-        # change that would let it pass.
+        # Remember the rejection, because the default filters could drop the later change that makes the user's filter
+        # pass.
         if self._default_filters and not verdict.accepted and verdict is not _BY_DEFAULT:
             self.behind[change.uid] = behind or _Behind(change.old, dropped=False)
         return verdict
 
     def _judge_all_since(self, change: Change, behind: _Behind) -> PredicateResult:
         if behind.dropped:
-            # As if it came only now: filters that look for one certain difference would not find it any more.
+            # Replay the whole difference, or filters that look for a specific transition would miss it.
             return self._judge_difference(change.body, behind.accepted)
         verdict = self._judge_difference(change.body, change.old)
         if verdict is _BY_DEFAULT:
-            # Nothing by itself, but what was refused before it may pass with it: a label that had paused an object.
+            # This change may unblock an earlier rejected one, for example by removing a label that paused the object.
             return self._judge_difference(change.body, behind.accepted)
         return verdict
 
@@ -135,59 +131,55 @@ class PredicateChain:
         return self._ask((filters.generic, (new,)), (filters.update, (new, old)))
 
     def _is_for_finalizers(self, raw: Raw) -> bool:
-        """A deletion with a finalizer of ours reaches it, whatever the author's filters say (semantics: 2.16)."""
+        """Return whether an object waits for one of our finalizers, which bypasses user filters (guarantee 2.16)."""
         return is_deleting(raw) and not self._ours.isdisjoint(finalizers(raw))
 
     def _wanted_on(self, raw: Raw) -> tuple[str, ...]:
-        """The finalizers of ours that belong on this object, conditions and all."""
+        """Return the names of our finalizers that belong on an object, according to their conditions."""
         if is_deleting(raw):
             return self._always
         return self._always + tuple(one.name for one in self._conditional if self.wants(one, raw))
 
     def _becomes_admitted(self, new: Raw, old: Raw) -> bool:
-        """Whether this change makes `when=` true."""
+        """Return whether a change makes `when=` true."""
         return self._when is not None and not self.admits(old).accepted and self.admits(new).accepted
 
     def wants(self, finalizer: Finalizer, raw: Raw) -> bool:
-        """Whether a finalizer is meant for this object. A condition that raises means yes."""
+        """Return whether a finalizer applies to an object. A condition that raises counts as true."""
         return self._ask((finalizer.when, (raw,))).accepted
 
     def admits(self, raw: Raw) -> PredicateResult:
-        """Whether the condition on the object (`when=`) lets it be reconciled at all (semantics: 2.17)."""
+        """Evaluate the controller's `when=` condition for an object (guarantee 2.17)."""
         return self._ask((self._when, (raw,)))
 
-    # What became of it.
-
     def seen(self, uid: str) -> None:
-        """The object is reconciled with its newest body, or is about to be: that covers all its changes so far."""
+        """Mark all changes of an object as handled, because a run is about to use its newest body."""
         self.behind.pop(uid, None)
 
     def dropped(self, change: Change) -> None:
-        """A change was accepted, and no queue took the request: it is to come back (semantics: 2.15)."""
+        """Remember an accepted change that the queue dropped, so that it can be offered again (guarantee 2.15)."""
         behind = self.behind.get(change.uid)
         self.behind[change.uid] = _Behind(behind.accepted if behind is not None else change.old, dropped=True)
 
     def lost(self) -> list[str]:
-        """Objects (UID) with dropped changes."""
+        """Return the UIDs of the objects with dropped changes."""
         return [uid for uid, behind in self.behind.items() if behind.dropped]
 
     def forget(self, uid: str) -> None:
-        """The object is gone."""
+        """Drop the state of a deleted object."""
         self.behind.pop(uid, None)
-
-    # Asking.
 
     def _ask(
         self, *questions: tuple[Filter | None, tuple[Raw, ...]], final_state_unknown: bool | None = None
     ) -> PredicateResult:
-        """Ask one filter after the other, each with copies of its own, until one refuses."""
+        """Evaluate the filters in order, each with its own copies of the bodies, until one rejects."""
         for filter_, bodies in questions:
             if filter_ is None:
                 continue
             try:
                 arguments: list[object] = [Body.of(raw) for raw in bodies]
             except RecursionError:
-                return _ACCEPTED  # too deep to copy: its run fails, instead of the whole watch
+                return _ACCEPTED  # too deep to copy: fail its run, not the whole watch
             if final_state_unknown is not None:
                 arguments.append(final_state_unknown)
             decision = filter_.decide(*arguments)
@@ -204,7 +196,7 @@ class PredicateChain:
             return
         self._logged[name] = now
         logger.error(
-            "The filter %s of %s raised an error for %s, so the event is accepted. Filters must handle missing fields.",
+            "Filter %s of %s raised an exception for %s, so the event is accepted. Filters must handle missing fields.",
             name,
             self._controller,
             reference(raw),

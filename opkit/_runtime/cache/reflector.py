@@ -1,16 +1,13 @@
 """
-The stream: one watch, kept alive.
+Keep one watch running, and pass its events to a sink in batches, with marks around each complete list.
 
-Takes a scope; gives batches of events, with marks around each complete list, to whoever is given as `sink`. Goes on
-from the last version where it can and lists again where it must; whatever fails, it starts again after a while, for
-as long as it is served (semantics: 1.8). Never knows handlers or queues.
-
-The states of one connection, and what may follow:
+The watch resumes from the last resource version if it can, and relists otherwise. Every failure is retried with backoff
+(guarantee 1.8). The states and their transitions are:
 
     listing      (no version)  -> watching when the list is complete; -> waiting when it fails
     watching     (a version)   -> watching when the server ends it cleanly; -> waiting when it fails
-    waiting      (a backoff)   -> watching from the last version, after one failure in a row
-                               -> listing, after several, or when the version is too old (410)
+    waiting      (a backoff)   -> watching from the last version, after a single failure
+                               -> listing, after several failures, or when the version is too old (410)
 """
 
 from __future__ import annotations
@@ -31,45 +28,45 @@ from opkit.errors import ApiError
 
 logger = logging.getLogger("opkit.stream")
 
-# Watches in a row that end at once without having shown anything. Some servers say by them that a version is too old,
-# instead of 410.
+# Relist after this many consecutive watches that end at once without an event. Some servers signal an expired resource
+# version this way instead of with 410.
 _SUSPICIOUS = 3
 
-# Failures in a row after which the version is given up, and the state is listed anew.
+# Relist after this many consecutive failures.
 _RELIST_AFTER = 2
 
 _ADVICE = {
-    401: "the server refuses the credentials; check the kubeconfig, or the service account's token",
-    403: "permission is missing; grant list and watch on it to the operator's user or service account",
-    404: "the server does not serve it (any more); apply its CustomResourceDefinition",
+    401: "the server rejected the credentials; check the kubeconfig or the service account's token",
+    403: "RBAC permission is missing; grant list and watch on this resource to the operator's user or service account",
+    404: "the server does not serve this resource; apply its CustomResourceDefinition",
 }
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class WatchStatistics:
-    """A snapshot of a stream. Times are the clock's monotonic seconds."""
+    """Hold a snapshot of a watch. Times are in seconds on the monotonic clock."""
 
     scope: WatchScope
     listed: bool
-    """A complete list has been seen."""
+    """Whether a complete list has been received."""
     last_sign: float
-    """When the server last accepted the watch, or sent an event or a bookmark."""
+    """The time when the server last accepted the watch, or sent an event or a bookmark."""
     failures: int
-    """In a row, up to now."""
+    """The number of consecutive failures."""
     problem: str | None
-    """What is wrong with it and what helps, as the log has it; `None` as soon as something comes again."""
+    """The logged error and its fix; `None` as soon as the server responds again."""
     pausing: bool
-    """It waits before it connects again."""
+    """Whether the watch is in backoff before reconnecting."""
     lists: int
     watches: int
     shards: Literal["server", "client"] | None = None
-    """Who leaves out what other replicas have; `None`: nobody does, or nobody knows yet."""
+    """The side that filters out other replicas' objects; `None` if the watch is unsharded, or it is not known yet."""
     is_denied: bool = False
     """Whether the server rejects the credentials, or a permission is missing."""
 
 
 class Reflector:
-    """One scope's stream."""
+    """List and watch one scope of a resource."""
 
     _shards: Literal["server", "client"] | None = None
 
@@ -86,7 +83,7 @@ class Reflector:
         on_progress: Callable[[], None] = lambda: None,
         goes_on: bool = False,
     ) -> None:
-        """With `goes_on`, the first list must be current: an older one could undo what is already known."""
+        """Create the reflector. With `goes_on`, the first list must be current: a stale one could revert the cache."""
         self.scope = scope
         self._cluster = cluster
         self._clock = clock
@@ -111,11 +108,11 @@ class Reflector:
 
     @property
     def is_synced(self) -> bool:
-        """Return whether the objects that runs can ask for have been listed, and no later list has failed."""
+        """Return whether the cache holds a complete list, and no later list has failed."""
         return self._listed and not self._has_list_failed
 
     async def run(self) -> None:
-        """Stream until cancelled. Nothing else ends it."""
+        """List and watch until cancelled."""
         while True:
             started, shown = self._clock.now(), False
             try:
@@ -123,13 +120,13 @@ class Reflector:
             except ApiError as error:
                 await self._fail(error, self._clock.now() - started)
             except Exception as error:
-                logger.exception("The stream of %s failed with an unexpected error.", self.scope)
+                logger.exception("The watch of %s failed with an unexpected error.", self.scope)
                 await self._fail(ApiError(str(error), status=500), self._clock.now() - started)
             else:
                 await self._end(self._clock.now() - started, shown)
 
     async def _connect(self) -> bool:
-        """One connection: a list if there is no version to go on from, then a watch. Whether it showed anything."""
+        """List if there is no version to resume from, then watch. Return whether the watch delivered anything."""
         since, shown = self._version, False
         self._is_list_incomplete = since is None
         if since is None:
@@ -137,8 +134,8 @@ class Reflector:
             self._stats.lists += 1
         else:
             self._watches += 1
-        # What lags behind can't take back what was seen before only as long as nothing was. And it is tried once: the
-        # cache may be what is wrong.
+        # A stale list from the server's cache is safe only while our cache is empty. Try it only once, because the
+        # server's cache may be the cause of a failure.
         cached = self._settings.cached_first_list and self._nothing_seen and not self._pacing.failures
         async with contextlib.aclosing(
             self._cluster.watch(
@@ -147,22 +144,22 @@ class Reflector:
         ) as batches:
             async for batch in batches:
                 self._last_sign = self._clock.now()
-                if batch is not Mark.BEGIN_LIST:  # which comes before the server has been asked
+                if batch is not Mark.BEGIN_LIST:  # this mark precedes the request
                     self._problem = None
                 shown = self._take(batch) or shown
         return shown
 
     def _next_scope(self) -> WatchScope:
-        """What the next connection is to cover."""
+        """Return the scope for the next connection."""
         return self.scope
 
     def _take(self, batch: Batch) -> bool:
-        """Pass a batch on; whether it showed that the watch is alive, not only the list before it."""
+        """Pass a batch to the sink. Return whether it came from the watch, as opposed to the list."""
         self._sink(batch)
         if isinstance(batch, Mark):
             self._just_listed = batch is Mark.END_LIST
             if batch is Mark.BEGIN_LIST:
-                # If this list breaks off, watching on from the old version would lose what it has not shown yet.
+                # If this list is interrupted, resuming from the old version would miss the remaining objects.
                 self._version = None
             else:
                 self._listed, self._is_list_incomplete, self._has_list_failed = True, False, False
@@ -171,13 +168,13 @@ class Reflector:
         if batch:
             self._nothing_seen = False
             type_, raw = batch[-1]
-            # The version of the last event or bookmark is where to go on. Those of listed objects are not.
+            # Resume from the last event or bookmark. The versions of listed objects are not ordered.
             if type_ != "LISTED" and isinstance(raw, dict):
                 self._version = (raw.get("metadata") or {}).get("resourceVersion") or self._version
-        # The version of the list comes as a bookmark right after it, before the watch is even asked for.
+        # The list's version arrives as a bookmark right after the list, before the watch request is sent.
         alive = bool(batch) and not self._just_listed and batch[-1][0] != "LISTED"
         self._just_listed = False
-        # Acceptance ends a 401, 403 or 404. Other failures can also come as an event, and need more proof.
+        # An accepted watch resolves a 401, 403 or 404. Other failures can also arrive as events, and need more proof.
         is_accepted = not batch and not self._is_list_incomplete
         if alive or (is_accepted and self._reported in _ADVICE):
             self._report_recovery()
@@ -186,13 +183,13 @@ class Reflector:
     def _report_recovery(self) -> None:
         if self._reported is not None:
             self._reported = None
-            logger.info("%s is watched again.", self.scope)
+            logger.info("The watch of %s has recovered.", self.scope)
 
     async def _end(self, lasted: float, shown: bool) -> None:
-        """The server ended the stream cleanly: go on, unless this looks like a refusal without words."""
+        """Handle a watch that the server ended cleanly. Relist if it keeps ending at once without events."""
         pause = self._pacing.ended(lasted)
         if lasted >= TOO_SHORT:
-            self._report_recovery()  # a quiet watch gives no other sign
+            self._report_recovery()  # an idle watch gives no other sign of health
         self._empty = 0 if shown or lasted >= TOO_SHORT else self._empty + 1
         if self._empty >= _SUSPICIOUS:
             self._empty, self._version = 0, None
@@ -204,7 +201,7 @@ class Reflector:
         if error.status == 410:
             self._version = None
             if self._pacing.failures == 1:
-                return  # nothing is wrong with a version that has grown old: list at once
+                return  # an expired version is normal: relist at once
         elif self._pacing.failures >= _RELIST_AFTER or _is_of_the_future(error):
             self._version = None
         self._has_list_failed = self._is_list_incomplete
@@ -213,24 +210,24 @@ class Reflector:
         await self._pause(pause)
 
     def _reason_of(self, error: ApiError) -> str:
-        """The kind of a failure, in one word."""
+        """Return the metric label for a failure."""
         if error.status == 410:
             return "expired"
         return "silent" if self._clock.now() - self._last_sign >= self._settings.inactivity_timeout else "error"
 
     def _report(self, error: ApiError) -> None:
-        """Say what is wrong once, and again when it becomes something else."""
+        """Log a failure when it first occurs, and again when its status code changes."""
         advice = _ADVICE.get(error.status)
         problem = f"{advice} ({error})" if advice else str(error)
         if error.status == self._reported:
             self._problem = problem
-            logger.debug("The stream of %s failed again: %s", self.scope, error)
+            logger.debug("The watch of %s failed again: %s", self.scope, error)
             return
         if self._pacing.failures < 2 and error.status not in _ADVICE and self._listed:
-            logger.debug("The stream of %s was interrupted: %s", self.scope, error)
+            logger.debug("The watch of %s was interrupted: %s", self.scope, error)
             return
         self._reported, self._problem = error.status, problem
-        logger.warning("%s can't be watched: %s. Retrying until it works.", self.scope, problem)
+        logger.warning("Failed to watch %s: %s. Retrying.", self.scope, problem)
 
     async def _pause(self, seconds: float) -> None:
         self._pausing = True
@@ -255,5 +252,5 @@ class Reflector:
 
 
 def _is_of_the_future(error: ApiError) -> bool:
-    """Whether the server has never come to the version that was asked for: it was set back, and only a list helps."""
+    """Return whether the requested version is ahead of the server's. After such a rollback, only a relist helps."""
     return "too large resource version" in error.message.lower()

@@ -1,8 +1,4 @@
-"""
-The portion: what a replica keeps of the objects of one resource, if it does not keep those of the others.
-
-Takes the slots that are wanted; says of an object whether it is to be kept. Never decides who has what.
-"""
+"""Select the objects of a resource that a replica caches when it caches only its own shards."""
 
 from __future__ import annotations
 
@@ -13,16 +9,16 @@ from collections.abc import Callable, Iterable
 from opkit._core.api.body import Raw, identity, metadata
 from opkit._core.sharding import slot_of
 
-# More would make URLs that proxies refuse. Then the server sends everything.
+# Proxies reject longer URLs. Beyond these limits, the selector is omitted and the server sends all objects.
 _MOST_RANGES, _LONGEST = 40, 4096
 
 
 class ShardFilter:
     """
-    One resource's.
+    Decide which objects of one resource belong to the wanted shards.
 
-    Primary objects are kept by their own slot, and secondary ones by those of the owners that they name. `slot` tells
-    that of a primary object; `slots` is how many there are.
+    A primary object is selected by its own shard, and a secondary object by the shards of its owners. `slot` returns
+    the shard of a primary object, and `slots` is the number of shards.
     """
 
     def __init__(self, slots: int, slot: Callable[[Raw], int], *, by_uid: bool) -> None:
@@ -31,15 +27,15 @@ class ShardFilter:
         self.by_uid = by_uid
         self.wanted: frozenset[int] = frozenset()
         self.kinds: frozenset[str] = frozenset()
-        """The kinds of primary objects whose slots are meant."""
+        """The primary kinds whose shards are wanted."""
         self.has_primaries = False
         self.has_owners = False
-        """Whether its objects are secondary ones of their owners."""
+        """Whether the objects are watched as secondary objects of their owners."""
         self.is_whole = False
-        """Whether somebody needs all of its objects."""
+        """Whether all objects are needed, regardless of their shard."""
 
     def keeps(self, raw: Raw) -> bool:
-        """Whether an object is to be kept. What is no object is left to the store, which complains of it."""
+        """Return whether to cache an object. Malformed objects pass, so that the store reports them."""
         if self.is_whole:
             return True
         try:
@@ -58,21 +54,21 @@ class ShardFilter:
 
     @property
     def selector(self) -> str | None:
-        """What to ask the server for; `None` for everything."""
+        """Return the `shardSelector` for requests, or `None` to request all objects."""
         if self.is_whole or self.has_owners or not self.by_uid or len(self.wanted) == self._count:
             return None
         return shard_selector(self.wanted, self._count)
 
 
-# Few: each object is asked about several times in a row, and those of others are not to fill the memory.
+# A small cache is enough, because lookups of a UID are consecutive. Other replicas' UIDs must not fill the memory.
 _slot_of_uid = functools.lru_cache(1 << 12)(slot_of)
 
 
 def shard_selector(slots: Iterable[int], count: int) -> str | None:
     """
-    The `shardSelector` for some of `count` slots; `None` if it would be too long, or if there are none.
+    Return the `shardSelector` for some of `count` shards, or `None` if it would be empty or too long.
 
-    Its ranges are of the hashes by which slots are told, too.
+    Its ranges use the same hash that assigns objects to shards.
     """
     width, ranges = (1 << 64) // count, list[list[int]]()
     for slot in sorted(slots):

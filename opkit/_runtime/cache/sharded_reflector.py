@@ -1,10 +1,9 @@
 """
-The partial stream: one watch of which a replica keeps only a portion.
+Watch a resource, and cache only the objects in this replica's shards.
 
-Passes on what the portion keeps, and what happens to objects that are known already. It is listed anew when there is
-more to keep than before. The old connection is closed first: two at once would show an object in two states, and nobody
-could tell which is the newer one. So nothing is lost, and what happens meanwhile to objects that stay comes with the
-list.
+Events pass if the shard filter selects their object, or if the object is already cached. Gaining a shard causes a
+relist. The old connection is closed first, because two connections could deliver two states of an object in an unknown
+order. Changes in between arrive with the list.
 """
 
 from __future__ import annotations
@@ -26,12 +25,12 @@ logger = logging.getLogger("opkit.stream")
 
 _NOTHING: frozenset[int] = frozenset()
 
-# Who wants nothing yet lists one object at most. That it may list at all is known by that.
+# A replica without shards lists at most one object, which still verifies its permission to list.
 _NOBODY = "metadata.name=nobody"
 
 
 class ShardedReflector(Reflector):
-    """A stream of a portion, which somebody else changes; `adjust` has to be called then."""
+    """List and watch the objects that a shard filter selects. Call `adjust` after changing the filter."""
 
     def __init__(
         self,
@@ -43,27 +42,27 @@ class ShardedReflector(Reflector):
         let_go: Callable[[Sequence[str]], None],
         **options: Any,
     ) -> None:
-        """`let_go` takes objects (UIDs) that `sink` was told of for the last time: they are not to be kept."""
+        """Create the reflector. `let_go` receives the UIDs to evict after their last event was passed to `sink`."""
         super().__init__(scope, sink=self._sift, **options)
         self.portion = portion
         self._store = store
         self._pass = sink
         self._let_go = let_go
         self._shown: frozenset[int] | None = None
-        """The slots whose objects have all been listed; `None` before the first list."""
+        """The shards that are completely listed; `None` before the first list."""
         self._asked = _NOTHING
-        """Those that will have been when the list under way is complete."""
+        """The shards that the current list covers."""
         self._missed = _NOTHING
-        """Those that could not be listed: nobody waits for them any more."""
+        """The shards whose list failed. Runs no longer wait for them."""
         self._is_listing = False
         self._interruption: asyncio.Timeout | None = None
         self._is_refused = False
-        """The server does not understand what part of the objects it is asked for."""
+        """Whether the server has rejected the shard selector."""
         self._sent: str | None = None
 
     @property
     def known(self) -> frozenset[int]:
-        """The slots for which there is nothing more to wait for."""
+        """Return the shards that are listed, or whose list has failed."""
         return (self._shown or _NOTHING) | self._missed
 
     @property
@@ -71,9 +70,9 @@ class ShardedReflector(Reflector):
         return super().is_synced and self._shown is not None and self._missed <= self._shown
 
     def adjust(self) -> None:
-        """The portion has changed: list anew if there is more in it, as soon as no list is under way."""
+        """Apply a change of the shard filter. If it has new shards, relist as soon as the current list ends."""
         wanted = self.portion.wanted
-        # What goes and comes back has to be listed again.
+        # A shard that is lost and regained must be listed again.
         self._asked &= wanted
         self._missed &= wanted
         if self._shown is not None:
@@ -110,8 +109,6 @@ class ShardedReflector(Reflector):
             fields = f"{fields},{_NOBODY}" if fields else _NOBODY
         return dataclasses.replace(self.scope, field_selector=fields, shards=self._sent)
 
-    # What comes.
-
     def _take(self, batch: Batch) -> bool:
         if batch is Mark.END_LIST:
             self._shown, self._missed, self._is_listing = self._asked, _NOTHING, False
@@ -119,13 +116,13 @@ class ShardedReflector(Reflector):
             self._see_echo("shardInfo" in batch[-1][1]["metadata"])
         shown = super()._take(batch)
         if not self._shown:
-            self._nothing_seen = True  # there is nothing yet that an older list could take back
+            self._nothing_seen = True  # the cache is empty, so a stale list is safe
         if batch is Mark.END_LIST:
             self.adjust()
         return shown
 
     def _sift(self, batch: Batch) -> None:
-        """Pass on what is kept, and what is known."""
+        """Pass on the events of selected or already cached objects."""
         if isinstance(batch, Mark) or self.portion.is_whole:
             self._pass(batch)
             return
@@ -144,16 +141,24 @@ class ShardedReflector(Reflector):
             self._let_go(last)
 
     def _see_echo(self, is_there: bool) -> None:
-        """The server tells what part it sends, or does not know of any."""
+        """Record whether the server applied the shard selector."""
         before, self._shards = self._shards, "server" if is_there else "client"
         if before != self._shards:
-            does = "sends this replica's part only" if is_there else "sends all, and opkit drops what others have"
+            does = (
+                "sends only this replica's shards"
+                if is_there
+                else ("sends all objects, and opkit filters them by shard")
+            )
             logger.info("%s: the API server %s.", self.scope, does)
 
     async def _fail(self, error: ApiError, lasted: float) -> None:
         if self._sent is not None and error.status in (400, 500) and "shard" in error.message.lower():
-            logger.warning("The API server can't send a part of %s, and is asked for all: %s", self.scope, error)
+            logger.warning(
+                "The API server rejected the shard selector for %s; requesting all objects instead: %s",
+                self.scope,
+                error,
+            )
             self._is_refused, self._shards = True, "client"
-        if self._pacing.failures and error.status != 410:  # not after the first one, which may be chance
+        if self._pacing.failures and error.status != 410:  # a single failure may be transient
             self._missed = self.portion.wanted
         await super()._fail(error, lasted)

@@ -1,15 +1,12 @@
 """
-The store: the last known body of every object of one resource, by UID.
+Cache the last known body of every object of one resource, by UID.
 
-Takes the batches of streams, gives `Change`s: additions, updates, deletions. Also takes the answers to the
-operator's own writes, so that their echo in the stream is no change (semantics: 1.4, 7.6). Never judges
-whether a change is worth a run, never waits, never talks to a server.
+The store turns watch events into `Change`s. It also takes the responses to the operator's own writes, so that it can
+recognize their *echoes*: the watch events that those writes cause (guarantees 1.4, 7.6). It does no I/O.
 
-The bodies of a store: packed, but for those that were used last.
-
-Takes bodies, and gives them back as they were. Decoded, an object takes several times the memory of its JSON; packed,
-it takes about as much, and none of the garbage collector's time. What happens to the same few objects again and again
-costs nothing more. Never changes a body, and nobody else may: what was changed would be there or not by chance.
+All but the most recently used bodies are serialized. A serialized body is about as large as its JSON and costs no
+garbage collection time; a decoded one is several times larger. Never modify a cached body: the change would be lost or
+kept at random.
 """
 
 from __future__ import annotations
@@ -27,19 +24,19 @@ from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import Batch, EventType, Mark, WatchEvent
 
 OPEN = 1_000
-"""How many bodies stay decoded: few beside those of a large cluster, and more than run at once."""
+"""The number of bodies that stay decoded: small for a large cluster, but above the number of concurrent runs."""
 
 
 class Bodies:
-    """Bodies by UID, in the order in which the objects came."""
+    """Hold bodies by UID, in insertion order, and serialize those that were not used recently."""
 
     def __init__(self) -> None:
         self._kept: dict[str, Raw | bytes] = {}
         self._open: collections.OrderedDict[str, bytes | None] = collections.OrderedDict()
-        """The UIDs of those that are decoded and can be packed, each with its packed form, if it has had one."""
+        """The UIDs of the decoded bodies, each with its serialized form if that is still valid."""
 
     def get(self, uid: str) -> Raw | None:
-        """A body that is about to be used."""
+        """Return a body, and keep it decoded for further use."""
         kept = self._kept.get(uid)
         if isinstance(kept, bytes):
             raw = _unpacked(kept)
@@ -48,17 +45,17 @@ class Bodies:
         return kept
 
     def add(self, uid: str, raw: Raw) -> None:
-        """Keep the body of an object that is not known yet."""
+        """Store the body of a new object."""
         self._hold(uid, raw, None)
 
     def replace(self, uid: str, raw: Raw) -> Raw:
-        """Keep a newer body; gives the one before it. Raises `KeyError`."""
+        """Store a newer body and return the previous one. Raises `KeyError`."""
         before = self._kept[uid]
         self._hold(uid, raw, None)
         return _unpacked(before) if isinstance(before, bytes) else before
 
     def pop(self, uid: str) -> Raw:
-        """Forget a body, and give it for the last time. Raises `KeyError`."""
+        """Remove a body and return it. Raises `KeyError`."""
         self._open.pop(uid, None)
         kept = self._kept.pop(uid)
         return _unpacked(kept) if isinstance(kept, bytes) else kept
@@ -80,19 +77,19 @@ class Bodies:
             self._pack_one()
 
     def _pack_one(self) -> None:
-        """Pack the body that has been decoded for longest. One for each use: nobody ever waits for many."""
+        """Serialize the oldest decoded body. Doing one at a time avoids long pauses."""
         uid, packed = self._open.popitem(last=False)
         self._kept[uid] = packed or _packed(self._kept[uid])
 
 
-# `marshal` takes a fraction of the time that JSON and pickle take. Only this very process reads what it has written.
+# `marshal` is much faster than JSON and pickle. It is safe here, because only this process reads the data.
 
 
 def _packed(raw: Raw | bytes) -> Raw | bytes:
     try:
         return marshal.dumps(raw)
     except ValueError:
-        return raw  # more than plain JSON, or nested too deeply: it stays as it is
+        return raw  # not plain JSON, or nested too deeply
 
 
 def _unpacked(packed: bytes) -> Raw:
@@ -103,10 +100,10 @@ def _unpacked(packed: bytes) -> Raw:
 logger = logging.getLogger("opkit.store")
 
 Scope = str | None
-"""The namespace that a stream covers, or `None` for all of them."""
+"""The namespace of a watch, or `None` for all namespaces."""
 
 Origin = tuple[str, str]
-"""Who wrote: a controller, and the object (UID) that it was reconciling then. Only that object's run knows of it."""
+"""The source of a write: a controller, and the UID of the object that it was reconciling."""
 
 _Name = tuple[str | None, str]
 
@@ -119,29 +116,29 @@ class ChangeType(enum.StrEnum):
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Change:
-    """What happened to one object, as far as this operator can know."""
+    """Describe one observed change of an object."""
 
     type: ChangeType
     uid: str
     body: Raw
-    """The new body; of a deletion, the last known one."""
+    """The new body, or the last known one for a deletion."""
     old: Raw | None = None
     """The body before an update or a deletion."""
     final_state_unknown: bool = False
-    """A deletion that nobody reported: the object was missing in a complete list."""
+    """Whether the deletion was inferred, because the object was missing from a complete list."""
     origin: Origin | None = None
-    """Who wrote it, if it is the echo of a write of this operator."""
+    """The source of the write, if this operator caused the change."""
     left: bool = False
-    """A deletion only for one controller: the object lives on, and does not match its selector any more."""
+    """Whether the object still exists, and only stopped matching the controller's selector."""
 
 
 EVERYONE: Origin = ("*", "")
-"""The origin of opkit's own writes, which concern no controller."""
+"""The origin of opkit's internal writes, which every controller ignores."""
 
 
 @dataclasses.dataclass(slots=True)
 class _OwnWrites:
-    """Answers to own writes of one object whose events have not come yet, as (version, origin, body) of each."""
+    """Hold the version, origin and response of each write to an object whose echo has not arrived."""
 
     expected: list[tuple[str, Origin | None, Raw]]
 
@@ -152,22 +149,22 @@ class _OwnWrites:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class StoreStatistics:
-    """A snapshot of the store. After everything is gone, all numbers are zero."""
+    """Hold a snapshot of the store's sizes. All are zero once every object is deleted."""
 
     objects: int
     names: int
     members: int
-    """How many objects the scopes have, taken together, and the lists that are under way."""
+    """The total number of entries in all scopes and in the lists in progress."""
     expected_echoes: int
     writes_under_way: int
 
 
 class Store:
     """
-    The last known bodies of one resource, as one selector shows them.
+    Cache the objects of one resource that match one selector.
 
-    For each object it knows the body that the stream showed last, which is what filters compare, and the newest
-    one, which is what handlers get: that differs while the event of an own write is still on its way.
+    Filters compare the bodies that the watch delivered. Handlers get the newest body, which is the response to our own
+    write until its echo arrives.
     """
 
     def __init__(self, keep_managed_fields: bool = False) -> None:
@@ -183,10 +180,8 @@ class Store:
         self.outdated: dict[str, str] = {}
         """By UID: why the newest state of a cached object could not be stored."""
 
-    # Reading.
-
     def get(self, uid: str) -> Raw | None:
-        """The newest body, own writes included."""
+        """Return the newest body of an object, including our own writes."""
         own = self._own.get(uid)
         if own is not None:
             return own.latest
@@ -203,7 +198,7 @@ class Store:
         return bool(self._writing.get((namespace, name)))
 
     def names(self) -> Mapping[_Name, str]:
-        """The UIDs by namespace and name. It changes with the store."""
+        """Return a live mapping from namespace and name to UID."""
         return self._uids
 
     def __iter__(self) -> Iterator[str]:
@@ -217,7 +212,7 @@ class Store:
 
     @property
     def is_listing(self) -> bool:
-        """Whether what comes now is part of a list."""
+        """Return whether a list is in progress."""
         return bool(self._listing)
 
     def statistics(self) -> StoreStatistics:
@@ -229,10 +224,8 @@ class Store:
             writes_under_way=len(self._writers),
         )
 
-    # From the streams.
-
     def apply(self, scope: Scope, batch: Batch) -> list[Change]:
-        """Take what a stream brought; give what has changed by it, in order."""
+        """Apply a batch of watch events, and return the resulting changes in order."""
         if batch is Mark.BEGIN_LIST:
             self._listing[scope] = set()
             return []
@@ -244,7 +237,7 @@ class Store:
         return changes
 
     def drop(self, scope: Scope) -> list[Change]:
-        """Forget a scope that is not served any more: its objects count as deleted."""
+        """Remove a scope that is no longer watched, and report its objects as deleted."""
         self._listing.pop(scope, None)
         for held in self._writing.values():
             held[:] = [event for event in held if event[0] != scope]
@@ -252,7 +245,7 @@ class Store:
         return [self._vanish(uid) for uid in sorted(gone)]
 
     def show(self, raw: Raw) -> None:
-        """Take the newest body of an object that no stream shows. Nobody is told; `let_go` forgets it."""
+        """Store an object that was read outside a watch, without reporting a change. `let_go` removes it."""
         meta, uid = raw["metadata"], identity(raw)
         if not self._keep_managed_fields:
             meta.pop("managedFields", None)
@@ -261,7 +254,7 @@ class Store:
         self._add(None, uid, (meta.get("namespace"), meta["name"]), raw, [])
 
     def let_go(self, uids: Collection[str]) -> list[Raw]:
-        """Forget objects without a word: they live on, and are not to be kept here. Gives their newest bodies."""
+        """Evict objects that still exist, without reporting a change. Return their newest bodies."""
         gone = set(uids)
         for held in self._writing.values():
             held[:] = [event for event in held if identity(event[2]) not in gone]
@@ -271,9 +264,9 @@ class Store:
         listed = self._listing.pop(scope, set())
         known = self._members.get(scope, set())
         for held in self._writing.values():
-            # What was held back before the list tells of objects that are gone by now: it must not revive them.
+            # Events held back from before the list must not revive objects that are now deleted.
             held[:] = [event for event in held if event[0] != scope or identity(event[2]) in listed]
-        # Sorted, since the order of a set differs from process to process, and histories are to be repeatable.
+        # Sorted, because set order varies between processes and randomized tests must be reproducible.
         return [self._vanish(uid) for uid in sorted(known - listed)]
 
     def _take(self, scope: Scope, event: WatchEvent, changes: list[Change]) -> None:
@@ -293,13 +286,13 @@ class Store:
             return
         if not self._keep_managed_fields:
             meta.pop("managedFields", None)
-        uid = meta.get("uid") or identity(raw)  # the path of every event: a call less
+        uid = meta.get("uid") or identity(raw)  # hot path: avoid a call
         if self.outdated:
             self.outdated.pop(uid, None)
         if type_ == "LISTED":
             self._listing.setdefault(scope, set()).add(uid)
         if name in self._writing:
-            # Only the answer can tell whether this is the echo of the write that is under way.
+            # Only the response shows whether this is the echo of the write in progress.
             self._writing[name].append((scope, type_, raw))
         elif type_ == "DELETED":
             self._delete(scope, uid, raw, changes)
@@ -333,7 +326,7 @@ class Store:
         seen = self._seen.replace(uid, raw)
         version = raw["metadata"].get("resourceVersion")
         if version is not None and version == seen["metadata"].get("resourceVersion"):
-            return  # the same state, though perhaps as another version of the kind shows it
+            return  # the same state, possibly in another API version
         if uid in self._own:
             self._put_over_own_writes(uid, version, raw, seen, type_ == "LISTED", changes)
         else:
@@ -342,22 +335,22 @@ class Store:
     def _put_over_own_writes(
         self, uid: str, version: str | None, raw: Raw, seen: Raw, relisted: bool, changes: list[Change]
     ) -> None:
-        """Take an event of an object while events of own writes of it are still on their way."""
+        """Apply an event to an object for which echoes are still expected."""
         own = self._own[uid]
         for position, (expected, origin, _) in enumerate(own.expected):
             if expected == version:
                 if relisted:
-                    # What the list has skipped will not come any more, and is part of this difference.
+                    # The echoes that the list skipped will never arrive, and are part of this change.
                     origin = _common_origin(self._own.pop(uid))
                 else:
-                    # Of two writes at once the answers may come in another order than the events: this one is over.
+                    # Responses to concurrent writes may arrive in another order than their echoes.
                     del own.expected[position]
                     if not own.expected:
                         del self._own[uid]
                 changes.append(Change(ChangeType.UPDATED, uid, raw, seen, origin=origin))
                 return
         if relisted:
-            # A list shows the state after our writes, whose own events will not come any more.
+            # The list is newer than our writes, so their echoes will never arrive.
             del self._own[uid]
             changes.append(Change(ChangeType.UPDATED, uid, own.latest, seen, origin=_common_origin(own)))
             seen = own.latest
@@ -371,7 +364,7 @@ class Store:
         self._members.setdefault(scope, set()).add(uid)
         version, origin = self._born.pop(uid, (None, None))
         if version != raw["metadata"].get("resourceVersion"):
-            origin = None  # somebody else's change came before it was shown
+            origin = None  # another client changed it before the watch delivered it
         changes.append(Change(ChangeType.ADDED, uid, raw, origin=origin))
 
     def _delete(self, scope: Scope, uid: str, raw: Raw, changes: list[Change]) -> None:
@@ -386,27 +379,25 @@ class Store:
         return Change(ChangeType.DELETED, uid, self._forget(uid), seen, final_state_unknown=True)
 
     def _forget(self, uid: str) -> Raw:
-        """Forget an object; its newest body."""
+        """Remove an object and return its newest body."""
         raw = self._seen.pop(uid)
         own = self._own.pop(uid, None)
         self.outdated.pop(uid, None)
         meta = raw["metadata"]
         name = (meta.get("namespace"), meta["name"])
         self._uids.pop(name, None)
-        # It came by a watch of its own namespace or of all of them; which one is not noted for each object.
+        # The store does not record whether a namespaced or a cluster-wide watch delivered the object.
         for scope in (None, name[0]):
             for members in (self._members.get(scope), self._listing.get(scope)):
                 if members is not None:
                     members.discard(uid)
         return raw if own is None else own.latest
 
-    # From the operator's own writes.
-
     def begin_write(self, name: str, namespace: str | None) -> None:
         """
-        A write of this object is about to be sent: hold its events back until `end_write`.
+        Hold back the events of an object from now until `end_write`.
 
-        The event of a write can overtake its answer, and only the answer tells that it is ours.
+        The echo of a write can arrive before the response, and only the response identifies it.
         """
         key = (namespace, name)
         self._writers[key] = self._writers.get(key, 0) + 1
@@ -422,10 +413,10 @@ class Store:
         created: bool = False,
     ) -> list[Change]:
         """
-        The write is over: take its answer (`None` if it failed), then the events that were held back.
+        Record the response to a write (`None` if it failed), then apply the held-back events and return their changes.
 
-        `created` tells that the object is new by this write, so that its addition is the echo. Gives what has
-        changed by those events; the echo of the write carries its `origin`.
+        The change for the echo carries `origin`. With `created`, the write created the object, so the echo is its
+        addition.
         """
         key = (namespace, name)
         if answer is not None:
@@ -436,7 +427,7 @@ class Store:
         del self._writers[key]
         changes: list[Change] = []
         for scope, type_, raw in self._writing.pop(key):
-            # Not by `_take` again: the list that showed it may be over, and another one under way that does not.
+            # Bypass `_take`: a newer list may be in progress, and must not count this object as listed.
             if type_ == "DELETED":
                 self._delete(scope, identity(raw), raw, changes)
             else:
@@ -444,7 +435,7 @@ class Store:
         return changes
 
     def _expect(self, answer: Raw, origin: Origin | None, created: bool) -> None:
-        """Take the answer for the newest body, and its version for an echo to come."""
+        """Store a response as the newest body, and expect an echo with its version."""
         uid, version = identity(answer), metadata(answer).get("resourceVersion")
         if version is None:
             return
@@ -452,7 +443,7 @@ class Store:
             answer["metadata"].pop("managedFields", None)
         seen = self._seen.get(uid)
         if seen is None:
-            if created:  # else it is gone already, and an answer never revives an object
+            if created:  # otherwise it is already deleted, and a response must not revive it
                 self._remember_birth(uid, version, origin)
             return
         if version == seen["metadata"].get("resourceVersion"):
@@ -463,18 +454,18 @@ class Store:
 
     def _remember_birth(self, uid: str, version: str, origin: Origin | None) -> None:
         self._born[uid] = (version, origin)
-        while len(self._born) > 10_000:  # objects that this store's selector never shows
+        while len(self._born) > 10_000:  # bounded, because objects outside the selector have no echo
             del self._born[next(iter(self._born))]
 
 
 def _common_origin(own: _OwnWrites) -> Origin | None:
-    """Whose echo all of these writes are together; nobody's if somebody else has a part in them."""
+    """Return the origin that all these writes share, or `None` if they differ."""
     origins = {origin for _, origin, _ in own.expected}
     return origins.pop() if len(origins) == 1 else None
 
 
 def describe(raw: Any) -> str:
-    """A few words on something that should have been an object. Never its content: that may be secret."""
+    """Describe a malformed object for the log, without its content, which may be secret."""
     if isinstance(raw, dict):
         meta = raw.get("metadata")
         name = reference(raw) if isinstance(meta, dict) else "without metadata"

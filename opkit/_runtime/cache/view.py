@@ -1,8 +1,8 @@
 """
-The view: what one controller sees of its store.
+Apply one controller's selector to the changes of a store.
 
-Takes changes of the store; gives them as the controller's selector shows them. Entering the selector is an
-addition, leaving it a deletion (semantics: 3.5). As both bodies are compared, that holds across a relist too.
+Entering the selector is an addition, and leaving it is a deletion (guarantee 3.5). The old and new bodies are compared,
+so this also works across a relist.
 """
 
 from __future__ import annotations
@@ -16,11 +16,10 @@ from opkit._runtime.cache.store import Change, ChangeType
 
 class View:
     """
-    One controller's selector over a store.
+    Filter a store by one controller's label selector.
 
-    `by_server` tells that the watch itself is narrowed by it, so that the store holds nothing else. `fields` tells that
-    it is narrowed by a field selector as well. `keeps` tells which objects are still ours though they match no more:
-    for their deletion, and nothing else, they are seen again.
+    `by_server` means that the watch already applies the selector, and `fields` that it has a field selector. `keeps`
+    returns whether an unselected object is still ours; such an object becomes visible again only for its deletion.
     """
 
     def __init__(
@@ -34,22 +33,22 @@ class View:
         self._selector = selector
         self._keeps = keeps
         self.may_leave_unseen = (selector is not None and by_server) or fields
-        """A deletion in the stream may only mean that the object does not match any more."""
+        """Whether a DELETED event may only mean that the object stopped matching."""
         self.matches_all = selector is None
-        """Labels tell nothing here."""
+        """Whether there is no label selector."""
         self.shows_all = selector is None or by_server
-        """Each change of the store is seen as it is."""
+        """Whether every change of the store passes unmodified."""
 
     def selects(self, raw: Raw) -> bool:
-        """Whether the selector matches this object, as far as labels tell."""
+        """Return whether the label selector matches an object."""
         return self._selector is None or self._selector.matches(metadata(raw).get("labels"))
 
     def matches(self, raw: Raw) -> bool:
-        """Whether the controller has anything to do with this object: it selects it, or keeps it until it is gone."""
+        """Return whether an object is selected, or is being deleted and still needs our finalizers."""
         return self.selects(raw) or (is_deleting(raw) and self._keeps(raw))
 
     def of(self, change: Change) -> Change | None:
-        """The change as the controller sees it; `None` if it sees nothing of it."""
+        """Return a change as the controller sees it, or `None` if it is outside the selector."""
         if self.shows_all or self._selector is None:
             return change
         if change.type is ChangeType.ADDED:
@@ -61,7 +60,7 @@ class View:
         now = self.matches(change.body)
         if was and now:
             return change
-        # Neither is an echo to anybody: a controller that writes the label itself has to see what follows.
+        # Drop the origin: a controller that sets the label itself must still see the addition or deletion.
         if now:
             return Change(ChangeType.ADDED, change.uid, change.body)
         if was:

@@ -1,14 +1,10 @@
 """
-A controller: the rooms of the steps for one reconcile handler, connected.
+Connect the components that serve one reconcile handler.
 
-    store --change--> sieve --request--> lane (queue, coordinator) --> reconciler --report--> results --request--> lane
+    store --change--> predicates --request--> queue --> reconciler --report--> results --request--> queue
 
-Takes changes of its store; owns the controller's sieve, lane, reconciler and results.
-
-Lanes: the queue that a controller has, and how what comes out of it is served.
-
-Usually that is a queue of its own in memory, and the controller itself. With a queue that several processes share, an
-object may be unknown here: then it is read before its run, and forgotten after it.
+The queue is normally in memory. With a shared queue, a request may name an object that is not cached here; the object
+is then read before its run and evicted afterwards.
 """
 
 from __future__ import annotations
@@ -50,14 +46,14 @@ from opkit._workqueue.queue import Added, InMemoryQueue, Queue
 from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import ApiError, is_not_leading
 
-# Seconds until a watch shows what another process has seen already.
+# Seconds to wait for our watch to deliver an object that another process has already seen.
 _SIGHT = 1.0
 
 
 def make_lane(
     controller: Controller, serve: Serve, resource: ServedAs, runtime: Runtime, kind: Kind
 ) -> ControllerQueue:
-    """The lane of a controller. `serve` runs a request for an object that is in its store."""
+    """Create a controller's queue. `serve` runs a request for a cached object."""
     settings, queue_client = runtime.settings.queue, runtime.queue_client
     queue: Queue
     if queue_client is not None:
@@ -70,12 +66,12 @@ def make_lane(
     elif isinstance(settings.strategy, QueueStrategy):
         queue = InMemoryQueue(keeps_bodies=False)
     else:
-        queue = settings.strategy  # checked when the plan was compiled: it has the queue's methods
+        queue = settings.strategy  # its methods were validated when the plan was compiled
     return ControllerQueue(controller.name, queue, serve, stats=controller.stats)
 
 
 class Reader:
-    """Reads the objects of a controller that watches nothing, each for its run alone."""
+    """Read the object of a shared queue request from the API server when it is not cached."""
 
     def __init__(self, controller: Controller, serve: Serve, resource: ServedAs, runtime: Runtime, kind: Kind) -> None:
         self._controller = controller
@@ -85,7 +81,7 @@ class Reader:
         self._kind = kind
 
     async def serve_known(self, request: Request) -> Request | None:
-        """Run a request for an object that is watched here; later, if others have seen it first."""
+        """Run a request for a watched object, or postpone it if the object exists but is not cached yet."""
         if request.key in self._controller.store:
             return await self._serve(request)
         raw = await self._read(request)
@@ -95,7 +91,7 @@ class Reader:
         return raw
 
     async def serve(self, request: Request) -> Request | None:
-        """Run a request for the newest state of its object."""
+        """Read the object of a request, run the request, and evict the object."""
         raw = await self._read(request)
         if not isinstance(raw, dict):
             return raw
@@ -107,8 +103,10 @@ class Reader:
 
     async def _read(self, request: Request) -> Raw | Request | None:
         """
-        The object of a request. Without one the request that comes next; `None` if the object is gone, if another one
-        has its name, or if it has left the selector: who watches sees to what that means.
+        Return the object of a request, or the retry request if the read fails.
+
+        Return `None` if the object was deleted, was recreated or left the selector. The watching process handles those
+        cases.
         """
         assert request.body is not None
         try:
@@ -122,7 +120,7 @@ class Reader:
         return raw if self._controller.wants(raw) else None
 
     async def _fail(self, request: Request, known: Raw, error: ApiError) -> Request | None:
-        """It could not be read: that is a failure like any other of the API server."""
+        """Handle a failed read like a failed run, and return the retry request."""
         now = self._resource.now
         subject = Subject({"apiVersion": now.api_version, "kind": now.kind, **known}, now, self._controller.name)
         report = Report(
@@ -139,14 +137,14 @@ class Reader:
         return again
 
     def _forget(self, raw: Raw) -> None:
-        """Keep nothing: the next run of the object may be another worker's."""
+        """Drop all state of an object, because another worker may run it next."""
         uid = identity(raw)
         self._controller.store.let_go([uid])
         self._controller.results.forget(uid)
         self._kind.forget(uid, reference(raw))
 
 
-# A change that comes so soon after a run of its object is taken for the run's own doing.
+# A change within this many seconds after a run is assumed to be caused by that run.
 _OWN_DOING = 1.0
 
 _ADDED = frozenset({Trigger.ADDED})
@@ -155,7 +153,7 @@ _FINALIZER = frozenset({Trigger.FINALIZER})
 
 
 class Polls(Protocol):
-    """Who wants to know when objects come to be known, and when they were reconciled."""
+    """Receive notice when objects are first seen and when they are reconciled."""
 
     def note_known(self, uid: str) -> None: ...
 
@@ -164,7 +162,7 @@ class Polls(Protocol):
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Shared:
-    """What the controllers of one resource share."""
+    """Hold the state that the controllers of one resource share."""
 
     resource: ServedAs
     runtime: Runtime
@@ -178,7 +176,7 @@ class Shared:
 
 
 class Controller:
-    """One controller at work."""
+    """Filter, queue and reconcile objects for one reconcile handler."""
 
     def __init__(self, plan: ControllerPlan, shared: Shared, store: Store, view: View) -> None:
         self.plan = plan
@@ -194,7 +192,7 @@ class Controller:
         self._observer = shared.kind.observer
         settings = runtime.settings
         self.stats = runtime.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
-        # With the resource in it: controllers of two resources may have one name, and are origins of different writes.
+        # Include the resource: controllers of different resources may share a name, but are different write origins.
         self.full_name = f"{plan.name}@{shared.resource.now}"
         self.manager = field_manager(settings.name, plan.name)
         self.finalizer_manager = finalizer_manager(settings.name, plan.name, plan.label_selector, plan.field_selector)
@@ -274,12 +272,10 @@ class Controller:
             asks=self.view.may_leave_unseen,
         )
 
-    # Changes come in.
-
     def offer(self, change: Change) -> None:
-        """Judge a change of the store, and act on it: a request, the delete handler, or nothing."""
+        """Evaluate a change of the store, and queue a reconcile or a delete handler call if it is accepted."""
         if self._shares is not None and not self.is_ours(change.body):
-            return  # another replica sees it, too
+            return  # its owner sees the change too
         if not self.view.shows_all:
             seen = self.view.of(change)
             if seen is None:
@@ -293,7 +289,7 @@ class Controller:
         if verdict.by == "default" and change.old is not None:
             self._observer.on_ignored(change.uid, change.body, change.old)
         if change.type is ChangeType.DELETED:
-            # Before anybody is told, and whatever the filters say: nothing of ours may outlive the object.
+            # Clean up first and regardless of the filters, so that no state outlives the object.
             self._end(change)
         if not verdict.accepted:
             if self._tells_refusals:
@@ -304,7 +300,7 @@ class Controller:
             self._deletions.add(change)
 
     def _is_of_another(self, change: Change) -> bool:
-        """Whether an object that was seen for its finalizers alone (`on_leave`) is selected by another controller."""
+        """Return whether an object that is visible only for its finalizers is selected by another controller."""
         raw = change.old or change.body
         return not (self.view.shows_all or self._selects(raw)) and self.is_selected(raw)
 
@@ -316,14 +312,14 @@ class Controller:
         return (self._fields is None or self._fields.matches(raw)) and self.view.selects(raw)
 
     def _welcome(self, uid: str) -> None:
-        """The object is (back) here."""
+        """Cancel a pending delete handler call for an added object, and notify the polls."""
         if self._deletions is not None:
             self._deletions.cancel(uid)
         for poll in self._shared.polls:
             poll.note_known(uid)
 
     def offer_lost(self) -> None:
-        """A complete list has been seen: what was dropped on its way to the queue comes back with it."""
+        """Offer the changes that the queue dropped again. This is called after each complete list."""
         for uid in self.predicates.lost():
             if (raw := self.store.get(uid)) is not None:
                 self.offer(Change(ChangeType.UPDATED, uid, raw, raw))
@@ -332,7 +328,7 @@ class Controller:
         self.refuse(Refusal(type_, by, self.name, self._shared.resource.now, uid, body))
 
     def refuse(self, refusal: Refusal) -> None:
-        """Tell that a change was refused."""
+        """Report a filtered-out change to the observers."""
         self._observer.on_refusal(refusal)
 
     def _accept(self, change: Change) -> None:
@@ -340,7 +336,7 @@ class Controller:
         body, old, begins_deletion, now = change.body, change.old, False, self._now()
         if body["metadata"].get("deletionTimestamp"):
             triggers |= _FINALIZER
-            # The start of a deletion is not held up by the backoff of what came before it.
+            # A new deletion does not wait for the backoff of earlier failures.
             begins_deletion = old is None or not is_deleting(old)
         if old is not None:
             recent = (ended := self.results.last_run.get(change.uid)) is not None and now - ended < _OWN_DOING
@@ -357,38 +353,37 @@ class Controller:
             afresh=begins_deletion,
             listed=self.store.is_listing,
         )
-        # Dropped by the conflict strategy, or by a queue that is closed: it has not been seen then.
+        # The conflict strategy or a closed queue may drop the request.
         if not self.add(request, now):
             self.predicates.dropped(change)
 
     def add(self, request: Request, now: float) -> bool:
-        """Hand a request to the coordinator; whether it was accepted."""
+        """Pass a request to the coordinator, and return whether it was accepted."""
         added = self._coordinator.add(self.lane, request)
-        due_in = request.due - now if request.due > now else 0.0  # a conflict strategy may have moved it
+        due_in = request.due - now if request.due > now else 0.0  # a conflict strategy may have delayed it
         self._observer.on_request(
             request.key, self.name, request.triggers, added or "discarded", due_in, request.attempt
         )
         accepted = added is not None and added is not Added.REFUSED
         if accepted and self.predicates.behind and request.due <= now:
-            self.predicates.seen(request.key)  # else the end of a list could bring it back while its run begins
+            self.predicates.seen(request.key)  # or the end of a list could offer it again as its run begins
         return accepted
 
     def _warn_of_loop(self, change: Change, paths: list[str]) -> None:
         message = (
-            f"{self.name} seems to trigger itself: it runs again and again after its own writes, though the spec "
-            f"has not changed. Fields that keep changing: {', '.join(paths) or 'only the resource version'}"
+            f"{self.name} seems to trigger itself: it keeps running after its own writes, although the "
+            "spec has not changed. Fields that keep changing: "
+            f"{', '.join(paths) or 'only the resource version'}"
         )
         logger.warning(message, extra=Subject(change.body, self._shared.resource.now, self.name).log_fields())
         self._observer.on_warning(change.uid, message)
 
-    # Other replicas.
-
     def is_ours(self, raw: Raw) -> bool:
-        """Whether this replica has the object, if several share them."""
+        """Return whether this replica owns an object. Without sharding, it owns all."""
         return self._shares is None or self._shares.has(self._shared.resource.now.kind_name, raw)
 
     def let_go(self, uids: Iterable[str] | None = None) -> None:
-        """Forget all that waits for objects that are another replica's by now; among these, or all of them."""
+        """Drop the pending work for objects that another replica now owns. `uids` limits the objects to check."""
         for uid in self.store if uids is None else uids:
             if (raw := self.store.get(uid)) is not None and not self.is_ours(raw):
                 self._forget(uid)
@@ -396,15 +391,13 @@ class Controller:
             self._deletions.let_go(self.is_ours)
 
     def take(self, uid: str) -> None:
-        """This object is ours from now on: nothing is known of what another replica did with it."""
+        """Take over an object from another replica, and reconcile it as if it were new."""
         self._shared.kind.decision_log.open(uid)
         if self.schedule(uid, 0.0, Trigger.ADDED):
             self._welcome(uid)
 
-    # Ends.
-
     def _end(self, change: Change) -> None:
-        """Clean up after an object that is gone, whatever the filters say about telling the author."""
+        """Drop the state of a deleted object, whether or not the filters accept its deletion."""
         self._forget(change.uid)
 
     def _forget(self, uid: str) -> None:
@@ -415,23 +408,21 @@ class Controller:
         self.secondaries.forget(uid)
 
     def owes_delete(self, uid: str) -> bool:
-        """Whether the delete handler is still to be told of this object."""
+        """Return whether a delete handler call is pending for an object."""
         return self._deletions is not None and uid in self._deletions
 
     def note_told(self, uid: str) -> None:
-        """The delete handler has been told of this object, or is not to be any more."""
+        """Release an object's memo after its delete handler call has finished or was dropped."""
         self._shared.kind.drop_memo(uid)
 
     def stand_by(self) -> None:
-        """Another process leads, and tells its own delete handlers."""
+        """Drop the pending delete handler calls, because the new leader makes its own."""
         if self._deletions is not None:
             self._deletions.drop_all()
 
-    # Runs.
-
     async def _serve(self, request: Request) -> Request | None:
         if request.triggers == RESYNC_ONLY:
-            request.attempt, request.conflicts = 1, 0  # what was given up is tried afresh
+            request.attempt, request.conflicts = 1, 0  # a resync restarts the attempts
         if self._shares is not None and (raw := self.store.get(request.key)) is not None and not self.is_ours(raw):
             return None
         if self.predicates.behind:
@@ -443,11 +434,11 @@ class Controller:
         except RecursionError:
             report = undecodable("it is nested too deeply")
         if lead.is_elected and not lead.is_held_since(turn):
-            raise asyncio.CancelledError  # nothing of it can be written, and what has failed did so for that reason
+            raise asyncio.CancelledError  # its writes would be rejected, and its failures are due to that
         again = await self.results.settle(request, report)
         now = self._now()
         self.note_run(request, report, again, now)
-        # It may have gone during the run. Nothing waits for it then, and its end is told by the change that took it.
+        # If the object was deleted during the run, schedule nothing. Its deletion is handled as a separate change.
         body = self.store.get(request.key)
         if body is None:
             self.results.forget(request.key)
@@ -462,21 +453,21 @@ class Controller:
         return again
 
     def note_run(self, request: Request, report: Report, again: Request | None, now: float) -> None:
-        """A run is over by now, and this one comes next."""
+        """Count a finished run and report it to the observers. `again` is the request that follows it."""
         started = request.started
         gave_up = report.outcome is Outcome.FAILURE and (again is None or not again.in_backoff)
         self.stats.count_run(report, started - request.due, now - started, gave_up=gave_up)
         self._observer.on_run(request.key, self.name, request.attempt, request.triggers, report)
 
     def make_run(self, raw: Raw, request: Request, reason: DeleteReason | None) -> Run:
-        """The run of a handler, with all that it may ask for. Raises `CancelledError` if none may begin any more."""
+        """Create the `Run` for a handler call. Raises `CancelledError` if leadership is not held."""
         lead = self._runtime.lead
         if lead.is_elected and not lead.is_held:
-            raise asyncio.CancelledError  # the process was stopped, while this request waited for an answer
-        # A handler is to be told of the version that its body is in.
+            raise asyncio.CancelledError  # the process was suspended while this request awaited a response
+        # The `resource` argument must have the same API version as the body.
         resource, before = self._shared.resource.now, self._shared.resource.before
         if before is not None and raw.get("apiVersion") == before.api_version:
-            resource = before  # while it moves, the store may still show the old version
+            resource = before  # during a version change, the store may still hold the old version
         return Run(
             raw=raw,
             resource=resource,
@@ -490,11 +481,11 @@ class Controller:
         )
 
     def wants(self, raw: Raw) -> bool:
-        """Whether this controller is for an object that may not be in its store."""
+        """Return whether this controller handles an object, which need not be cached."""
         return (self._fields is None or self._fields.matches(raw)) and self.view.matches(raw)
 
     def is_wanted(self, raw: Raw) -> bool:
-        """Whether any controller of the resource is for this object."""
+        """Return whether any controller of the resource handles an object."""
         return any(controller.wants(raw) for controller in self._shared.controllers)
 
     def attached(self, raw: Raw) -> list[str]:
@@ -528,7 +519,7 @@ class Controller:
             return False
         generation, now = metadata(raw).get("generation"), self._now()
         request = Request(uid, now + after, frozenset({trigger}), generation=generation, body=raw, afresh=afresh)
-        request.listed = trigger is Trigger.ADDED  # all that is known, or was taken over
+        request.listed = trigger is Trigger.ADDED  # part of a bulk add: startup or a shard handover
         return self.add(request, now)
 
     def schedule_for_secondary(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
@@ -537,7 +528,7 @@ class Controller:
             self._shared.kind.decision_log.note_source(uid, resource, namespace, name)
 
     def schedule_named(self, name: str, namespace: str | None, after: float, trigger: Trigger) -> bool:
-        """Ask for a run of the object that has this name now."""
+        """Queue a run of the cached object with this name, and return whether it was accepted."""
         return (uid := self.uid_of(name, namespace)) is not None and self.schedule(uid, after, trigger)
 
     def uid_of(self, name: str, namespace: str | None) -> str | None:
@@ -546,11 +537,11 @@ class Controller:
 
 
 def _reason_of(request: Request) -> str:
-    """Why a run was asked for, in one word: that of the event, if there was one."""
+    """Return the main trigger of a request, preferring watch events."""
     for trigger in (Trigger.ADDED, Trigger.MODIFIED):
         if trigger in request.triggers:
             return str(trigger)
-    return min(map(str, request.triggers))  # any would do, but it has to be the same one each time
+    return min(map(str, request.triggers))  # any trigger will do, but the choice must be deterministic
 
 
 _WIRE = {ChangeType.ADDED: "ADDED", ChangeType.UPDATED: "MODIFIED", ChangeType.DELETED: "DELETED"}

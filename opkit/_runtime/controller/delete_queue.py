@@ -1,9 +1,9 @@
 """
-The delete lane: the delete handler of one controller, and the objects that it is still to be told of.
+Queue and call one controller's delete handler.
 
-Takes the deletions that the sieve let through; calls the delete handler for each, after the run of that object that
-is under way (semantics: 9.3). It is not told any more of an object that comes back: that would undo what the next run
-does. Never says that an object is deleted which may live on.
+The handler is called for each accepted deletion, after the object's active run has ended (guarantee 9.3). The call is
+dropped if the object reappears, because it would undo the next run. An object that may still exist is never reported as
+deleted.
 """
 
 from __future__ import annotations
@@ -31,40 +31,40 @@ from opkit.errors import ApiError
 
 logger = logging.getLogger("opkit.objects")
 
-# Times that a failed delete handler is called again: it is told for information (semantics: 9.2).
+# Retries of a failed delete handler, which is best effort (guarantee 9.2).
 _RETRIES = 2
 
-# Times that it is asked whether an object lives on that a watch with a selector shows no more. Without an answer the
-# handler waits; in the end it is told that nobody knows.
+# Attempts to check whether an object that vanished from a watch with a selector still exists. If all fail, the handler
+# gets `DeleteReason.UNKNOWN`.
 _DOUBTS = 5
 
-# There is no trigger for a deletion: a delete handler is told the reason instead.
+# Deletions have no trigger of their own. The handler gets a `reason` instead.
 _MODIFIED = frozenset({Trigger.MODIFIED})
 
 
 @dataclasses.dataclass(eq=False, slots=True)
 class _Owed:
-    """The delete handler is still to be told of an object."""
+    """Represent a pending delete handler call."""
 
     reason: DeleteReason
     doubts: int = 0
 
 
 class Controller(Protocol):
-    """The controller whose delete handler it is."""
+    """Define what the delete queue needs from its controller."""
 
     name: str
     stats: ControllerCounters
 
     def note_run(self, request: Request, report: Report, again: Request | None, now: float) -> None:
-        """The delete handler has been called by now, and is to be called again for this request."""
+        """Record a finished delete handler call. `again` is its retry, if any."""
 
     def note_told(self, uid: str) -> None:
-        """It has been told of this object, or is not to be any more."""
+        """Record that the call for an object has finished or was dropped."""
 
 
 class DeleteQueue:
-    """What one controller's delete handler is still to be told."""
+    """Hold the pending calls of one controller's delete handler."""
 
     def __init__(
         self,
@@ -77,7 +77,7 @@ class DeleteQueue:
         results: Results,
         asks: bool,
     ) -> None:
-        """`asks` tells that a deletion in the stream may only mean that the object has left the selector."""
+        """Create the queue. With `asks`, a DELETED event may only mean that the object left the selector."""
         self._controller = controller
         self._resource = resource
         self._runtime = runtime
@@ -86,7 +86,7 @@ class DeleteQueue:
         self._results = results
         self._asks = asks
         self._pending: dict[str, _Owed] = {}
-        # A lane of its own, which comes first: what it tells never mixes with requests of another object of the name.
+        # A separate, urgent queue, so that the call precedes the runs of a recreated object with the same name.
         self._lane = ControllerQueue(
             f"{controller.name} (delete)", InMemoryQueue(), self._serve, urgent=True, stats=controller.stats
         )
@@ -96,7 +96,7 @@ class DeleteQueue:
         return uid in self._pending
 
     def add(self, change: Change) -> None:
-        """Tell the delete handler of this deletion, when its turn has come."""
+        """Queue a delete handler call for a deletion."""
         reason = (
             DeleteReason.LEFT_SELECTOR
             if change.left
@@ -105,24 +105,24 @@ class DeleteQueue:
             else DeleteReason.DELETED
         )
         self._pending[change.uid] = _Owed(reason)
-        # No conflict strategy concerns it: this is no change of what is being run.
+        # Bypass the conflict strategy, which applies only to changes of a running object.
         request = Request(change.uid, self._runtime.clock.now(), _MODIFIED, body=change.body, afresh=True)
-        # Another process leads, or we stop: nobody is going to be told by us.
+        # This replica is a standby or is stopping.
         if self._coordinator.add(self._lane, request) is Added.REFUSED:
             self._drop(change.uid)
 
     def cancel(self, uid: str) -> None:
-        """The object is back."""
+        """Cancel the call for an object that has reappeared."""
         if self._pending.pop(uid, None) is not None:
             self._lane.queue.cancel(uid)
 
     def drop_all(self) -> None:
-        """Another process leads, and tells its own delete handlers."""
+        """Drop all pending calls, because the new leader makes its own."""
         for uid in list(self._pending):
             self._drop(uid)
 
     def let_go(self, is_ours: Callable[[Raw], bool]) -> None:
-        """Forget what another replica has by now. Nobody may be told of these then (a finalizer never fails to be)."""
+        """Drop the calls for objects that another replica now owns. Unlike finalizers, such calls can be lost."""
         for request in list(self._lane.queue.waiting()):
             if request.body is not None and not is_ours(request.body):
                 self._lane.queue.cancel(request.key)
@@ -141,22 +141,22 @@ class DeleteQueue:
         try:
             again = await self._tell(request, owed)
         except asyncio.CancelledError:
-            is_kept = self._runtime.lead.is_open  # the lead was in doubt: it is told as soon as that is over
+            is_kept = self._runtime.lead.is_open  # leadership is uncertain: call it again once the Lease is renewed
             raise
         finally:
-            # Another one, or none, if the object came back meanwhile: what follows from this one is nothing then.
+            # If the object reappeared meanwhile, this call is obsolete and is not retried.
             is_current = self._pending.get(request.key) is owed
             if is_current and again is None and not is_kept:
                 self._drop(request.key)
         return again if is_current else None
 
     async def _tell(self, request: Request, owed: _Owed) -> Request | None:
-        """Tell the delete handler; the request that comes next, if it is to be told again."""
+        """Call the delete handler, and return the retry request if there is one."""
         if not await self._is_sure(request, owed):
             return self._again(request, owed.doubts, request.attempt)
         if self._pending.get(request.key) is not owed:
             return None
-        # Through the same reconciler: its limits of time, and what observers see, hold here too.
+        # Use the reconciler, so that its timeout and observers apply.
         turn = self._runtime.lead.turn
         report = await self._reconciler.run_delete(request, owed.reason)
         if not self._runtime.lead.is_held_since(turn):
@@ -167,7 +167,7 @@ class DeleteQueue:
             if request.attempt <= _RETRIES:
                 again = self._again(request, request.attempt, request.attempt + 1)
             else:
-                logger.warning("The delete handler failed and is not called again: %s", report.why)
+                logger.warning("The delete handler failed and will not be retried: %s", report.why)
         self._controller.note_run(request, report, again, self._runtime.clock.now())
         return again
 
@@ -177,9 +177,10 @@ class DeleteQueue:
 
     async def _is_sure(self, request: Request, owed: _Owed) -> bool:
         """
-        Find out why the object is gone for this controller; whether it could be told.
+        Determine the reason for a deletion, and return whether the handler can be called now.
 
-        The server tells a watch with a selector nothing but that: whether the object lives on has to be asked for.
+        A watch with a selector also sends DELETED for an object that stopped matching. Only a GET distinguishes the
+        two.
         """
         body = request.body
         assert body is not None
@@ -195,13 +196,13 @@ class DeleteQueue:
         return True
 
     def _gives_up(self, body: Raw, owed: _Owed, error: ApiError) -> bool:
-        """The server could not be asked; whether that is the end of asking."""
+        """Count a failed check, and return whether to stop checking."""
         owed.doubts += 1
         if owed.doubts < _DOUBTS:
             return False
         owed.reason = DeleteReason.UNKNOWN
         logger.warning(
-            "Can't find out whether %s was deleted or only left the selector of %s: %s",
+            "Cannot determine whether %s was deleted or only left the selector of %s: %s",
             reference(body),
             self._controller.name,
             error,

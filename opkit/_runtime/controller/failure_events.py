@@ -1,8 +1,7 @@
 """
-Failures: the Events by which opkit tells that an object fails.
+Post Warning Events for failed runs.
 
-Takes the reports of failed runs; posts a Warning when an object begins to fail, and another one when it fails in a new
-way. Retries that end as one before them did are no news: they are in the log. Never decides what a failure is.
+An Event is posted when an object starts to fail, and whenever it fails differently. Repeated failures are only logged.
 """
 
 from __future__ import annotations
@@ -22,24 +21,24 @@ REASON_INVALID = "ValidationFailed"
 _WORD = re.compile(r"[\w.:+-]+")
 _DIGIT = re.compile(r"\d")
 
-# So many ways of an object are remembered. With more of them, their Events are combined anyway.
+# Distinct failures remembered per object. Beyond this number, the recorder combines the Events anyway.
 _REMEMBERED = 10
 
 _Way = tuple[str, type, int | None, str]
 
 
 class Failures:
-    """The objects of one controller that fail, and how."""
+    """Track the failures of one controller's objects, and post an Event for each new one."""
 
     def __init__(self, events: EventRecorder, body_of: Callable[[str], Raw | None]) -> None:
-        """`body_of` gives the newest body of an object (UID)."""
+        """Create the tracker. `body_of` returns the newest body for a UID."""
         self._events = events
         self._body_of = body_of
-        # By the hashes of ways: messages can be long, and objects many.
+        # Store hashes, because messages can be long and objects numerous.
         self._told: dict[str, tuple[int, ...]] = {}
 
     def tell(self, uid: str, report: Report) -> None:
-        """A run of this object has failed."""
+        """Post an Event for a failed run, unless the same failure was already posted."""
         way, told = hash(way_of(report)), self._told.get(uid, ())
         if way in told:
             return
@@ -60,28 +59,28 @@ class Failures:
             )
 
     def forget(self, uid: str) -> None:
-        """The object does not fail any more, or is gone."""
+        """Forget the failures of an object that has recovered or was deleted."""
         self._told.pop(uid, None)
 
     def _take_back(self, uid: str, way: int) -> None:
-        """Nobody has been told: the next retry that fails in this way is to tell."""
+        """Forget a failure whose Event was lost, so that its next occurrence is posted."""
         if uid in self._told:
             self._told[uid] = tuple(one for one in self._told[uid] if one != way)
 
 
 def _is_event(raw: Raw) -> bool:
-    """Whether an object is an Event of Kubernetes: one about it would be the next object to fail."""
+    """Return whether an object is itself an Event. An Event about it would be the next object to fail."""
     return raw.get("kind") == "Event" and str(raw.get("apiVersion")).partition("/")[0] in ("v1", "events.k8s.io")
 
 
 def way_of(report: Report) -> _Way:
     """
-    What two failures have in common that are the same to people.
+    Return a key that is equal for failures with the same cause.
 
-    Words with digits in them are left out: times, counters, and the names that are made up for each try.
+    Words that contain digits are ignored, because timestamps, counters and generated names differ between attempts.
     """
     if report.is_invalid:
-        # Each generation that does not fit is told, and once: what people have tried to mend may be wrong again.
+        # Report each invalid generation once, because an attempted fix may be invalid again.
         generation = metadata(report.subject.body).get("generation") if report.subject is not None else None
         return report.handler, type(report.error), generation, ""
     status = report.error.status if isinstance(report.error, ApiError) else None
@@ -89,5 +88,5 @@ def way_of(report: Report) -> _Way:
 
 
 def alike(message: str) -> str:
-    """What a message has in common with others that say the same: it without words that have digits in them."""
+    """Normalize a message by replacing each word that contains a digit."""
     return _WORD.sub(lambda word: "#" if _DIGIT.search(word[0]) else word[0], message)

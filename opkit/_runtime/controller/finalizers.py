@@ -1,16 +1,13 @@
 """
-Finalizers: put on before the reconcile handler, run and taken off while the object is being deleted.
+Attach finalizers before a reconcile, and remove them during deletion (guarantees 8.2, 8.5, 8.6).
 
-Expected flow (semantics: 8.2, 8.5, 8.6):
+1. `attach` appends the missing finalizers with one JSON patch that is conditional on the resource version.
+2. Once the object is marked for deletion, ours run in declaration order, regardless of other finalizers.
+3. Each is removed by its own patch right after it succeeds, so a restart continues with the first remaining one.
 
-1. `attach` appends the missing ones with one JSON patch that holds only for the version it was made for.
-2. Once the object is marked for deletion, ours run in declared order, whatever else stands in its list.
-3. Each is taken off by a patch of its own right after it succeeded, and a restart goes on with the first left.
-
-Guarantees: never attached to an object that is being deleted; never a PUT, and no foreign finalizer is touched; a
-cleanup that succeeded is not run again because its removal met a conflict; a removal that was begun is not cut
-short by a shutdown. Not guaranteed: that a cleanup runs only once across a crash between its success and its
-removal. So cleanups have to be idempotent.
+Finalizers are never attached to an object that is being deleted, and those of other controllers are never changed. A
+conflict during removal does not repeat the cleanup, and a shutdown does not interrupt a removal. A crash between a
+cleanup and its removal does repeat it, so cleanups must be idempotent.
 """
 
 from __future__ import annotations
@@ -24,19 +21,19 @@ from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.writer import ObjectGone, Writer
 
-# Removals that are remembered for the other versions of the kind, whose streams have not shown them yet.
+# Removals to remember for other API versions of the kind, whose watches may lag.
 _REMEMBERED = 10_000
 
 
 class Cleanups:
-    """Which cleanups of which objects are done: shared by all versions of a kind."""
+    """Record the finished cleanups of each object, for all API versions of a kind."""
 
     def __init__(self) -> None:
         self.succeeded: set[tuple[str, str]] = set()
         self._removed: dict[tuple[str, str], None] = {}
 
     def remove(self, raw: Raw, name: str) -> None:
-        """The finalizer is off. While the object is being deleted, it can't come back."""
+        """Record that a finalizer was removed. It cannot be added again while the object is being deleted."""
         done = (identity(raw), name)
         self.succeeded.discard(done)
         if is_deleting(raw):
@@ -49,14 +46,14 @@ class Cleanups:
         return done in self.succeeded or (done in self._removed and is_deleting(raw))
 
     def forget(self, uid: str) -> None:
-        """The object is gone."""
+        """Drop the records of a deleted object."""
         for done in [done for done in (*self.succeeded, *self._removed) if done[0] == uid]:
             self.succeeded.discard(done)
             self._removed.pop(done, None)
 
 
 class Finalizers:
-    """The declared finalizers of one resource."""
+    """Attach and remove the declared finalizers of one resource."""
 
     def __init__(
         self,
@@ -73,28 +70,28 @@ class Finalizers:
         self._removals: set[asyncio.Task[Raw | None]] = set()
 
     def of(self, raw: Raw) -> list[Finalizer]:
-        """Those of ours that stand on the object, in declared order."""
+        """Return our finalizers that are on an object, in declaration order."""
         present = finalizers(raw)
         return [finalizer for finalizer in self.declared if finalizer.name in present]
 
     def missing(self, raw: Raw, wants: Callable[[Finalizer, Raw], bool]) -> list[str]:
-        """Names of those that belong on the object and do not stand there yet."""
+        """Return the names of the finalizers that apply to an object but are not attached yet."""
         present = finalizers(raw)
         return [f.name for f in self.declared if f.name not in present and wants(f, raw)]
 
     async def attach(self, raw: Raw, names_for: Callable[[Raw], Collection[str]], manager: str) -> Raw:
         """
-        Append the finalizers that `names_for` finds missing; gives the body to go on with, which may be being deleted.
+        Append the finalizers that `names_for` returns, and return the newest body, which may be marked for deletion.
 
-        Raises `ObjectGone`, and `ApiError` if the server refuses for good.
+        Raises `ObjectGone`, or `ApiError` if the patch keeps failing.
         """
         return await finalizer_list.append(self._writer, self._resource.now, raw, names_for, manager)
 
     async def detach(self, raw: Raw, name: str, manager: str) -> Raw | None:
         """
-        Take a finalizer off; gives the body that is left, `None` if the object is gone with it.
+        Remove a finalizer, and return the resulting body, or `None` if that deleted the object.
 
-        Goes on to its end even if the caller is cancelled. Raises `ApiError` if the server refuses for good.
+        The removal finishes even if the caller is cancelled. Raises `ApiError` if the patch keeps failing.
         """
         self._cleanups.succeeded.add((identity(raw), name))
         removal = asyncio.get_running_loop().create_task(self._detach(raw, name, manager), name=f"removal of {name}")
@@ -108,11 +105,11 @@ class Finalizers:
         except ObjectGone:
             left = None
         self._cleanups.remove(raw, name)
-        # With the last finalizer the server deletes the object, though its answer still shows it.
+        # Removing the last finalizer deletes the object, although the response still contains it.
         return left if left is not None and (finalizers(left) or not is_deleting(left)) else None
 
     def has_succeeded(self, raw: Raw, name: str) -> bool:
-        """Whether this cleanup has succeeded, and only its removal is missing."""
+        """Return whether a cleanup has succeeded, so that only its finalizer remains to be removed."""
         return self._cleanups.is_done(raw, name)
 
     async def strip(self, raw: Raw, manager: str, only: Collection[str] | None = None) -> None:
@@ -123,5 +120,5 @@ class Finalizers:
                 body = await self.detach(body, finalizer.name, manager)
 
     def removals(self) -> Sequence[asyncio.Task[Raw | None]]:
-        """Those that are under way."""
+        """Return the removals in progress."""
         return tuple(self._removals)

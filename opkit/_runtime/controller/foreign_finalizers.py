@@ -1,4 +1,4 @@
-"""Recognize finalizers that look like this operator's but are not its to remove, and log what to do about them."""
+"""Detect finalizers that resemble this operator's but that it must not remove, and log how to resolve them."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
 """
-Naming: who is served together.
+Group declarations by how they name a resource.
 
-Whoever names a resource in the same way, by its kind alone or with a version, shares its rooms, in whatever version it
-is served. Pure functions, and a view of several rooms of one kind as if they were one.
+Declarations that name a resource the same way, without a version or with the same one, share one `ServedResource`.
 """
 
 from __future__ import annotations
@@ -21,26 +20,26 @@ Naming = tuple[str, str, str | None]
 
 
 def naming_of(selector: ResourceSelector, resource: Resource) -> Naming:
-    """How this selector names a resource. The core group has one version, and will never have another."""
+    """Return the grouping key of a selector. The core group has only one version, so its version is ignored."""
     return (*resource.kind_key, selector.version if resource.group else None)
 
 
 def means(selector: ResourceSelector, naming: Naming, resource: Resource) -> bool:
-    """Whether this selector names what this resource serves in this way."""
+    """Return whether a selector refers to this resource under this grouping key."""
     return naming_of(selector, resource) == naming and dataclasses.replace(selector, version=resource.version).matches(
         resource
     )
 
 
 class Together:
-    """Several rooms of one kind, as far as writes are concerned: what is written concerns all of them."""
+    """Present several served versions of one kind to the writer as one, because a write affects all of them."""
 
     def __init__(self, members: Sequence[Watched]) -> None:
         self._members = members
 
     @property
     def observer(self) -> Observer:
-        return self._members[0].observer  # versions of one kind share theirs
+        return self._members[0].observer  # all versions of a kind share one observer
 
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
         return [raw for member in self._members for raw in member.bodies(name, namespace)]

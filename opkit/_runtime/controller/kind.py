@@ -1,8 +1,8 @@
 """
-A kind: what all versions of a resource share, since they show the same objects.
+Hold the state that all API versions of a resource share.
 
-An object has one lock, one journal and one memo, whatever version it is looked at through, and a cleanup that one
-version has done is done for all. Made with the first resource of the kind; never knows which versions there are.
+An object has one lock, one decision log and one memo, regardless of the version through which it is watched. A cleanup
+that finished in one version counts for all.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from opkit._workqueue.coordinator import Coordinator
 
 
 class Member(Protocol):
-    """A resource of the kind."""
+    """Represent one served version of a kind."""
 
     @property
     def stores(self) -> dict[tuple[str | None, str | None], Store]: ...
@@ -30,13 +30,13 @@ class Member(Protocol):
 
 
 class Kind:
-    """The shared rooms of one kind."""
+    """Hold the coordinator, decision log, memos and cleanups of one kind."""
 
     def __init__(self, runtime: Runtime) -> None:
         settings = runtime.settings
         self.decision_log = DecisionLog(runtime.clock.now)
         self.observer = Observers(self.decision_log, runtime.observer)
-        """Who is told what happens to objects of the kind."""
+        """The observers of this kind's objects."""
         self.coordinator = Coordinator(
             clock=runtime.clock,
             limit=settings.parallel.limit,
@@ -51,11 +51,11 @@ class Kind:
         self._members: list[Member] = []
 
     def join(self, member: Member) -> None:
-        """One more resource shows the objects of this kind."""
+        """Register another served version of this kind."""
         self._members.append(member)
 
     def forget(self, uid: str, name: str) -> None:
-        """Nothing of an object that no store knows any more is kept, but what explains its end."""
+        """Drop the state of an object that no store holds any more, except for its decision log."""
         if any(uid in store for store in self._stores()):
             return
         self.cleanups.forget(uid)
@@ -63,7 +63,7 @@ class Kind:
         self.drop_memo(uid)
 
     def drop_memo(self, uid: str) -> None:
-        """Forget the author's values about an object that nobody knows any more, or is still to be told of."""
+        """Drop an object's memo, unless the object is still cached or has a pending delete handler call."""
         if any(uid in store for store in self._stores()):
             return
         if not any(member.owes_delete(uid) for member in self._members):

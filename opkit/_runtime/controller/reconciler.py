@@ -1,8 +1,8 @@
 """
-The reconciler: one run of one object.
+Perform one run for one object.
 
-Takes a request; reads the newest body from the store; attaches finalizers and calls the reconcile handler, or, for
-an object that is being deleted, runs its finalizers. Gives a report. Never enqueues, never decides on retries.
+The reconciler reads the newest cached body, attaches finalizers and calls the reconcile handler. For an object that is
+being deleted, it calls the finalizers instead. It returns a report, and leaves retries to the caller.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Secondaries(Protocol):
 
 
 class Controller(Protocol):
-    """The controller whose runs these are."""
+    """Define what the reconciler needs from its controller."""
 
     finalizer_manager: str
 
@@ -54,22 +54,22 @@ class Controller(Protocol):
         """Return whether the finalizers on an unselected object belong to this installation. Raises `ApiError`."""
 
     def make_run(self, raw: Raw, request: Request, reason: DeleteReason | None) -> Run:
-        """The run of a handler, with all that it may ask for. Raises `CancelledError` if none may begin any more."""
+        """Create the `Run` for a handler call. Raises `CancelledError` if leadership is not held."""
 
     def is_wanted(self, raw: Raw) -> bool:
-        """Whether any controller of the resource is for this object."""
+        """Return whether any controller of the resource handles an object."""
 
 
 class Interrupts(Protocol):
-    """Who may cancel a run from outside: the coordinator."""
+    """Report the cancellations that the coordinator requested."""
 
     def is_cancelling(self, key: str) -> bool:
-        """Whether the run of this key is being cancelled by the runtime, not by its own doing."""
+        """Return whether opkit, and not the handler itself, is cancelling the run with this key."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Steps:
-    """What a reconciler does with an object, and how long it may take."""
+    """Hold the handlers and options of a reconciler."""
 
     reconcile: Handler
     delete: Handler | None
@@ -78,13 +78,13 @@ class Steps:
     auto_attach: bool = True
     auto_detach: bool = True
     has_condition: bool = False
-    """Whether the object has to meet a condition (`when=`) before it is reconciled."""
+    """Whether the controller has a `when=` condition."""
     on_invalid: Handler | None = None
-    """Called for an object that does not fit the types of `reconcile`."""
+    """The handler for objects that fail validation against the models of `reconcile`."""
 
 
 class Reconciler:
-    """Runs the handlers of one controller."""
+    """Run the handlers of one controller."""
 
     def __init__(
         self,
@@ -117,7 +117,7 @@ class Reconciler:
         self._attaches = steps.auto_attach and bool(finalizers.declared)  # most controllers have none
 
     async def run(self, request: Request) -> Report:
-        """Bring the object closer to what it should be; never raises but for its own cancellation and bugs."""
+        """Reconcile or finalize an object. Handler errors are returned in the report, not raised."""
         raw = self._store.get(request.key)
         if raw is None:
             return skipped("the object is gone")
@@ -136,7 +136,7 @@ class Reconciler:
                 return refused
             return await self.finalize(raw, request)
         if self._steps.has_condition and not (verdict := self._predicates.admits(raw)).accepted:
-            return Report(Outcome.SKIPPED, why=f"refused by {verdict.by}", refused_by=verdict.by)
+            return Report(Outcome.SKIPPED, why=f"filtered out by {verdict.by}", refused_by=verdict.by)
         if self._attaches:
             attached = await self._attach(raw)
             if isinstance(attached, Report):
@@ -152,17 +152,17 @@ class Reconciler:
             return await call(handler, raw, request)
 
     async def _attach(self, raw: Raw) -> Raw | Report:
-        """Put our finalizers on the object; the body to go on with, or why there is nothing to go on with."""
+        """Attach our finalizers. Return the newest body, or a report if the run cannot continue."""
         try:
-            # Asked again for each newer body: it may have left its selector while the patch was on its way, and nobody
-            # would take the finalizer off again.
+            # Check each newer body: if the object left the selector during the patch, the finalizer would never be
+            # removed.
             attached = await self._finalizers.attach(
                 raw,
                 lambda body: self._missing(body) if self._controller.is_wanted(body) else [],
                 self._controller.finalizer_manager,
             )
         except ObjectGone:
-            return skipped("the object went away before its finalizer was attached")
+            return skipped("the object was deleted before its finalizer was attached")
         except ApiError as error:
             return _refused(f"attaching {', '.join(self._missing(raw))}", error)
         return attached if self._view.matches(attached) else skipped("the selector does not match any more")
@@ -171,12 +171,10 @@ class Reconciler:
         return self._finalizers.missing(raw, self._predicates.wants)
 
     async def run_delete(self, request: Request, reason: DeleteReason) -> Report:
-        """Tell the delete handler about the end of an object."""
+        """Call the delete handler for an object."""
         assert self._steps.delete is not None and request.body is not None
         async with self._controller.secondaries.prepared(request.body, self._steps.delete):
             return await self._call(self._steps.delete, request.body, request, reason)
-
-    # Finalizers.
 
     async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
         """Call our finalizers, or `only` these, in order. Remove each one as soon as it has finished."""
@@ -198,7 +196,7 @@ class Reconciler:
                 return refused
             if left is None:
                 break
-            raw = left  # a change of the spec during the deletion is seen by the next finalizer
+            raw = left  # the next finalizer sees spec changes made during the deletion
         return report
 
     async def _finalize_one(self, finalizer: Finalizer, raw: Raw, request: Request) -> Report:
@@ -212,14 +210,12 @@ class Reconciler:
         try:
             await self._results.deliver(report)
         except (ApiError, *UNSENDABLE) as error:
-            # The object is about to go: its status matters less than its end.
+            # A failed status patch must not block the deletion.
             self._results.warn(report, "The patch of %s failed: %s", finalizer.handler.name, error)
         return report
 
-    # Calling.
-
     async def _call_typed(self, handler: Handler, raw: Raw, request: Request) -> Report:
-        """Call the reconcile handler with types of the author's, or whoever is for objects that don't fit them."""
+        """Call the reconcile handler with its typed arguments, or `on_invalid` if the object fails validation."""
         run = self._controller.make_run(raw, request, None)
         try:
             run.typed = typed_values(handler, run)
@@ -245,7 +241,7 @@ class Reconciler:
             try:
                 returned = await self._invoker.call(handler, run, timeout)
             finally:
-                # A cancellation that the handler has not met any more is to strike here, and not what comes after it.
+                # Deliver a pending cancellation here, not in the code that follows.
                 if (task := asyncio.current_task()) is not None and task.cancelling():
                     await asyncio.sleep(0)
                 elif "patch" in run.__dict__:  # an invalid model must not replace a cancellation
@@ -263,15 +259,15 @@ class Reconciler:
             report = _failed(error, "the handler was cancelled, but not by opkit")
         except TimeoutError as error:
             expired = timeout is not None and self._clock.now() - started >= timeout
-            # Without a text it is asyncio's: the author's own would be no reason to speak of our limit.
+            # asyncio's TimeoutError has no message. One with a message came from the handler.
             ours = expired and not str(error)
             report = _failed(error, f"took longer than {timeout} s" if ours else describe(error))
             report.timed_out = expired
         except BaseException as error:
-            # A handler must not end the operator, whatever it raises: SystemExit is a failure of this run.
+            # No exception may stop the operator. Even SystemExit only fails this run.
             report = _failed(error, describe(error))
         report.handler, report.duration = handler.name, self._clock.now() - started
-        made = run.__dict__  # with only what the handler asked for
+        made = run.__dict__  # holds only the arguments that the handler used
         report.subject = _subject(run)
         calls = self._stats.calls[handler.name, report.outcome]
         calls[0] += 1
@@ -328,7 +324,7 @@ def _refused(what: str, error: ApiError) -> Report:
 
 
 def _withdraw_cancellation() -> None:
-    """The handler cancelled its own task: that must not end the run of the rooms around it."""
+    """Undo a handler's cancellation of its own task, so that the surrounding code can finish."""
     task = asyncio.current_task()
     while task is not None and task.cancelling():
         task.uncancel()

@@ -1,9 +1,4 @@
-"""
-Results: what becomes of a finished run.
-
-Takes a report; sends the handler's patch, also after a failed run, tells of the outcome in the log, and gives the
-request that the policy has for the object next. Never runs the author's code, never touches a queue.
-"""
+"""Process a finished run: send its patch (even after a failure), log the outcome, and return the next request."""
 
 from __future__ import annotations
 
@@ -24,12 +19,12 @@ from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, NotFound, describe, is_not_leading, is_permanent, is_temporary, shortened
 
-# Not JSON, or no mapping where one belongs: what the author put into a patch.
+# The errors caused by a user's patch that is not JSON or has the wrong structure.
 UNSENDABLE = (TypeError, ValueError, RecursionError)
 
 
 class Results:
-    """The results of one controller's runs."""
+    """Process the results of one controller's runs."""
 
     def __init__(
         self,
@@ -43,7 +38,7 @@ class Results:
         random: random.Random,
         failures: Failures | None = None,
     ) -> None:
-        """`failures` tells people that an object fails; without it, only the log does."""
+        """Create the processor. Without `failures`, failed runs are logged but no Events are posted."""
         self.policy = policy
         self._controller = controller
         self._resource = resource
@@ -53,15 +48,15 @@ class Results:
         self._random = random
         self._failures = failures
         self.last_run: dict[str, float] = {}
-        """When the last run of each object (UID) ended."""
+        """The time when each object's last run ended, by UID."""
         self.failing: dict[str, str] = {}
-        """Objects (UID) whose last run failed, with the message."""
+        """The error message of each object whose last run failed, by UID."""
         self.invalid: set[str] = set()
-        """Those (UID) of them that do not fit the types of the handler."""
+        """The UIDs of the failing objects that fail validation against the handler's models."""
         self._has_told_loss = False
 
     async def settle(self, request: Request, report: Report) -> Request | None:
-        """Send what the run wants to be written; give the request that comes next, if any."""
+        """Send a run's patch, record its outcome, and return the next request, if any."""
         if (report.patch is not None or report.conditions is not None) and report.outcome is not Outcome.CANCELLED:
             await self._write(report)
         if report.outcome is Outcome.SUCCESS:
@@ -86,19 +81,17 @@ class Results:
         if self.failing.pop(uid, None) is not None and self._failures is not None:
             self._failures.forget(uid)
 
-    # Writing.
-
     async def _write(self, report: Report) -> None:
-        """Send the run's patch. If that fails, the run has failed, unless it had failed already."""
+        """Send a run's patch. A failed patch fails the run, but does not replace an earlier error."""
         try:
             await self.deliver(report)
         except ApiError as error:
             if isinstance(error, NotFound) and error.is_about_an_object:
-                return  # the object is gone, and its deletion is on its way to us
+                return  # the object was deleted, and the watch will report it
             if is_not_leading(error):
-                raise asyncio.CancelledError from error  # nothing of this run counts: whoever leads does it again
+                raise asyncio.CancelledError from error  # the next leader repeats this run
             if report.outcome is Outcome.FAILURE:
-                self.warn(report, "The patch of the failed run failed, too: %s", error)
+                self.warn(report, "The patch of the failed run also failed: %s", error)
                 return
             report.by_runtime = True
             report.fail(f"the patch failed: {error}", error)
@@ -108,10 +101,10 @@ class Results:
 
     async def deliver(self, report: Report) -> None:
         """
-        Send a run's patch: the status to its subresource where there is one, the rest to the object.
+        Send a run's patch: the status to the status subresource if there is one, and the rest to the object.
 
-        Each part is a request of its own, and the refusal of one does not hold up the other. Raises `ApiError`, and
-        `ValueError` if the handler has set conditions in two ways.
+        Each part is a separate request, and is sent even if the other fails. Raises `ApiError`, or `ValueError` if the
+        handler has set conditions in two ways.
         """
         patch, conditions, subject = report.patch or {}, report.conditions, report.subject
         report.patch = report.conditions = None
@@ -123,22 +116,22 @@ class Results:
         if lost and not self._has_told_loss:
             self._has_told_loss = True
             logger.warning(
-                "The server drops %s of what is written to %s: the kind has no such field.",
+                "The API server drops %s from writes to %s, because the kind has no such field.",
                 " and ".join(lost),
                 self._resource.now.kind_name,
                 extra=subject.log_fields(),
             )
 
     async def _send(self, subject: Subject, patch: dict[str, Any], conditions: Conditions | None) -> list[str]:
-        """Send a patch to the version of the kind that it was made for; the fields that are not kept."""
+        """Send a patch to the API version that it was made for, and return the fields that the server dropped."""
         served = self._resource.now
         if subject.resource.namespaced != served.namespaced:
-            # A scope can't be changed in place: the definition was made anew, and its old objects went with it.
+            # A CRD's scope is immutable, so the CRD was recreated and its old objects were deleted.
             raise ObjectGone.was(subject.body)
         if subject.resource == served:
             return await self._delivery(served, subject).send(patch, conditions)
         try:
-            # The run's own version fits its patch. Once that is withdrawn, the one that is served now has to do.
+            # Prefer the run's API version. If that is no longer served, fall back to the current one.
             return await self._delivery(subject.resource, subject).send(patch, conditions)
         except NotFound as error:
             if error.is_about_an_object:
@@ -158,7 +151,7 @@ class Results:
         )
 
     async def send_last_patch(self, report: Report, *, lives: bool) -> None:
-        """Send the patch of a delete handler, if the object lives on and has only left the selector."""
+        """Send the patch of a delete handler if the object still exists and has only left the selector."""
         if report.patch is None and report.conditions is None:
             return
         if lives:
@@ -166,24 +159,22 @@ class Results:
         else:
             self.warn(
                 report,
-                "The patch of %s is not sent, because the object is gone. To write to an object before "
-                "it is gone, use a finalizer.",
+                "The patch of %s was not sent, because the object is deleted. Use a finalizer to write "
+                "to an object before its deletion.",
                 report.handler,
             )
 
     def delay(self, failures: int) -> float:
-        """The retry policy's delay after so many failures."""
+        """Return the retry delay after this many failures."""
         return self.policy.retry.delay(failures, self._random.random())
 
     def forget(self, uid: str) -> None:
-        """The object is gone."""
+        """Drop the state of a deleted object."""
         self.last_run.pop(uid, None)
         self._recovered(uid)
 
-    # Telling.
-
     def warn(self, report: Report, message: str, *details: Any) -> None:
-        """Log something about the object of a run."""
+        """Log a warning with the log fields of a run."""
         logger.warning(message, *details, extra=report.log_fields())
 
     def _log(self, request: Request, report: Report) -> None:
@@ -201,7 +192,7 @@ class Results:
                     "%s succeeded in %.3f s (%s).", report.handler, report.duration, triggers, extra=report.log_fields()
                 )
         elif report.outcome is Outcome.FAILURE:
-            # What the author raised on purpose, and what the server said, needs no traceback.
+            # Deliberate errors and API errors need no traceback.
             expected = (
                 report.by_runtime
                 or report.error is None
@@ -222,7 +213,7 @@ class Results:
 
 
 def _check_status(patch: dict[str, Any]) -> None:
-    """Raise `ValueError` if a patch leaves no room for the conditions that the same handler has set."""
+    """Raise `ValueError` if a patch conflicts with the conditions that the same handler has set."""
     status = patch.get("status", {})
     if not isinstance(status, dict):
         raise ValueError("the handler has set both `patch.status` as a whole and `conditions`; set its fields instead")

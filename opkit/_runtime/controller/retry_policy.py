@@ -1,8 +1,7 @@
 """
-The retry policy: what a finished run is followed by.
+Compute the request that follows a finished run (guarantees 6.2, 6.3).
 
-Takes a request that was served and the report of its run; gives the request that is to wait for the object next, or
-nothing (semantics: 6.2, 6.3). Pure: it is told the time, and given the chance for jitter.
+The caller passes in the time and the random generator, so the policy is deterministic.
 """
 
 from __future__ import annotations
@@ -21,11 +20,10 @@ from opkit.errors import AlreadyOwned, ApiError, NotSynced, is_permanent, is_tem
 
 logger = logging.getLogger("opkit.objects")
 
-# A 409 means that the handler read something old: the fresh body is on its way, so it is tried again soon and
-# for free, until it looks like more than a race.
+# A 409 usually means that the handler read a stale body. This many are retried quickly, without counting as attempts.
 _FREE_CONFLICTS = 2
 
-# The share of the resync interval over which resyncs are spread around it.
+# The jitter of resyncs, as a fraction of the interval.
 _RESYNC_JITTER = 0.1
 
 _TRIGGERS = {trigger: frozenset({trigger}) for trigger in Trigger}
@@ -33,21 +31,21 @@ _TRIGGERS = {trigger: frozenset({trigger}) for trigger in Trigger}
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """What one controller's runs are followed by. Times are seconds; a `resync` of `None` is off."""
+    """Schedule one controller's retries, requeues and resyncs. `resync` is in seconds, and `None` disables it."""
 
     retry: Retry
     resync: float | None
 
     def after(self, request: Request, report: Report, now: float, chance: random.Random) -> Request | None:
-        """The request that comes next: the whole policy in one place."""
+        """Return the request that follows a run, or `None`."""
         if report.refused_by:
-            return self._resync(request, now, chance)  # else nothing would ever look again at what `when=` holds up
+            return self._resync(request, now, chance)  # so that `when=` is evaluated again
         if report.outcome in (Outcome.CANCELLED, Outcome.SKIPPED):
             return None
         if report.outcome is Outcome.SUCCESS:
             return self._after_success(request, report, now, chance)
         if report.subject is not None:
-            # What the failure stands for is the state that was run: a change of another generation starts afresh.
+            # Tie the failure to the generation that ran, so that a new generation resets the backoff.
             request.generation = metadata(report.subject.body).get("generation")
         if (again := _after_conflict(request, report, now, chance)) is not None:
             return again
@@ -58,7 +56,7 @@ class RetryPolicy:
         if after is not None:
             return _request(request, now + after, Trigger.REQUEUE)
         if report.finalizing:
-            return None  # nothing of ours is left to do on it, and its end will be told
+            return None  # our finalizers are done, and the watch reports the deletion
         return self._resync(request, now, chance)
 
     def _after_failure(self, request: Request, report: Report, now: float, chance: random.Random) -> Request | None:
@@ -66,7 +64,7 @@ class RetryPolicy:
         delay = _delay_asked_for(report, chance)
         if delay is None and request.retry_due is not None and request.retry_due > now:
             return _back_to_backoff(request, request.retry_due)
-        # A finalizer is never given up: its object could not go any more.
+        # Finalizers are retried forever, or the object could never be deleted.
         is_final = report.is_invalid or is_permanent(report.error) or self.retry.exhausted(failures)
         if is_final and not report.finalizing and not isinstance(report.error, NotSynced):
             return self._give_up(request, report, now, chance)
@@ -74,7 +72,7 @@ class RetryPolicy:
             delay = self.retry.delay(failures, chance.random())
         again = _request(request, now + delay, Trigger.RETRY)
         again.attempt = failures if is_throttled(report) else failures + 1
-        # One event may bring a failed object forward; a delay that it is asked to keep makes no new right to that.
+        # Only one event may cut a backoff short. A requested delay does not renew that allowance.
         again.overtaken = request.retry_due is not None and request.retry_due > now
         return again
 
@@ -93,13 +91,13 @@ class RetryPolicy:
     def _resync(self, request: Request, now: float, chance: random.Random) -> Request | None:
         if self.resync is None:
             return None
-        # Objects that were run together, as all are at the start, don't come back together.
+        # Jitter spreads out objects that ran together, as all do at startup.
         share = 1 + _RESYNC_JITTER * (2 * chance.random() - 1)
         return Request(request.key, now + self.resync * share, RESYNC_ONLY, generation=request.generation, listed=True)
 
 
 def is_throttled(report: Report) -> bool:
-    """Whether the server has asked opkit itself to slow down, which says nothing about the object."""
+    """Return whether the server throttled one of opkit's own requests, which is not a failure of the object."""
     return report.by_runtime and isinstance(report.error, ApiError) and report.error.status == 429
 
 
@@ -115,7 +113,7 @@ def _after_conflict(request: Request, report: Report, now: float, chance: random
 
 
 def _delay_asked_for(report: Report, chance: random.Random) -> float | None:
-    """The seconds that the author, or a server that wants us to slow down, asks for."""
+    """Return the delay in seconds that the handler or a Retry-After header requested, if any."""
     if report.result is not None and report.result.requeue_after is not None:
         return report.result.requeue_after
     delay = getattr(report.error, "delay", None) if is_temporary(report.error) else None
@@ -130,7 +128,7 @@ def _delay_asked_for(report: Report, chance: random.Random) -> float | None:
 
 
 def _back_to_backoff(request: Request, retry_due: float) -> Request:
-    """The run that an event had brought forward failed: the retry comes when it was due, as if nothing was."""
+    """Restore the original retry after a run that an event had brought forward has failed."""
     again = _request(request, retry_due, Trigger.RETRY)
     again.attempt, again.overtaken = request.attempt, True
     return again

@@ -1,9 +1,8 @@
 """
-Leaving: objects that no controller's selector matches any more, and our finalizers on them.
+Remove our finalizers from objects that no controller selects any more, so that they stay deletable (guarantee 8.11).
 
-Such an object must not become undeletable (semantics: 8.11). Takes the UIDs and last bodies of objects that seem to
-have left; asks the server what has become of them, and takes our finalizers off, after calling them if the settings say
-so. Also finds, once at the start, those that left while nobody was watching.
+Each candidate is first read from the API server. Depending on `finalizers.on_leave`, its finalizers are called before
+their removal. A sweep at startup finds the objects that left while the operator was down.
 """
 
 from __future__ import annotations
@@ -29,18 +28,18 @@ logger = logging.getLogger("opkit.finalizers")
 
 _FINALIZER = frozenset({Trigger.FINALIZER})
 
-# A look at everything is a request in the same lane, to have its turn there. With a space in it, its key is no UID.
+# The key prefix of sweep requests, which share the queue. The space keeps it distinct from UIDs.
 _SWEEP = "sweep "
 
 
 class Controller(Protocol):
-    """Any controller of the resource."""
+    """Define what `SelectorExit` needs from a controller of the resource."""
 
     def is_wanted(self, raw: Raw) -> bool:
-        """Whether any controller of the resource is for this object."""
+        """Return whether any controller of the resource handles an object."""
 
     def is_ours(self, raw: Raw) -> bool:
-        """Whether this replica has the object, if several share them."""
+        """Return whether this replica owns an object. Without sharding, it owns all."""
 
     def attached(self, raw: Raw) -> list[str]:
         """Return the finalizers that this installation attached to an object."""
@@ -50,7 +49,7 @@ class Controller(Protocol):
 
 
 class SelectorExit:
-    """The finalizers of one resource on objects that have left."""
+    """Release the objects of one resource that have left all selectors."""
 
     def __init__(
         self,
@@ -67,7 +66,7 @@ class SelectorExit:
         self._finalizers = finalizers
         self._policy = runtime.settings.finalizers.on_leave
         self._coordinator = coordinator
-        # Urgent, since it is about the same objects as delete handlers: nobody waits for what is theirs.
+        # Urgent, like the delete handlers, which concern the same objects.
         self._lane = ControllerQueue(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
         coordinator.join(self._lane)
         self._terminating: set[str] = set()
@@ -81,7 +80,7 @@ class SelectorExit:
             self._add(identity(body), body, was_selected)
 
     def sweep(self, namespace: str | None) -> None:
-        """Look once for objects that left while nobody was watching, in this namespace or everywhere."""
+        """Queue a search for objects that left unobserved, in one namespace or in all."""
         if self._finalizers.declared and self._policy is not OnLeave.KEEP:
             self._add(f"{_SWEEP}{namespace or ''}", {}, False)
 
@@ -99,7 +98,9 @@ class SelectorExit:
                 self._terminating.discard(request.key)
             return again
         except ApiError as error:
-            logger.warning("Finalizers of unselected %s can't be removed yet: %s", self._resource.now, error)
+            logger.warning(
+                "Failed to remove the finalizers of unselected %s; will retry: %s", self._resource.now, error
+            )
             return self._again(request, request.attempt + 1)
 
     def _again(self, request: Request, attempt: int, delay: float | None = None) -> Request:
@@ -115,7 +116,7 @@ class SelectorExit:
             raw = await self._runtime.writer.fresh(self._resource.now, request.body)
         except ObjectGone:
             return None
-        # It has come back meanwhile, or another controller, or another replica, is for it.
+        # It is selected again, or belongs to another replica.
         if self._controller.is_wanted(raw) or not self._controller.is_ours(raw):
             return None
         only = self._controller.attached(raw) if request.listed else None

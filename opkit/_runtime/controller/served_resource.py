@@ -1,10 +1,9 @@
 """
-A served resource: one resource of the server, with the rooms of all its controllers.
+Connect the stores of one resource to its controllers.
 
-Takes batches of streams and the beginnings and ends of own writes; hands the changes that follow from them to the
-controllers, and to those for whom its objects are secondary. One store for each watch; coordinator, journal and memos
-are those of the kind. It may be served in another version, or in another way, later on: what is known of its objects,
-and what waits for them, stays. Never opens a stream itself.
+Watch events and the operator's own writes are applied to the stores, one per watch selector. The resulting changes go
+to the controllers, and to the dependents that watch the resource as a secondary one. Cached objects and queued requests
+survive a change of the served API version. The manager owns the watches themselves.
 """
 
 from __future__ import annotations
@@ -38,30 +37,30 @@ EVERYTHING: Selector = (None, None)
 
 
 class Dependents(Protocol):
-    """Those for whom the objects of this resource are secondary."""
+    """Receive the changes of a resource that is watched as a secondary resource."""
 
     @property
     def owner(self) -> str | None:
-        """The kind whose objects own them; `None` if they are told by something else than owner references."""
+        """Return the owning kind, or `None` if a mapper is used instead of owner references."""
 
     def adopt(self) -> None:
-        """Take what the store knows already."""
+        """Index the objects that are already cached."""
 
     def offer(self, change: Change) -> None:
-        """Take a change of an object."""
+        """Handle a change of an object."""
 
     def forget(self, uid: str) -> None:
-        """An object is not kept any more, and lives on."""
+        """Drop an object that was evicted from the cache but still exists."""
 
     def meet(self, raw: Raw, is_late: bool) -> None:
-        """The author's functions go by an object that no watch may have shown. `is_late`: it was listed meanwhile."""
+        """Track an object that a handler has read or written. With `is_late`, a list ended during that request."""
 
     def end_list(self, namespace: str | None) -> None:
-        """All objects of a namespace, or of all of them, have been listed."""
+        """Handle the end of a list of one namespace, or of all."""
 
 
 class ServedResource:
-    """A resource that is served by the operator, as primary, as secondary, or as both."""
+    """Serve one resource as a primary resource, a secondary resource, or both."""
 
     def __init__(self, resource: Resource, plans: Sequence[ResourcePlan], runtime: Runtime, kind: Kind) -> None:
         self.served_as = ServedAs(resource)
@@ -79,28 +78,28 @@ class ServedResource:
         self._readers: dict[Selector, list[Controller]] = {}
         self._dependents: list[Dependents] = []
         self._listed: dict[str | None, float] = {}
-        """When the last list of each scope that is watched without a selector was complete."""
+        """The time when the last list ended, for each scope that is watched without a selector."""
         self.progress = WatchProgress()
         """The progress of the watches without a selector."""
         planned = [controller for plan in plans for controller in plan.controllers]
         for plan in planned:
             self._add_controller(plan, alone=len(planned) == 1)
-        # An object can only leave where every controller looks at a part of them.
+        # An object can only become unselected if every controller has a selector.
         narrowed = all(plan.label_selector or plan.field_selector for plan in planned)
         self._leaving = self._make_leaving() if declared and planned and narrowed else None
         self.terminating: dict[str, str] = {}
-        """Objects (UID) that wait for a finalizer of ours, and when their deletion was requested."""
+        """The deletion timestamp of each object that waits for one of our finalizers, by UID."""
         self._swept: set[str | None] = set()
         self._writing: dict[tuple[str | None, str], list[dict[Selector, Store]]] = {}
         kind.join(self)
 
     @property
     def resource(self) -> Resource:
-        """The resource, as it is served now."""
+        """Return the resource as it is currently served."""
         return self.served_as.now
 
     def move(self, resource: Resource) -> None:
-        """It is served in another way from now on: all rooms see that. What is under way goes on as it began."""
+        """Switch to another version or definition of the resource. Active runs keep the old one."""
         self.served_as.move(resource)
 
     def follow(self, topology: Topology, *, is_served: bool) -> None:
@@ -125,7 +124,7 @@ class ServedResource:
         self._readers.setdefault(selector, []).append(controller)
 
     def _watch_of(self, plan: ControllerPlan, alone: bool) -> Selector:
-        """The watch that serves a controller (semantics: 3.1, 3.2)."""
+        """Return the selectors of the watch that serves a controller (guarantees 3.1, 3.2)."""
         if plan.field_selector is not None:
             return (None, plan.field_selector)
         settings = self._runtime.settings
@@ -150,31 +149,29 @@ class ServedResource:
         )
 
     def watch_everything(self) -> Store:
-        """Also watch this resource without any selector, for those who need all of its objects."""
+        """Add a watch without a selector, and return its store."""
         return self._store(EVERYTHING)
 
     def add_dependents(self, dependents: Dependents) -> None:
-        """Tell somebody, for whom its objects are secondary, what changes."""
+        """Register a receiver that uses this resource as a secondary resource."""
         self._dependents.append(dependents)
         dependents.adopt()
 
     def owners(self) -> set[str | None]:
-        """The kinds that its objects are secondary to; `None` among them if only a mapper knows whom they concern."""
+        """Return the kinds that use this resource as a secondary resource. `None` stands for a mapper."""
         return {one.owner for one in self._dependents}
 
     def scopes(self, namespaces: Iterable[str | None]) -> Iterator[WatchScope]:
-        """The watches that serve this resource in these namespaces."""
+        """Yield the watch scopes that serve this resource in these namespaces."""
         wanted = set(namespaces) if self.resource.namespaced else {None}
         for labels, fields in self.stores:
-            for namespace in sorted(wanted, key=str):  # sets have another order in each process
+            for namespace in sorted(wanted, key=str):  # set order varies between processes
                 yield WatchScope(self.resource, namespace, labels, fields)
 
-    # From the streams.
-
     def apply(self, scope: WatchScope, batch: Batch) -> None:
-        """Take what a stream brought."""
+        """Apply a batch of watch events, and distribute the resulting changes."""
         selector = (scope.label_selector, scope.field_selector)
-        # Most batches are bookmarks and echoes: they end here.
+        # Most batches are bookmarks or our own writes, and change nothing.
         if changes := self.stores[selector].apply(scope.namespace, batch):
             self._offer(selector, changes)
         if selector == EVERYTHING:
@@ -194,19 +191,19 @@ class ServedResource:
             one.end_list(namespace)
 
     def listed(self, scope: WatchScope) -> None:
-        """A scope has been listed completely."""
+        """Handle the complete list of a scope."""
         if self._leaving is not None and scope.namespace not in self._swept:
-            # Once: from then on the watch itself tells of what leaves.
+            # Sweep only once. After that, the watch reports the objects that leave.
             self._swept.add(scope.namespace)
             self._leaving.sweep(scope.namespace)
 
     def drop(self, scope: WatchScope) -> None:
-        """A scope is not served any more: its objects count as deleted."""
+        """Remove a scope that is no longer watched, and treat its objects as deleted."""
         selector = (scope.label_selector, scope.field_selector)
         self._offer(selector, self.stores[selector].drop(scope.namespace))
         if selector == EVERYTHING:
             self._listed.pop(scope.namespace, None)
-        # Until it is served again, nobody sees what leaves: that has to be looked for then.
+        # Objects can leave unobserved until the scope is watched again, so it needs a new sweep.
         self._swept.discard(scope.namespace)
 
     def _offer(self, selector: Selector, changes: list[Change]) -> None:
@@ -222,14 +219,14 @@ class ServedResource:
             if readers and self._leaving is not None and change.type is not ChangeType.ADDED:
                 self._see_leaving(change, readers)
             if change.type is ChangeType.DELETED:
-                # Last of all: those before still ask for what is known of it.
+                # Last, because the receivers above still need this state.
                 self._shared.kept.pop(change.uid, None)
                 self.kind.forget(change.uid, reference(change.body))
             elif readers and is_deleting(change.body) and readers[0].is_selected(change.body):
                 self.kind.unknown_finalizers.check(change.body, self.resource)
 
     def _see_deletion(self, change: Change) -> None:
-        """Keep in mind what can't go before our finalizers have let go of it."""
+        """Track the objects whose deletion waits for our finalizers."""
         since = change.body["metadata"].get("deletionTimestamp")
         if since and change.type is not ChangeType.DELETED and self.finalizers.of(change.body):
             self.terminating[change.uid] = since
@@ -237,7 +234,7 @@ class ServedResource:
             self.terminating.pop(change.uid, None)
 
     def _see_leaving(self, change: Change, readers: Iterable[Controller]) -> None:
-        """Notice objects that may have left the last selector with our finalizers on them."""
+        """Detect objects that may have left the last selector with our finalizers attached."""
         assert self._leaving is not None
         if change.type is ChangeType.DELETED:
             if any(controller.view.may_leave_unseen for controller in readers):
@@ -251,26 +248,24 @@ class ServedResource:
                 self._leaving.note(change.body, was_selected=False)
 
     def owes_delete(self, uid: str) -> bool:
-        """Whether a delete handler is still to be told of this object."""
+        """Return whether a delete handler call is pending for an object."""
         return any(controller.owes_delete(uid) for controller in self.controllers)
 
-    # From own writes.
-
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
-        """The newest body that has this name, as each stream shows it. They differ while one of them lags."""
+        """Return each store's newest body with this name. They differ while a watch lags."""
         return [raw for store in self.stores.values() if (raw := store.find(name, namespace)) is not None]
 
     def count(self) -> int:
-        """How many objects are known, whatever watch shows them."""
+        """Return the number of distinct objects in all stores."""
         stores = [store for store in self.stores.values() if len(store)]
         return len(stores[0]) if len(stores) == 1 else len({uid for store in stores for uid in store})
 
     def find(self, name: str, namespace: str | None) -> Raw | None:
-        """The newest body of the object that has this name now."""
+        """Return the newest cached body with this name."""
         return next(iter(self.bodies(name, namespace)), None)
 
     def begin_write(self, name: str, namespace: str | None) -> None:
-        stores = dict(self.stores)  # a watch that is added during the write knows nothing of its beginning
+        stores = dict(self.stores)  # a store added during the write must not get `end_write`
         self._writing.setdefault((namespace, name), []).append(stores)
         for store in stores.values():
             store.begin_write(name, namespace)
@@ -285,16 +280,14 @@ class ServedResource:
             self._writing.pop((namespace, name), None)
 
     def meet(self, found: Sequence[Raw], since: float) -> None:
-        """Tell those for whom these objects are secondary what the author's functions go by, where it is watched."""
+        """Pass objects that a handler has read or written to the dependents, if their namespace is watched."""
         for raw in found if self._dependents else ():
             ends = [self._listed[scope] for scope in {None, metadata(raw).get("namespace")} if scope in self._listed]
             for one in self._dependents if ends else ():
                 one.meet(raw, is_late=max(ends) > since)
 
-    # From outside.
-
     def trigger(self, name: str, namespace: str | None, after: float, controller: str | None, trigger: Trigger) -> bool:
-        """Ask for runs of the object that has this name now; whether any was accepted."""
+        """Queue runs of the cached object with this name, and return whether any was accepted."""
         accepted = [
             one.schedule_named(name, namespace, after, trigger)
             for one in self.controllers
@@ -303,15 +296,15 @@ class ServedResource:
         return any(accepted)
 
     def add_poll(self, poll: Polls) -> None:
-        """Let a poll know when objects come to be known, and when they were reconciled."""
+        """Notify a poll whenever an object is first seen or is reconciled."""
         self._shared.polls.append(poll)
 
     def remove_poll(self, poll: Polls) -> None:
-        """It is not called any more."""
+        """Stop notifying a poll."""
         self._shared.polls.remove(poll)
 
     def explain(self, name: str, namespace: str | None) -> list[dict[str, Any]]:
-        """The last decisions about the object that has this name, or had it last."""
+        """Return the recent decisions about the object that has, or last had, this name."""
         namespace = namespace if self.resource.namespaced else None
         raw = self.find(name, namespace)
         if raw is not None:
@@ -319,13 +312,13 @@ class ServedResource:
         return self.kind.decision_log.explain_gone(f"{namespace}/{name}" if namespace else name)
 
     def suspend(self) -> None:
-        """The lead is lost: nothing is reconciled any more."""
+        """Stop reconciling, because leadership was lost."""
         self.coordinator.suspend()
         for controller in self.controllers:
             controller.stand_by()
 
     def resume(self) -> None:
-        """This process leads: everything that is known is reconciled, and what has left meanwhile is let go of."""
+        """Reconcile all cached objects after gaining leadership, and sweep for objects that left the selectors."""
         for controller in self.controllers:
             controller.secondaries.invalidate()
         self.coordinator.wake()
@@ -333,20 +326,18 @@ class ServedResource:
         self._sweep_again()
 
     def reconcile_all(self) -> None:
-        """Ask for runs of everything that is known."""
+        """Queue a run of every cached object."""
         for controller in self.controllers:
             for uid in controller.store:
                 controller.schedule(uid, 0.0, Trigger.ADDED)
 
-    # Other replicas.
-
     def let_go(self, uids: Collection[str] | None = None) -> None:
-        """Forget all that waits for objects that are another replica's by now; among these, or all of them."""
+        """Drop the pending work for objects that another replica now owns. `uids` limits the objects to check."""
         for controller in self.controllers:
             controller.let_go(uids)
 
     def let_leave(self, selector: Selector, uids: Collection[str]) -> None:
-        """Keep nothing of objects that live on with another replica. Nobody is told: nothing has happened to them."""
+        """Evict objects that another replica now owns, without reporting them as deleted."""
         self.let_go(uids)
         for raw in self.stores[selector].let_go(uids):
             uid = identity(raw)
@@ -357,7 +348,7 @@ class ServedResource:
             self.kind.forget(uid, reference(raw))
 
     def take(self, is_new: Callable[[Raw], bool]) -> None:
-        """These objects are this replica's from now on: each is reconciled, as if it was new."""
+        """Take over the objects that `is_new` selects, and reconcile each as if it were new."""
         for controller in self.controllers:
             controller.secondaries.invalidate()
             for uid in controller.store:
@@ -368,43 +359,43 @@ class ServedResource:
         self._sweep_again()
 
     def _sweep_again(self) -> None:
-        """Look once more for what has left: whoever had to see it may not have come to it."""
+        """Repeat the sweeps, because the previous owner may have missed objects that left the selectors."""
         if self._leaving is not None:
             for namespace in self._swept:
                 self._leaving.sweep(namespace)
 
     def foreign_runs(self) -> Iterator[tuple[Raw, asyncio.Task[None]]]:
-        """What runs here on objects that are another replica's by now, each with the task that ends with it."""
+        """Yield the body and task of each active run whose object another replica now owns."""
         for request, task in self.coordinator.running_tasks():
             raw = self.body(request.key) or request.body
             if raw and not all(controller.is_ours(raw) for controller in self.controllers):
                 yield raw, task
 
     def cancel_foreign_runs(self) -> Sequence[str]:
-        """Cancel these runs; the names of their objects."""
+        """Cancel the runs of objects that another replica now owns, and return the objects' names."""
         found = [raw for raw, _ in self.foreign_runs()]
         self.coordinator.cancel_runs([identity(raw) for raw in found])
         return [reference(raw) for raw in found]
 
     def body(self, uid: str) -> Raw | None:
-        """The newest body of an object, if it is known."""
+        """Return the newest cached body for a UID, or `None`."""
         return next((raw for store in self.stores.values() if (raw := store.get(uid)) is not None), None)
 
     def name_of(self, uid: str) -> str:
-        """An object's name for people; the UID if it is not known any more."""
+        """Return an object's display name, or its UID if it is not cached."""
         raw = self.body(uid)
         return reference(raw) if raw is not None else uid
 
     def waiting(self) -> Iterator[tuple[Controller, Request]]:
-        """All requests that wait, with the controller that they wait for."""
+        """Yield each queued request with its controller."""
         for controller in self.controllers:
             for request in controller.lane.queue.waiting():
                 yield controller, request
 
     def invalid(self) -> set[str]:
-        """Objects (UID) that do not fit the types of a handler."""
+        """Return the UIDs of the objects that fail validation against a handler's models."""
         return {uid for controller in self.controllers for uid in controller.results.invalid}
 
     def failing(self) -> dict[str, str]:
-        """Objects (UID) whose last run failed, with the message."""
+        """Return the error message of each object whose last run failed, by UID."""
         return {uid: why for controller in self.controllers for uid, why in controller.results.failing.items()}

@@ -1,11 +1,8 @@
 """
-The `cluster` argument of handlers: the API as the runtime sees it.
+Implement the `cluster` argument of handlers.
 
-`Cluster` is awaited in async handlers; `BlockingCluster` is the same for handlers in threads. Both resolve
-names of resources, fill in the handled object's namespace, read from the server itself and write through the `Writer`.
-They never cache an object.
-
-The `cluster` argument of handlers in threads.
+Async handlers get `Cluster`, and synchronous handlers get `BlockingCluster`. Both resolve resource names, default to
+the handled object's namespace, read directly from the API server and write through the `Writer`.
 """
 
 from __future__ import annotations
@@ -39,10 +36,17 @@ T = TypeVar("T")
 
 class BlockingCluster:
     """
-    The API, for handlers in threads: the methods of `Cluster`, which wait for the answer.
+    Access the Kubernetes API from a synchronous handler. The methods are those of `Cluster`, but they block.
 
-    Waiting in the event loop's own thread would deadlock. There, the methods return coroutines if the handler has
+    Blocking in the event loop's thread would deadlock. In that thread, the methods return coroutines if the handler has
     returned one, as a decorated async function does, and raise `RuntimeError` otherwise.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "widgets")
+    def reconcile(name: str, cluster: opkit.BlockingCluster, patch: opkit.Patch):
+        deployment = cluster.get("deployments", name)
+        patch.status["ready"] = deployment.status.get("readyReplicas", 0)
+    ```
     """
 
     def __init__(self, access: Cluster, loop: asyncio.AbstractEventLoop) -> None:
@@ -53,9 +57,11 @@ class BlockingCluster:
         if in_loop_thread(self._loop):
             if self._access._calls.may_await:
                 return cast(T, coroutine)
-            # Else Python would complain that it was never awaited, which is true and beside the point.
+            # Avoid a misleading "never awaited" warning.
             coroutine.close()
-            raise RuntimeError("this cluster object belongs to a handler in a thread; it can't be used in the loop")
+            raise RuntimeError(
+                "a synchronous handler's `cluster` can't be used in the event loop; make the handler async"
+            )
         return wait_for(coroutine, self._loop)
 
     @overload
@@ -138,27 +144,27 @@ class BlockingCluster:
 
 
 ResourceName = str | Sequence[str] | Resource
-"""How handlers name a resource: `"deployments"`, `("apps", "v1", "deployments")`, as in the decorators."""
+"""A resource name as in the decorators: `"deployments"` or `("apps", "v1", "deployments")`."""
 AnyResource = ResourceName | type[Object]
-"""The same, or a typed class."""
+"""A resource name or a typed class."""
 AnyBody = Mapping[str, Any] | Object
-"""An object that plays a part: its body, or a typed one."""
+"""An object, as a body or as an instance of a typed class."""
 
 Typed = TypeVar("Typed", bound=Object)
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Handled:
-    """The object that a handler is called for."""
+    """Describe the object that a handler is called for."""
 
     resource: Resource
     raw: Raw
     is_wanted: Callable[[Raw], bool]
-    """Whether a controller of the resource is for an object."""
+    """A function that returns whether any controller of the resource handles an object."""
     finalizer_manager: str
 
     def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
-        """Its body, if it is the one of this name: then that very object is meant, and no later one of its name."""
+        """Return the handled body if it has this name, so that a write can't reach a recreated object."""
         meta = metadata(self.raw)
         is_meant = resource.kind_key == self.resource.kind_key and (name, namespace) == (
             meta.get("name"),
@@ -169,11 +175,18 @@ class Handled:
 
 class Cluster:
     """
-    The Kubernetes API, for async handlers.
+    Access the Kubernetes API from an async handler.
 
-    Bodies are plain dicts. The namespace defaults to that of the handled object, for namespaced resources; `list`
-    without one covers all namespaces. If the handled object has been replaced by another one with the same name, writes
-    to that name are refused (`NotFound`). Every method raises `opkit.ApiError` or a subclass.
+    Bodies are plain dicts, and reads go directly to the API server. The namespace defaults to that of the handled
+    object, except that `list` covers all namespaces by default. If the handled object was deleted and recreated with
+    the same name, writes to that name raise `NotFound`. API failures raise `opkit.ApiError` or a subclass.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "widgets", owns=["configmaps"])
+    async def reconcile(name: str, body: opkit.Body, cluster: opkit.Cluster):
+        config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"color": "blue"}}
+        await cluster.apply(config, owner=body)
+    ```
     """
 
     def __init__(
@@ -193,7 +206,7 @@ class Cluster:
         self._namespace = namespace
         self._origin = origin
         self._handled = handled
-        self._calls = calls if calls is not None else Calls()  # one that is empty counts as false
+        self._calls = calls if calls is not None else Calls()  # an empty `Calls` is falsy
         self._seen: dict[tuple[str, str | None, str], int] = {}
         """The resource versions of the watched objects that this run has read, by kind, namespace and name."""
 
@@ -205,7 +218,7 @@ class Cluster:
 
     def get(self, resource: AnyResource, name: str, namespace: str | None = None) -> Coroutine[Any, Any, Any]:
         """Get the current object from the server, as an object of the class if one is given. Raises `NotFound`."""
-        # Noted as soon as it is called, and not when it is awaited: so a forgotten `await` is found.
+        # Record the call now, not when it is awaited, to detect a forgotten `await`.
         return self._calls.note("get", self._get(resource, name, namespace))
 
     async def _get(self, resource: AnyResource, name: str, namespace: str | None) -> Any:
@@ -313,7 +326,7 @@ class Cluster:
         manager: str | None = None,
     ) -> Coroutine[Any, Any, Body]:
         """
-        Server-side apply: create the object, or change only the fields in `body`.
+        Create or update an object with server-side apply, changing only the fields in `body`.
 
         `manager` is the field manager, by default `<operator>/<controller>`. Fields that the same manager applied
         earlier and that are missing now are removed. Raises `Conflict` if another manager owns a field that this would
@@ -327,10 +340,9 @@ class Cluster:
         target = await self._complete(prepared, owner)
         meta = metadata(prepared)
         if (handled := self._meant(target, meta["name"], meta.get("namespace"))) is not None:
-            # With a UID in it, the server refuses the apply where a namesake has taken the name.
+            # With the UID, the server rejects the apply if the object was recreated.
             meta.setdefault("uid", identity(handled))
-        # The answer goes into the stores of what is watched. Else nobody has it but us: the call that most runs make is
-        # to cost no copy.
+        # Copy the response only if the cache keeps it too. This is the most common call, so the saving matters.
         own = Body.of if self._writer.watches(target) else Body.taking
         if target.kind_key == ("", "secrets"):
             encode_string_data(prepared)
@@ -367,7 +379,7 @@ class Cluster:
         patch: Mapping[str, Any] | Sequence[Mapping[str, Any]],
         type: PatchType = "merge",
     ) -> Coroutine[Any, Any, Body]:
-        """Patch an object. A merge patch is not sent if it would change nothing in the body that opkit knows."""
+        """Patch an object. A merge patch is skipped if it would not change the cached body."""
         return self._calls.note("patch", self._patch(resource, name, namespace, patch, type, None))
 
     def patch_status(
@@ -429,7 +441,7 @@ class Cluster:
 
         def send(target: Resource) -> Awaitable[Raw]:
             within = self._within(target, namespace)
-            # By its name, the handled object means that very one, and not whoever has its name by now.
+            # The handled object's name means that exact object, not a recreated one.
             meant = self._meant(target, name, within) if uid is None else None
             wanted = metadata(meant).get("uid") if meant else uid
             return self._writer.delete(target, name, within, uid=wanted, propagation=propagation, origin=self._origin)
@@ -445,7 +457,7 @@ class Cluster:
         found = await self._writer.fresh(handled.resource, handled.raw)
 
         def missing(body: Raw) -> list[str]:
-            # On what has left its selector it would stay for ever: nobody would take it off again.
+            # A finalizer on an unselected object would never be removed.
             return [name] if name not in finalizers(body) and handled.is_wanted(body) else []
 
         await finalizer_list.append(self._writer, handled.resource, found, missing, handled.finalizer_manager)
@@ -460,11 +472,11 @@ class Cluster:
             found = await self._writer.fresh(handled.resource, handled.raw)
             await finalizer_list.remove(self._writer, handled.resource, found, name, self._manager)
         except ObjectGone:
-            pass  # and the finalizer with it
+            pass  # the finalizer is gone with the object
 
     def _one_handled(self) -> Handled:
         if self._handled is None:
-            raise TypeError("there is no object here that could have a finalizer")
+            raise TypeError("can't change finalizers here, because this handler is not called for an object")
         return self._handled
 
     async def _patch(
@@ -477,9 +489,9 @@ class Cluster:
         subresource: str | None,
     ) -> Body:
         path_segment(name, "name")
-        # The author may change the same dict again while the request waits for an answer.
+        # Copy it, because the user may modify the dict while the request is in flight.
         wanted = as_json(patch, nulls=True)
-        # A version of the author's own is what the author wants to be held against.
+        # A resourceVersion from the user replaces our own precondition.
         has_own_fence = isinstance(patch, Mapping) and "resourceVersion" in (patch.get("metadata") or {})
 
         def send(target: Resource) -> Awaitable[Raw]:
@@ -502,7 +514,7 @@ class Cluster:
             return Body.of(await self._ask(resource, send))
 
     async def _ask(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T:
-        """Send a request to a resource; once more if the server has served it in another way since we looked."""
+        """Send a request for a resource. Retry once if discovery shows that the resource is now served differently."""
         target = await self._resolve(resource)
         try:
             return await request(target)
@@ -511,7 +523,7 @@ class Cluster:
                 raise
             renewed = await self._resolve(resource)
             with _known_path():
-                # Asked in the same way, the server would say the same.
+                # The same request would get the same response.
                 if renewed.shape == target.shape:
                     raise
                 return await request(renewed)
@@ -541,7 +553,7 @@ class Cluster:
     async def _complete(self, prepared: Raw, owner: AnyBody | None) -> Resource:
         """Add the namespace and the owner to a manifest, and return its resource."""
         group, _, version = prepared["apiVersion"].rpartition("/")
-        # By its kind, as in a manifest: a body does not name its plural.
+        # Resolve by kind, because a manifest does not contain the plural.
         target = await self._server.resolve(ResourceSelector(name=prepared["kind"], group=group, version=version))
         meta = prepared["metadata"]
         namespace = self._within(target, meta.get("namespace"))
@@ -553,7 +565,7 @@ class Cluster:
 
 
 def _given(resource: AnyResource, raw: Raw) -> Any:
-    """What the server has given, in the form that its resource was asked for."""
+    """Wrap a response in the requested typed class, or in a `Body`."""
     return resource(Answer(raw)) if isinstance(resource, type) else Body.of(raw)
 
 

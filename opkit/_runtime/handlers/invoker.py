@@ -1,22 +1,11 @@
 """
-The invoker: how a function of the author is called, whatever it is for.
+Call the user's functions with the arguments that their signatures request.
 
-Takes a handler of the plan and the source of its arguments; gives what the function returned, or raises what it raised.
-Builds only the arguments that the signature asks for. Async functions run in the loop, plain ones in the pool. Never
-decides what a result means.
+Async functions run in the event loop, and synchronous ones in a thread pool. A synchronous wrapper around an async
+function also runs in the pool, because it may block or call `asyncio.run`. If it returns the coroutine, that runs in
+the loop like any async handler.
 
-A plain wrapper around an async function also runs in the pool, because it may block or call `asyncio.run`. If it
-returns the coroutine, that runs in the loop like any async handler.
-
-Forks: a child that a function of the author has forked ends where that function ends.
-
-Takes the process that a call began in; ends a process that is another one by then. What comes out of the call in a
-child must reach nobody: the operator around it is its parent's, and a second one would go on there.
-
-Threads: where plain functions of the author run, and the way from there into the loop and back.
-
-Takes a function and what to call it for people; gives a future, and the names of what still works. Never ends a thread:
-nothing can but its own end, or that of the process.
+A child process that a function forks exits when that function ends. Otherwise it would continue as a second operator.
 """
 
 from __future__ import annotations
@@ -43,13 +32,13 @@ from opkit._runtime.handlers.run import ObjectSource, Run, Source, current_run, 
 
 def end_child_of(process: int) -> None:
     """
-    End this process if it is a child of the one given; to be called on whatever way a call ends.
+    Exit if this process is a forked child of `process`. Call this on every exit path of a user function.
 
-    Its exit status is that of a program which ends so: by its end, by `sys.exit()`, or by an exception.
+    The exit status is that of a program that returned, called `sys.exit()` or raised in the same way.
     """
     if os.getpid() == process:
         return
-    status = 1  # for whatever happens on the way
+    status = 1  # in case the following code raises
     try:
         status = _status(sys.exception())
         sys.stdout.flush()
@@ -72,16 +61,15 @@ def _status(error: BaseException | None) -> int:
 
 T = TypeVar("T")
 
-# Threads for what is not called for an object: startup handlers, polls, probes. They mostly wait for the network, so
-# there may be more of them than cores.
+# Threads for startup handlers, polls and probes. They mostly wait for the network, so they may outnumber the cores.
 _ACTIVITIES = 16
 
 
 class Threads:
-    """So many threads, made when they are first needed."""
+    """Run functions in a fixed number of lazily started threads."""
 
     def __init__(self, size: int | Callable[[], int], prefix: str) -> None:
-        """`size` may be asked for when the first thread is needed: settings are not final before."""
+        """Create the pool. `size` may be a function, because the settings are not final until the first call."""
         self._size = size
         self._prefix = prefix
         self._executor: concurrent.futures.ThreadPoolExecutor | None = None
@@ -89,9 +77,9 @@ class Threads:
 
     def start(self, function: Callable[[], Any], what: str) -> asyncio.Future[Any]:
         """
-        Call the function in a thread, in the context of the caller; `what` names it as long as it works.
+        Call a function in a thread, with the caller's context. `what` is its display name while it runs.
 
-        To be awaited through `asyncio.shield`: a future that is cancelled would count as done while its thread works.
+        Await the future through `asyncio.shield`: a cancelled future would count as done while its thread still runs.
         """
         if self._executor is None:
             size = self._size if isinstance(self._size, int) else self._size()
@@ -105,42 +93,42 @@ class Threads:
     def _end(self, future: asyncio.Future[Any]) -> None:
         self._working.pop(future, None)
         if not future.cancelled():
-            future.exception()  # who waited for it may be gone by now: nobody else is to be told
+            future.exception()  # mark it as retrieved: the caller may no longer be waiting
 
     def working(self) -> list[str]:
-        """What works at this moment."""
+        """Return the names of the running functions."""
         return list(self._working.values())
 
     async def wait(self, within: float) -> None:
-        """Wait until nothing works any more, at most so many seconds."""
+        """Wait up to `within` seconds for the running functions to finish."""
         if self._working:
             await asyncio.wait(set(self._working), timeout=within)
 
     def close(self) -> None:
-        """Let go of the threads; those that still work are not waited for."""
+        """Shut down the pool without waiting for running functions."""
         if self._executor is not None:
             self._executor.shutdown(wait=False, cancel_futures=True)
 
 
 class Pool:
-    """The operator's threads. Handlers have a share of their own, so that polls and probes never wait for them."""
+    """Hold the operator's threads. Handlers have their own pool, so that they never delay polls and probes."""
 
     def __init__(self, handlers: int | Callable[[], int]) -> None:
         self.handlers = Threads(handlers, "opkit-handler")
         self.activities = Threads(_ACTIVITIES, "opkit-activity")
 
     def working(self) -> list[str]:
-        """What works at this moment."""
+        """Return the names of the running functions."""
         return self.handlers.working() + self.activities.working()
 
     def close(self) -> None:
-        """Let go of all threads; those that still work are not waited for."""
+        """Shut down both pools without waiting for running functions."""
         self.handlers.close()
         self.activities.close()
 
 
 def call_in_thread(function: Callable[..., Any], arguments: dict[str, Any]) -> Any:
-    """Call a plain function. Two exceptions can't be carried by a future: a stray `next()` would hang its run."""
+    """Call a synchronous function. Convert the two exceptions that a future can't carry, which would hang the run."""
     process = os.getpid()
     try:
         return function(**arguments)
@@ -151,7 +139,7 @@ def call_in_thread(function: Callable[..., Any], arguments: dict[str, Any]) -> A
 
 
 def in_loop_thread(loop: asyncio.AbstractEventLoop) -> bool:
-    """Whether the caller is in the thread that this loop runs in."""
+    """Return whether the caller is in the thread of this event loop."""
     try:
         return asyncio.get_running_loop() is loop
     except RuntimeError:
@@ -160,11 +148,11 @@ def in_loop_thread(loop: asyncio.AbstractEventLoop) -> bool:
 
 def wait_for(coroutine: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> T:
     """
-    Run the coroutine in the loop, and wait for its result in this thread. Raises what it raises.
+    Run a coroutine in the event loop, and block this thread until it returns or raises.
 
-    Never to be used in the loop's own thread, which would wait for itself.
+    Calling this in the loop's own thread deadlocks.
     """
-    # A loop with virtual time has to know which threads wait for it: its time stands still for all others.
+    # A virtual-time loop must know which threads wait for it, because it stops the clock while any other thread runs.
     portal = getattr(loop, "wait_from_thread", None)
     if portal is not None:
         result: T = portal(coroutine)
@@ -177,10 +165,10 @@ _NO_LOOP = re.compile(r"no (running|current) event loop")
 
 
 class Invoker:
-    """Calls handlers, finalizers, polls, mappers, startup, shutdown and probe handlers."""
+    """Call handlers, finalizers, polls, mappers, and startup, shutdown and probe handlers."""
 
     def __init__(self, pool: Pool, clients: Callable[[str], Any] | None = None) -> None:
-        """`clients` gives a client of another library, with the operator's credentials."""
+        """Create the invoker. `clients` returns a third-party client that uses the operator's credentials."""
         self.pool = pool
         self._clients = clients
         self._runs: set[Run] = set()
@@ -190,15 +178,15 @@ class Invoker:
 
     async def call(self, handler: Handler, source: Source, timeout: float | None = None) -> Any:
         """
-        Call the handler; what it returns.
+        Call a handler, and return its result or raise its exception.
 
-        Raises what it raises, and `TimeoutError` after `timeout` seconds. An async handler is cancelled then; a
-        plain one is told through `stopping` and waited for, since its thread still works on the object.
+        Raises `TimeoutError` after `timeout` seconds. An async handler is cancelled at that point. A synchronous one is
+        signalled through `stopping` and awaited, because its thread still works on the object.
         """
         function = handler.resolve()
         if isinstance(source, Run):
             source.handler = handler
-            # In this task's own context: whoever logs from inside the handler, in its thread too, names the object.
+            # Set in this task's context, so that log lines from the handler and its thread name the object.
             current_run.set(source)
             self._runs.add(source)
         process = os.getpid()
@@ -208,13 +196,13 @@ class Invoker:
                 result = await self._call_plain(function, arguments, handler, source, timeout)
             elif timeout is None:
                 result = function(**arguments)
-                # A mock in its place may return anything.
+                # A mock may return anything.
                 if type(result) is types.CoroutineType or inspect.isawaitable(result):
                     result = await result
             else:
                 async with asyncio.timeout(timeout):
                     result = await _settle(function(**arguments))
-            # Made only if the function asked for `cluster`.
+            # Present only if the function requested `cluster`.
             if calls := source.__dict__.get("calls"):
                 await calls.check()
             return result
@@ -224,7 +212,7 @@ class Invoker:
             self._runs.discard(source)
 
     def call_now(self, handler: Handler, source: Source) -> Any:
-        """Call a plain function right here, in the loop: for mappers, which are asked about each event."""
+        """Call a synchronous function directly in the event loop. This is for mappers, which run for every event."""
         function = handler.resolve()
         process = os.getpid()
         try:
@@ -238,17 +226,17 @@ class Invoker:
                 end_child_of(process)
 
     def stop_runs(self) -> None:
-        """Tell everything that runs to end early."""
+        """Set the `stopping` flag of every active run."""
         for run in self._runs:
             run.stop()
 
     def _bind(self, handler: Handler, function: Callable[..., Any], source: Source) -> dict[str, Any]:
-        """What the signature asks for."""
+        """Build the arguments that a function's signature requests."""
         kept = self._kept.get(handler)
         if kept is None:
             kept = self._kept[handler] = kept_arguments(handler.function)
         names = handler.arguments
-        # Most `**_` are never looked at: nothing is made for them.
+        # Most functions never read their `**_`, so skip building it.
         if handler.takes_all and handler.wants_all(function):
             names = frozenset(source.names()) - kept.always
         made, makers = source.__dict__, source.makers
@@ -263,13 +251,13 @@ class Invoker:
         for parameter, library in handler.clients:
             arguments[parameter] = self._client(library)
         if handler.typed:
-            # Only sources of objects can be asked for them, and the reconciler has looked at its own already.
+            # Only object handlers have typed arguments, and the reconciler has already validated those of its runs.
             arguments |= made.get("typed") or typed_values(handler, cast(ObjectSource, source))
         return arguments
 
     def _client(self, library: str) -> Any:
         if self._clients is None:
-            raise TypeError(f"a {library} client is only available with a real server")
+            raise TypeError(f"a {library} client is only available with a real API server")
         return self._clients(library)
 
     async def _call_plain(
@@ -280,7 +268,7 @@ class Invoker:
         source: Source,
         timeout: float | None,
     ) -> Any:
-        """Call a plain function, and await what it returns if that is awaitable."""
+        """Call a synchronous function, and await its result if that is awaitable."""
         deadline = None if timeout is None else asyncio.get_running_loop().time() + timeout
         if handler not in self._needs_loop:
             try:
@@ -308,7 +296,7 @@ class Invoker:
             where = f"{source.namespace}/{source.name}" if source.namespace else source.name
             future = self.pool.handlers.start(call, f"{handler.name} on {where}")
         else:
-            # A cancellation lets go of the thread, which works on: it is named as long as it does.
+            # After a cancellation the thread keeps running, and stays listed under this name.
             future = self.pool.activities.start(call, source.what or handler.name)
         try:
             return await (_in_time(future, source, timeout) if isinstance(source, Run) else asyncio.shield(future))
@@ -325,7 +313,7 @@ def _is_outside_coroutines(error: BaseException) -> bool:
 
 
 async def _await_rest(result: Any, source: Source, deadline: float | None) -> Any:
-    """Await the result of a plain function, within the rest of its timeout."""
+    """Await the result of a synchronous function, within the rest of its timeout."""
     if (calls := source.__dict__.get("calls")) is not None:
         calls.may_await = True
     async with asyncio.timeout_at(deadline):
@@ -339,7 +327,7 @@ def _close_coroutine(future: asyncio.Future[Any]) -> None:
 
 
 async def _in_time(future: asyncio.Future[Any], run: Run, timeout: float | None) -> Any:
-    """What the thread gives. Late is late, but only its end ends it: nothing can interrupt a thread."""
+    """Return a thread's result. A thread can't be interrupted, so a timeout is raised only after it ends."""
     if timeout is None:
         return await _uncancelled(future, run)
     loop = asyncio.get_running_loop()
@@ -355,14 +343,15 @@ async def _in_time(future: asyncio.Future[Any], run: Run, timeout: float | None)
 
 
 async def _settle(result: Any) -> Any:
-    """What a function returned; awaited where that is what it returned, as mocks and wrappers do."""
+    """Await a result if it is awaitable, as the results of mocks and wrappers may be."""
     return await result if inspect.isawaitable(result) else result
 
 
 async def _uncancelled(future: asyncio.Future[Any], run: Run) -> Any:
     """
-    Wait for a thread. A cancellation tells the handler to stop, and is passed on when it has: until then its thread
-    works on the object, whose lock must be held. Only a second cancellation lets go of it.
+    Wait for a thread. On cancellation, set `stopping` and keep waiting; only a second cancellation returns early.
+
+    The object's lock must be held for as long as the thread works on the object.
     """
     try:
         return await asyncio.shield(future)

@@ -57,7 +57,7 @@ def encode_string_data(secret: Raw) -> None:
 
 
 def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
-    """Name the owner as the controller whose deletion takes this object along."""
+    """Add a controller owner reference, so that the child is deleted with the owner."""
     meta, owning = child["metadata"], metadata(dict(owner))
     needed = {key: owner.get(key) for key in ("apiVersion", "kind")}
     needed |= {f"metadata.{key}": owning.get(key) for key in ("name", "uid")}
@@ -74,13 +74,13 @@ def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
         "name": owning["name"],
         "uid": owning["uid"],
         "controller": True,
-        # Whoever deletes the owner in the foreground waits for this one.
+        # Make a foreground deletion of the owner wait for this object.
         "blockOwnerDeletion": True,
     }
     controller = controller_of(child)
     if controller is not None and controller.get("uid") != owning["uid"] and not is_namesake(controller, reference):
         raise already_owned(child, controller)
-    # Others stay: an object may have several owners, of which one is the controller.
+    # Keep the other references: an object may have several owners, but only one controller.
     others = [
         item
         for item in meta.get("ownerReferences") or []

@@ -1,15 +1,9 @@
 """
-Runs: one run of a handler for one object, with everything that the handler may ask for by name.
+Provide the arguments of the user's functions.
 
-Calls: the requests of one run that are to be awaited, and which of them nobody has.
-
-A forgotten `await` would mean that nothing was sent, in silence (docs/failure-modes.md): it fails the run instead.
-
-Sources: where the arguments of an author's function come from.
-
-Takes what the caller knows; gives a value for each name that a function asks for, made when it is first asked for and
-once: copying is most of what a small handler costs. `run` has the one for handlers of objects. Parameters that ask for
-types of the author's are read by these. Never calls a function.
+An argument source builds each value on first use and only once, because copying dominates the cost of a small handler.
+`Run` is the source for handlers of objects. `Calls` fails a run that did not await a `cluster` call, which would
+otherwise silently do nothing.
 """
 
 from __future__ import annotations
@@ -37,34 +31,34 @@ from opkit.errors import ForgottenAwait, InvalidObject
 
 T = TypeVar("T")
 
-# Calls of one run after which those that have begun are forgotten.
+# Prune the started calls when a run has recorded this many.
 _MANY = 100
 
 
 class Calls:
-    """The calls of one run's `cluster`."""
+    """Track the `cluster` calls of one run, to detect a forgotten `await`."""
 
     def __init__(self) -> None:
         self._made: list[tuple[str, Coroutine[Any, Any, Any]]] = []
         self._many = _MANY
         self.may_await = False
-        """Whether a plain function has returned an awaitable, which goes on in the event loop."""
+        """Whether a synchronous function has returned an awaitable, which continues in the event loop."""
 
     def __bool__(self) -> bool:
-        """Whether there are any that have not begun."""
+        """Return whether any call has not started."""
         return bool(self._untouched())
 
     def note(self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
-        """Remember a call; its coroutine."""
-        if len(self._made) >= self._many:  # a run may make thousands, one after another or all at once
+        """Record a call and return its coroutine."""
+        if len(self._made) >= self._many:  # a run may make thousands of calls
             self._made = self._untouched()
             self._many = max(_MANY, 2 * len(self._made))
         self._made.append((name, coroutine))
         return coroutine
 
     async def check(self) -> None:
-        """Raise `ForgottenAwait`, with the names of the calls, if there are any that nobody awaits."""
-        await asyncio.sleep(0)  # those that a task was made of have begun by then
+        """Raise `ForgottenAwait` if any call was never awaited."""
+        await asyncio.sleep(0)  # let calls that were wrapped in tasks start
         forgotten = self._untouched()
         for _, coroutine in forgotten:
             coroutine.close()
@@ -82,37 +76,37 @@ Makers = Mapping[str, Callable[[Any], Any]]
 
 
 class Source:
-    """What a function may ask for by name: the given values, and those that `makers` make."""
+    """Provide a function's arguments by name, from the given values and from `makers`."""
 
     makers: ClassVar[Makers] = {}
 
     calls: Calls
-    """The requests that the function has begun, if it was given the means to make any."""
+    """The `cluster` calls of the function, if it requested `cluster`."""
 
     def __init__(self, what: str = "", **values: Any) -> None:
-        """`what` names the call for people, as long as it works in a thread."""
+        """Create the source. `what` is the display name of the call while it runs in a thread."""
         self.what = what
         self.__dict__.update(values)
         self._given = tuple(values)
 
     def __getattr__(self, name: str) -> Any:
-        # Only what is missing comes here: faster than properties, of which most runs need few and most need twice.
+        # Faster than properties: this runs only for missing attributes, and most arguments are read twice.
         make = self.makers.get(name)
         if make is None:
             raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
-        # From now on Python finds it without asking us.
+        # Later lookups bypass `__getattr__`.
         value = self.__dict__[name] = make(self)
         return value
 
     def names(self) -> Iterable[str]:
-        """All that a `**kwargs` gets."""
+        """Return the names that a `**kwargs` parameter receives."""
         return (*self._given, *self.makers)
 
 
 class ObjectSource(Source):
-    """The same for functions that are called for an object."""
+    """Provide the arguments of a function that is called for an object."""
 
-    # Typed here, and made by `__getattr__` on the first look.
+    # Declared for type checkers. `__getattr__` builds them on first use.
     body: Body
     spec: dict[str, Any]
     meta: Meta
@@ -129,7 +123,7 @@ class ObjectSource(Source):
 
 
 def _body(source: ObjectSource) -> Body:
-    """The object, of the parts that are arguments of their own: what an author changes in one is seen in the other."""
+    """Build `body` from the `spec`, `status` and `meta` arguments, so that an edit to one is visible in the other."""
     body = Body()
     for key, value in source.raw.items():
         body[key] = getattr(source, key) if key in _PARTS and value else clone(value)
@@ -140,7 +134,7 @@ def _body(source: ObjectSource) -> Body:
 _PARTS = frozenset({"spec", "status"})
 
 OBJECT_MAKERS: Makers = {
-    # The author's own copies, each only of what is asked for. An empty part comes from the body, to share its edits.
+    # Each part is copied only on request. An empty part comes from the body, to share its edits.
     "body": _body,
     "spec": lambda source: clone(source.raw.get("spec")) or source.body.spec,
     "meta": lambda source: Meta(clone(metadata(source.raw))),
@@ -155,11 +149,8 @@ OBJECT_MAKERS: Makers = {
 ObjectSource.makers = OBJECT_MAKERS
 
 
-# Types of the author's.
-
-
 def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
-    """The values of a handler's typed parameters. Raises `InvalidObject` for what it can't do without."""
+    """Return the values of a handler's typed parameters. Raises `InvalidObject` if a required one is invalid."""
     values: dict[str, Any] = {}
     errors: dict[tuple[str, str], None] = {}
     cause: BaseException | None = None
@@ -175,7 +166,7 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
                 errors |= dict.fromkeys(error.errors)
                 cause = error.__cause__ or cause
             elif one.part == "status":
-                logger.debug("The status is not given to %s: %s", handler.name, error)
+                logger.debug("Passing None as the status to %s, because it fails validation: %s", handler.name, error)
     if errors:
         raise InvalidObject(errors) from cause
     return values
@@ -189,12 +180,12 @@ def _value(one: TypedArgument, source: ObjectSource, made: dict[type[Object], Ob
     stored = source.raw.get(one.part)
     if stored is None and one.takes_none and one.part == "status":
         return None
-    # What is not there yet reads as the defaults of all its fields.
+    # A missing part gets the defaults of all its fields.
     return read(one.type, stored or {}, one.part)
 
 
 def _whole(found: Object) -> Object:
-    """An object whose parts are all read, so that none surprises its handler."""
+    """Validate all parts of a typed object now, so that none raises inside the handler."""
     errors: list[tuple[str, str]] = []
     cause: BaseException | None = None
     for name in found.__opkit_parts__:
@@ -202,7 +193,7 @@ def _whole(found: Object) -> Object:
             getattr(found, name)
         except InvalidObject as error:
             if name == "status":
-                # What an older release wrote must not hold anything up: the next write mends it.
+                # A status from an older release must not block the run. The next write replaces it.
                 found.__dict__[name] = None
             else:
                 errors += error.errors
@@ -213,17 +204,17 @@ def _whole(found: Object) -> Object:
 
 
 class Run(ObjectSource):
-    """One run. Each argument is made when it is first asked for, and once."""
+    """Represent one handler call for one object. Each argument is built once, on first use."""
 
     handler: Handler
-    """What is called: set by whoever calls it."""
+    """The handler being called, set by the invoker."""
     requeue_after: float | None = None
     """The delay with which the handler has called `requeue` for its own object."""
     retry: int
     logger: logging.LoggerAdapter[logging.Logger]
     patch: Patch
     stopping: Stopping
-    # Made by the controller's tools.
+    # Built by the controller's tools.
     memo: Memo
     cluster: Any
     requeue: Requeue
@@ -231,9 +222,9 @@ class Run(ObjectSource):
     conditions: Conditions
     secondary: Callable[[str], list[Body]]
     typed: dict[str, Any]
-    """The values of parameters with types of the author's, once they are read."""
+    """The values of the typed parameters, once they are validated."""
     errors: tuple[tuple[str, str], ...]
-    """What does not fit these types, for the handler that is called then."""
+    """The validation errors, for the `on_invalid` handler."""
     now: datetime.datetime
     term: int | None
 
@@ -266,16 +257,16 @@ class Run(ObjectSource):
         return _ALL if self.reason is None else (*_ALL, "reason")
 
     def log_fields(self) -> dict[str, Any]:
-        """What a log line from inside of it carries beside its text."""
+        """Return the structured fields for log lines from this run."""
         return Subject(self.raw, self.resource, self.controller, self.number, self.attempt).log_fields()
 
     def stop(self) -> None:
-        """Tell the handler to end early, if it can be told."""
+        """Set `stopping`, to ask the handler to end early."""
         self.stopping.set()
 
 
 class Tools(Protocol):
-    """What a run takes from its controller."""
+    """Build the arguments that depend on the controller."""
 
     def cluster(self, run: Run) -> Any: ...
 
@@ -295,7 +286,7 @@ class Tools(Protocol):
 
 
 class RunLogger(logging.LoggerAdapter[logging.Logger]):
-    """A logger that names the object and the controller in each line."""
+    """Add the object and the controller to each log record."""
 
     def __init__(self, run: Run) -> None:
         super().__init__(logger)
@@ -325,8 +316,8 @@ _MAKERS: Makers = {
 
 Run.makers = _MAKERS
 
-# What every run has. The others are for one role each.
+# The arguments of every run. `reason` and `errors` are specific to one kind of handler.
 _ALL = tuple(name for name in sorted(ARGUMENTS) if name not in ("reason", "errors"))
 
 current_run: contextvars.ContextVar[Run | None] = contextvars.ContextVar("opkit_run", default=None)
-"""The run that the current code belongs to, in threads too: for whoever writes a log line."""
+"""The run that the current task or thread belongs to, for log records."""

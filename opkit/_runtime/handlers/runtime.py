@@ -1,4 +1,4 @@
-"""What the rooms of all resources share: clock, randomness, settings, the doors to the API server, threads."""
+"""Hold the components that all resources share: clock, random generator, settings, API access and threads."""
 
 from __future__ import annotations
 
@@ -33,15 +33,15 @@ T = TypeVar("T")
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Runtime:
-    """The shared parts of a running operator."""
+    """Hold the shared components of a running operator."""
 
     clock: Clock
     random: random.Random
     settings: Settings
     cluster: ClusterApi
-    """The door for reads."""
+    """The API client, for reads."""
     writer: Writer
-    """The door for writes."""
+    """The write path. All writes go through it."""
     invoker: Invoker
     lead: LeaderState
     events: EventRecorder
@@ -50,9 +50,9 @@ class Runtime:
     observer: Observer
     counters: Counters
     run_numbers: Iterator[int]
-    """A number for each run, by which logs and `explain` name it."""
+    """The run numbers, which identify runs in logs and in `explain`."""
     queue_client: QueueClient | None = None
-    """The dealings with the queue that several processes share, if they do."""
+    """The client of the shared queue, if one is configured."""
     _client_writes: collections.deque[tuple[ClientWrite, Origin | None]] = dataclasses.field(
         default_factory=collections.deque
     )
@@ -74,11 +74,7 @@ class Runtime:
             self.writer.record(*self._client_writes.popleft())
 
     def in_loop(self, function: Callable[..., T], *args: Any) -> T:
-        """
-        Call a function of the runtime in the loop's thread and give its result, from whatever thread.
-
-        From another thread it blocks until the loop has come to it.
-        """
+        """Call a function in the event loop's thread and return its result. In another thread, this blocks."""
         if in_loop_thread(self.loop):
             return function(*args)
 

@@ -148,7 +148,7 @@ class Secondaries:
         return secondary
 
     def _visible_to(self, handler: Handler | None) -> list[Secondaries]:
-        """Return whose resources a handler can read. Any controller may call a finalizer, so it reads those of all."""
+        """Return the controllers whose secondary resources a handler can read. A finalizer can read those of all."""
         return self._group if handler in self._finalizers else [self]
 
     def _read(self, resource: str | type[Object], primary: Raw, members: list[Secondaries]) -> list[Body]:

@@ -1,8 +1,4 @@
-"""
-What a handler takes from its controller: the API, other runs, Events, conditions, secondary objects, the author's memo.
-
-Made for a run when the handler's arguments ask for it. Never calls a handler.
-"""
+"""Build the handler arguments that depend on the controller, such as `cluster`, `requeue`, `event` and `memo`."""
 
 from __future__ import annotations
 
@@ -27,7 +23,7 @@ from opkit._runtime.recorder.recorder import event as make_event
 
 
 class Controller(Protocol):
-    """The controller, as far as its handlers are concerned."""
+    """Define what handler arguments need from their controller."""
 
     name: str
     full_name: str
@@ -36,17 +32,17 @@ class Controller(Protocol):
     secondaries: Secondaries
 
     def schedule(self, uid: str, after: float, trigger: Trigger) -> bool:
-        """Ask for a run of a known object; whether it was accepted."""
+        """Queue a run of a cached object, and return whether it was accepted."""
 
     def schedule_named(self, name: str, namespace: str | None, after: float, trigger: Trigger) -> bool:
-        """Ask for a run of the object that has this name now."""
+        """Queue a run of the cached object with this name, and return whether it was accepted."""
 
     def is_wanted(self, raw: Raw) -> bool:
-        """Whether any controller of the resource is for this object."""
+        """Return whether any controller of the resource handles an object."""
 
 
 class HandlerTools:
-    """The tools of one controller's handlers."""
+    """Build the arguments of one controller's handlers."""
 
     def __init__(self, controller: Controller, resource: ServedAs, runtime: Runtime, memos: dict[str, Memo]) -> None:
         self._controller = controller
@@ -55,24 +51,24 @@ class HandlerTools:
         self._memos = memos
 
     def now(self) -> datetime.datetime:
-        """The time of day in UTC."""
+        """Return the current time in UTC."""
         return self._runtime.clock.wall()
 
     def term(self) -> int | None:
-        """Which of all turns of all replicas this is."""
+        """Return the fencing token of the current leadership epoch."""
         return self._runtime.lead.term
 
     def memo(self, run: Run) -> Memo:
-        """The author's own values about the object."""
+        """Return the memo of the handled object."""
         uid = identity(run.raw)
         memo = self._memos.get(uid)
         if memo is None:
-            # It begins with what startup handlers have left for all objects.
+            # Start with the values that startup handlers have stored.
             memo = self._memos[uid] = Memo(self._runtime.memo)
         return memo
 
     def cluster(self, run: Run) -> Cluster | BlockingCluster:
-        """The API for a handler."""
+        """Return the `cluster` argument of a handler."""
         cluster = Cluster(
             self._runtime.cluster,
             self._runtime.writer.for_run(),
@@ -91,7 +87,7 @@ class HandlerTools:
         return self._controller.secondaries.bind(run.handler, run.raw)
 
     def requeue(self, run: Run) -> Requeue:
-        """The way for a handler to ask for another run."""
+        """Return the `requeue` argument of a handler."""
         controller = self._controller
 
         def requeue(after: float = 0, name: str | None = None, namespace: str | None = None) -> bool:
@@ -100,14 +96,14 @@ class HandlerTools:
                 run.requeue_after = wait
             if name is None:
                 return self._runtime.in_loop(controller.schedule, identity(run.raw), wait, Trigger.REQUEUE)
-            # Another object is meant in the same namespace, as with the methods of `cluster`.
+            # The namespace defaults to the handled object's, as in `cluster`.
             where = namespace if namespace is not None else run.namespace
             return self._runtime.in_loop(controller.schedule_named, name, where, wait, Trigger.REQUEUE)
 
         return requeue
 
     def event(self, run: Run) -> Event:
-        """The way for a handler to post an Event, about its object or another one."""
+        """Return the `event` argument of a handler."""
 
         def event(
             reason: str,
@@ -126,12 +122,13 @@ class HandlerTools:
                 action=as_word(run.handler.name) if action is None else action,
                 related=body_of(related) if related is not None else None,
             )
-            # Handlers in threads post too, and the recorder belongs to the loop.
+            # Handlers may run in threads, and the recorder is not thread-safe.
             self._runtime.in_loop(self._runtime.events.take, made)
 
         return event
 
     def conditions(self, run: Run) -> Conditions:
-        """The conditions of the handled object."""
-        # Without the subresource, each write of a condition would make it one of an older generation.
+        """Return the conditions of the handled object."""
+        # Without a status subresource, writing a condition increments the generation, which would outdate the
+        # condition.
         return Conditions(run.raw, self._runtime.clock.wall, has_generation="status" in run.resource.subresources)

@@ -1,8 +1,4 @@
-"""
-Values: what functions of the author are handed by name, beyond plain parts of their object.
-
-Public, so that authors can annotate their parameters: `opkit.Patch`, `opkit.Memo`, `opkit.Stopping` and the rest.
-"""
+"""Define the public types of handler arguments, such as `opkit.Patch`, `opkit.Memo` and `opkit.Stopping`."""
 
 from __future__ import annotations
 
@@ -17,7 +13,17 @@ from opkit._core.crd.objects import Object, is_model
 
 
 class Memo(dict[str, Any]):
-    """A place for an author's own values: a dict whose keys are attributes too. One for each object."""
+    """
+    Keep your own values in memory between runs. A memo is a dict whose keys are also attributes.
+
+    Each object has its own memo, which starts as a shallow copy of the memo that startup handlers filled.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "widgets")
+    def reconcile(memo: opkit.Memo):
+        memo.runs = memo.get("runs", 0) + 1
+    ```
+    """
 
     def __getattr__(self, name: str) -> Any:
         try:
@@ -57,19 +63,27 @@ class PatchMeta(dict[str, Any]):
 
 class Patch(dict[str, Any]):
     """
-    The changes that a handler wants to its object, sent after the run: a merge patch that grows by use.
+    Collect changes to the handled object, which opkit sends as a merge patch after the run.
 
-    `patch.spec`, `patch.status`, `patch.metadata` (also `patch.meta`) are made when they are first touched. A model can
-    be assigned to the first two: what differs from the object is written, and fields that it does not know stay.
-    `patch.metadata.labels` and `patch.metadata.annotations` work as in kopf; the value `None` removes a key.
+    `patch.spec`, `patch.status` and `patch.metadata` (also `patch.meta`) are created on first access. You can assign a
+    model to `spec` or `status`: only its differences from the object are written, and fields that the model does not
+    declare are kept. `patch.metadata.labels` and `patch.metadata.annotations` work as in kopf. The value `None` removes
+    a key.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "widgets")
+    def reconcile(patch: opkit.Patch):
+        patch.status["phase"] = "Ready"
+        patch.metadata.labels["obsolete"] = None
+    ```
     """
 
     def __init__(self, *args: Any, stored: Mapping[str, Any] = types.MappingProxyType({}), **kwargs: Any) -> None:
-        """Like a dict; `stored` is the object that it is for."""
+        """Create a patch like a dict. `stored` is the object that it applies to."""
         super().__init__(*args, **kwargs)
         self._stored = stored
         self._models: dict[str, tuple[Any, dict[str, Any], dict[str, Any]]] = {}
-        """The model that is assigned to a part, its changes at that time, and the dict that stands for the part."""
+        """For each part: the assigned model, its changes at the time of assignment, and the part's dict."""
 
     @property
     def spec(self) -> dict[str, Any]:
@@ -105,7 +119,7 @@ class Patch(dict[str, Any]):
         return branch
 
     def _assign(self, part: str, value: Any) -> None:
-        """Take a dict as it is, and of a model what differs from the object."""
+        """Assign a dict as it is, or a model's differences from the object."""
         self._models.pop(part, None)
         if isinstance(value, dict):
             self[part] = value
@@ -159,55 +173,80 @@ def _merge_edits(patch: dict[str, Any], before: dict[str, Any], after: dict[str,
 
 class Stopping:
     """
-    A flag that is set when a run should end early: shutdown, leadership lost, timeout.
+    Signal that a run should end early, because of a shutdown, a timeout or lost leadership.
 
-    For handlers in threads, which can't be cancelled: look at it, or wait on it instead of sleeping.
+    Synchronous handlers run in threads, which can't be cancelled. Check this flag, or wait on it instead of sleeping.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "widgets")
+    def reconcile(stopping: opkit.Stopping):
+        if stopping.wait(10):
+            return opkit.failure("interrupted")
+    ```
     """
 
     __slots__ = ("_is_set", "_waiting")
 
     def __init__(self) -> None:
         self._is_set = False
-        self._waiting: list[threading.Event] = []  # one of each thread that waits: few handlers do at all
+        self._waiting: list[threading.Event] = []  # created on demand, because few handlers wait
 
     def __bool__(self) -> bool:
         return self._is_set
 
     def is_set(self) -> bool:
-        """Whether the run should end."""
+        """Return whether the run should end."""
         return self._is_set
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Wait until it is set, at most `timeout` seconds; whether it is. Blocks: for threads only."""
+        """Block until the flag is set or `timeout` seconds pass, and return whether it is set. Not for async code."""
         event = threading.Event()
         self._waiting.append(event)
         try:
-            # Set in between by another thread that has not seen the event.
+            # Another thread may have set the flag before the event was appended.
             return self._is_set or event.wait(timeout)
         finally:
             self._waiting.remove(event)
 
     def set(self) -> None:
-        """Ask the run to end. opkit does that; in tests of a handler by itself, the test does."""
+        """Set the flag. opkit calls this; a unit test of a handler can call it too."""
         self._is_set = True
         for event in list(self._waiting):
             event.set()
 
 
 class Requeue(Protocol):
-    """Asks for another run: of this object, or of the one that has this name. Whether it was accepted."""
+    """
+    Queue another run in `after` seconds, and return whether the request was accepted.
+
+    The run is for the handled object, or for the object of the same resource that has `name`. `namespace` defaults to
+    that of the handled object.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "widgets")
+    def reconcile(spec, requeue: opkit.Requeue):
+        requeue(after=5, name=spec["peer"])
+    ```
+    """
 
     def __call__(self, after: float = 0, name: str | None = None, namespace: str | None = None) -> bool: ...
 
 
 class Event(Protocol):
     """
-    Posts a Kubernetes Event about the handled object, or `about` another one. Returns at once.
+    Post a Kubernetes Event about the handled object, or `about` another one, without waiting for the request.
 
     `type` is `Normal` or `Warning`. `action` is what was done or tried, by default the name of the handler. `reason`
     and `action` are by convention one word in CamelCase; they are truncated to 128 bytes, and the message to 1024.
-    `related` is a second object that plays a part. Objects are typed ones, or bodies with their kind and name. Raises
+    `related` is a second object that is involved. Objects are typed instances, or bodies with a kind and a name. Raises
     `ValueError` for another type, an empty reason or action, or an object without a kind or a name.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "widgets")
+    def reconcile(spec, event: opkit.Event):
+        if spec.get("replicas") == 0:
+            event("ScaledToZero", "No replicas are requested", type="Warning")
+    ```
     """
 
     def __call__(

@@ -1,9 +1,8 @@
 """
-Gates: first runs wait until their secondary objects are known.
+Delay the first runs in each namespace until its secondary resources are listed.
 
-Takes what streams have come to; opens the gates of the namespaces whose secondary objects are all listed. A list that
-fails or gets no answer holds nothing up for long, and nothing at all in other namespaces. A gate that was opened stays
-open. Never starts a run itself.
+A namespace is *gated* while it waits. A failed or slow list delays it only for a limited time, and never delays other
+namespaces. An opened gate stays open while the namespace is watched.
 """
 
 from __future__ import annotations
@@ -16,15 +15,15 @@ from opkit._runtime.controller.grouping import Naming
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
 
-# Seconds for a list to come to an end, or to fail. After that the first runs go on without it.
+# Seconds to wait for a list to finish or fail. After that, the first runs start without it.
 _PATIENCE = 30.0
 
 _Part = tuple[Naming, str | None]
-"""The objects of a resource, in a namespace or everywhere."""
+"""A resource in one namespace, or in all."""
 
 
 class CacheSync:
-    """The gates of all primary resources."""
+    """Track which namespaces of the primary resources wait for a cache sync."""
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
@@ -37,17 +36,17 @@ class CacheSync:
         self._namespaces: frozenset[str | None] = frozenset()
 
     def add_source(self, primary: Naming, source: Naming) -> None:
-        """The first runs of a primary resource are to see the objects of this secondary one."""
+        """Make the first runs of a primary resource wait for a secondary resource."""
         self._sources.setdefault(primary, set()).add(source)
 
     def expect(self, naming: Naming, scope: WatchScope) -> None:
-        """A stream begins. One that goes on with what is known already is nothing to wait for."""
+        """Wait for the list of a new watch, unless its objects are already cached."""
         if (naming, scope.namespace) not in self._settled:
             due = self._runtime.clock.now() + _PATIENCE
             self._expected[naming, scope] = self._runtime.clock.call_at(due, self.settle, naming, scope)
 
     def settle(self, naming: Naming, scope: WatchScope) -> None:
-        """A stream has listed everything, or has failed, or takes too long."""
+        """Stop waiting for a watch whose list has finished, failed or timed out."""
         timer = self._expected.pop((naming, scope), None)
         if timer is not None:
             timer.cancel()
@@ -56,7 +55,7 @@ class CacheSync:
             self._adjust()
 
     def forget(self, naming: Naming, scope: WatchScope) -> None:
-        """A stream has ended, and what it showed is gone."""
+        """Reset the state of a watch that has stopped and whose objects were dropped."""
         timer = self._expected.pop((naming, scope), None)
         if timer is not None:
             timer.cancel()
@@ -69,7 +68,7 @@ class CacheSync:
         places: Iterable[tuple[Naming, WatchScope]],
         namespaces: frozenset[str | None],
     ) -> None:
-        """What is served from now on, and where."""
+        """Set the served resources, their watches and the namespaces."""
         wanted = set(places)
         for place in [place for place in self._expected if place not in wanted]:
             self._expected.pop(place).cancel()
@@ -78,12 +77,12 @@ class CacheSync:
         self._adjust()
 
     def _adjust(self) -> None:
-        """Open what misses nothing. Versions of one kind share their gates, as they share the coordinator."""
+        """Open the gates that wait for nothing. All versions of a kind share one coordinator, and so its gates."""
         closed: dict[int, set[str | None]] = {}
         for primary, served in self._served.items():
             gates = closed.setdefault(id(served.coordinator), set())
             if primary not in self._watched:
-                continue  # it is gone; when it is back, its first runs wait again
+                continue  # not served now; its first runs wait again when it returns
             for namespace in self._namespaces if served.resource.namespaced else (None,):
                 if (primary, namespace) not in self._opened:
                     if self._is_missing(primary, namespace):
@@ -94,7 +93,7 @@ class CacheSync:
             served.coordinator.set_gates(frozenset(closed[id(served.coordinator)]))
 
     def _is_missing(self, primary: Naming, namespace: str | None) -> bool:
-        """Whether something is on its way that the objects of this namespace are to see. Of `None`: anything."""
+        """Return whether a namespace still waits for a secondary list. `None` waits for all namespaces."""
         return any(
             naming in self._sources.get(primary, ())
             and (None in (namespace, scope.namespace) or scope.namespace == namespace)
@@ -102,7 +101,7 @@ class CacheSync:
         )
 
     def stop_waiting(self) -> None:
-        """Nothing is waited for any more."""
+        """Cancel all sync timeouts."""
         for timer in self._expected.values():
             timer.cancel()
         self._expected.clear()

@@ -1,8 +1,8 @@
 """
-Portions: what a replica keeps of each resource, where it does not keep what the others have.
+Limit a replica's caches to its own shards.
 
-Takes the slots that the replica is to have; lets go of the objects of all others without a word, lists those that are
-new, and says in which slots everything is known, with what belongs to it. Only there runs may begin.
+When the assignment changes, objects of lost shards are evicted without events, and new shards are listed. Runs start in
+a shard only after its primary and secondary objects are listed.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ from opkit._runtime.controller.served_resource import ServedResource
 
 
 class CachedShards:
-    """Those of all resources."""
+    """Manage the shard filters of all resources."""
 
     def __init__(self, slots: Slots) -> None:
         self._slots = slots
         slots.known = {}
         self._portions: dict[ServedResource, ShardFilter] = {}
         self._wanted: dict[str, frozenset[int]] = {}
-        """The slots of each kind whose objects are kept."""
+        """The cached shards of each kind."""
         self._busy: frozenset[int] = frozenset()
         self.streams: Callable[[], Iterable[Reflector]] = tuple
-        """Gives the streams that there are at this moment."""
+        """A function that returns the current reflectors."""
         self.on_news: Callable[[], None] = lambda: None
-        """Called when more is known than before."""
+        """The callback for a change in the set of synced shards."""
 
     def stream(self, served: ServedResource, scope: WatchScope, **options: Any) -> ShardedReflector:
-        """A stream for a resource."""
+        """Create a sharded reflector for a resource."""
         if served not in self._portions:
             shards = self._slots.shards
             portion = self._portions[served] = ShardFilter(shards.slots, self._slots.slot, by_uid=shards.by == "uid")
@@ -50,10 +50,10 @@ class CachedShards:
         )
 
     def _define(self, served: ServedResource, portion: ShardFilter) -> None:
-        """Find out who needs what of a resource."""
+        """Update a resource's shard filter from its controllers and dependents."""
         owners = served.owners()
         shards, own = self._slots.shards, {served.resource.kind_name} if served.controllers else set()
-        # Whom an object concerns can be told by a UID in its owner reference, and by nothing else that stays.
+        # Only the UID in an owner reference reliably maps a secondary object to a shard.
         portion.is_whole = None in owners or (bool(owners) and shards.by != "uid")
         portion.has_primaries, portion.has_owners = bool(own), bool(owners)
         portion.kinds = frozenset() if portion.is_whole else frozenset(own.union(filter(None, owners)))
@@ -66,9 +66,9 @@ class CachedShards:
 
     def adjust(self, busy: frozenset[int] | None = None) -> None:
         """
-        The slots have changed, or who needs what. In the slots `busy` something still runs, though they are others'.
+        Apply a change of the assigned shards or of the dependents. `busy` are lost shards that still have active runs.
 
-        Their objects stay until then: a handler that looks for its children must not be told that it has none.
+        The objects of busy shards stay cached, so that a running handler still finds its children.
         """
         self._busy = self._busy if busy is None else busy
         before, nothing = self._wanted, frozenset[int]()
@@ -85,22 +85,22 @@ class CachedShards:
         self.progress()
 
     def _clear(self, served: ServedResource, portion: ShardFilter) -> None:
-        """Let go of what is others' by now."""
+        """Evict the objects of lost shards."""
         for selector, store in served.stores.items():
             served.let_leave(selector, [uid for uid in store if not portion.keeps(store.get(uid) or {})])
 
     def progress(self) -> None:
-        """Something may be known that was not before: a stream has listed everything, or has failed."""
+        """Update the synced shards after a list has finished or failed."""
         if self._learn():
             self.on_news()
 
     def _learn(self) -> bool:
-        """Find out in which slots everything is known; whether there are other ones than before."""
+        """Recompute the synced shards, and return whether they have changed."""
         before, streams = self._slots.known or {}, list(self._streams())
         known = {}
         for kind, wanted in self._wanted.items():
             listed = [stream.known for stream in streams if kind in stream.portion.kinds]
-            # What was known once stays so: a resource that comes to be served later holds up nothing.
+            # A synced shard stays synced, so that a resource that is served later does not block it.
             known[kind] = wanted & (before.get(kind, frozenset()) | wanted.intersection(*listed))
         self._slots.known = known
         return known != before

@@ -1,9 +1,8 @@
 """
-Sharing: how objects change hands between replicas.
+Hand objects over between replicas when the shard assignment changes.
 
-Takes what an election gives to this replica; lets go of objects that are another's from now on, takes those that are
-new, and says in which slots something of ours still runs, since nobody begins there before that is over. Never decides
-who has what.
+The replica releases lost shards and takes over new ones. It reports the lost shards that still have active runs,
+because their new owner must wait for those runs.
 """
 
 from __future__ import annotations
@@ -23,15 +22,15 @@ from opkit._runtime.manager.cached_shards import CachedShards
 
 logger = logging.getLogger("opkit.lease")
 
-# Seconds between two warnings of a run that another replica waits for.
+# Seconds between warnings about a run that blocks another replica.
 _REMINDER = 60.0
 
 GaveUp = Callable[[str | None, Collection[int]], None]
-"""Tells the election that nothing begins any more in the slots that a map has taken, and in which something runs."""
+"""A callback that acknowledges a shard map to the election, with the lost shards that still have active runs."""
 
 
 class ShardHandover:
-    """The hand-overs of one replica. It belongs to the loop's thread."""
+    """Perform one replica's shard handovers. Use it only in the event loop's thread."""
 
     def __init__(
         self,
@@ -42,7 +41,7 @@ class ShardHandover:
         stats: LeaseCounters,
         portions: CachedShards | None = None,
     ) -> None:
-        """`portions` say what is kept of the objects; `None`: all are."""
+        """Create the handover. `portions` limits the caches to this replica's shards; with `None`, all are cached."""
         self.shares = shares
         self.portions = portions
         if portions is not None:
@@ -58,13 +57,13 @@ class ShardHandover:
         self._told: tuple[str | None, frozenset[int]] | None = None
         self._served: Iterable[ServedResource] = ()
         self._foreign: set[asyncio.Task[None]] = set()
-        """Runs in slots that are another's by now."""
+        """The active runs in shards that another replica now owns."""
         self._timer: asyncio.TimerHandle | None = None
 
     def follow(self, standing: Standing, served: Iterable[ServedResource]) -> None:
-        """Let go of what is lost, take what is new, and tell the election."""
+        """Release lost shards, take over new ones, and acknowledge the shard map."""
         if standing.turn != self._turn:
-            self._turn, self._told = standing.turn, None  # whoever we are now has said nothing yet
+            self._turn, self._told = standing.turn, None  # nothing is acknowledged yet in a new epoch
         self._standing, self._map, self._served = standing, standing.map, list(served)
         self._divide()
         self._measure(is_waiting=bool(standing.awaited))
@@ -88,9 +87,9 @@ class ShardHandover:
             self._awaited_since = None
 
     def _tell(self) -> None:
-        """Say what still runs that is not ours any more, whenever that is something else."""
+        """Report the lost shards that still have active runs, if they have changed."""
         if self.portions is not None:
-            self.portions.adjust(frozenset(self._kept()))  # by which some may be ours again
+            self.portions.adjust(frozenset(self._kept()))  # this may return some shards to us
         keeps = frozenset(self._kept())
         if self._map is not None and (self._map, keeps) != self._told:
             self._told = (self._map, keeps)
@@ -102,7 +101,7 @@ class ShardHandover:
             self._timer = None
 
     def _kept(self) -> Iterator[int]:
-        """The slots of others in which something of ours runs."""
+        """Yield the lost shards that still have active runs."""
         for served in self._served:
             for raw, task in served.foreign_runs():
                 if task not in self._foreign:
@@ -111,14 +110,14 @@ class ShardHandover:
                 yield self.shares.slot(raw)
 
     def _end(self, served: ServedResource, uid: str, task: asyncio.Task[None]) -> None:
-        """A run in another's slot is over: nothing may follow from it here."""
+        """Drop the follow-up work of a finished run in a lost shard."""
         self._foreign.discard(task)
         served.let_go([uid])
         self._tell()
 
     def _hurry(self) -> None:
-        """The time for runs in others' slots is over: they are cancelled, and threads are waited for."""
+        """Cancel the runs in lost shards after the grace period. Threads can only be waited for."""
         self._timer = self._clock.call_at(self._clock.now() + _REMINDER, self._hurry)
         for served in self._served:
             for name in served.cancel_foreign_runs():
-                logger.warning("%s does not end, and another replica waits for it.", name)
+                logger.warning("The run of %s has not finished, and another replica is waiting for it.", name)

@@ -1,8 +1,7 @@
 """
-Leading: what the operator does when it gains the lead, when that is in doubt, and when it is lost.
+Start, pause and stop the controllers as leadership is gained, uncertain or lost.
 
-Takes standings of an election, or orders of whoever embeds the operator; lets the rooms go on, pause or stand by.
-Streams and stores never notice. Never decides who leads.
+The input comes from an election, or from the application that embeds the operator. Watches and caches are unaffected.
 """
 
 from __future__ import annotations
@@ -31,15 +30,15 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("opkit.lease")
 
-# As `Whereabouts.identity` makes them.
+# The format of `PodIdentity.identity`.
 _OURS = re.compile(r".+_[0-9a-f]{10}")
 
 GiveUp = Callable[[Sequence[str]], None]
-"""Ends the process, whatever it is at. It is called from another thread, with what goes on, for people."""
+"""A callback that ends the process at once. It is called from another thread, with the names of the active runs."""
 
 
 class LeadershipManager:
-    """The operator's part in the lead. All but `hear`, `at_work` and `call_last` belong to the loop's thread."""
+    """Apply election results to the operator. Only `hear`, `at_work` and `call_last` are thread-safe."""
 
     def __init__(self, lead: LeaderState, give_up: GiveUp | None = None) -> None:
         self.lead = lead
@@ -48,35 +47,33 @@ class LeadershipManager:
         self._since = 0.0
         self._loop = asyncio.get_running_loop()
         self.failure: asyncio.Future[None] = self._loop.create_future()
-        """Fails with `LeadershipLost` when something goes on that another replica may begin."""
+        """A future that fails with `LeadershipLost` if a run is still active when another replica may take over."""
         self._told: Standing | None = None
         self._is_in_doubt = False
         self.sharing: ShardHandover | None = None
-        """How objects change hands, where several replicas share them."""
+        """The shard handover, if sharding is enabled."""
         self._is_over = False
         self._runtime: Runtime | None = None
         self._watches: Watches | None = None
 
     def serve(self, runtime: Runtime, watches: Watches) -> None:
-        """These are the rooms that it is about."""
+        """Set the components to start and stop."""
         self._runtime, self._watches = runtime, watches
-
-    # What an election decides.
 
     def hear(self, standing: Standing) -> None:
         """
-        Take a standing, from any thread.
+        Receive an election status, from any thread.
 
-        Its time counts at once. Only what is more than a renewal has to wait until the operator's loop comes to it.
+        Its expiry time applies immediately. Any other change is processed in the operator's event loop.
         """
         self.lead.extend(standing.turn, standing.valid_until)
         before, self._told = self._told, standing
         if before is None or _news_of(before) != _news_of(standing):
-            with contextlib.suppress(RuntimeError):  # the loop is closed: nothing runs any more
+            with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(self._follow, standing)
 
     def _follow(self, standing: Standing) -> None:
-        """Do what follows from a standing."""
+        """Start, pause or stop work according to an election status."""
         is_ours = standing.state in (ElectionState.LEADING, ElectionState.SUSPECT)
         before, self._standing = self._standing, standing
         if before is None or before.state is not standing.state:
@@ -84,39 +81,41 @@ class LeadershipManager:
         if self._is_over:
             return
         if self.lead.is_open and not (is_ours and before is not None and standing.turn == before.turn):
-            self._say(logging.WARNING, "This replica does not lead any more, and stops its work.")
+            self._say(logging.WARNING, "Lost leadership; stopping all runs.")
             self.lose()
         if standing.state is ElectionState.LEADING:
             if not self.lead.is_open:
-                does = "leads" if self.sharing is None else "takes part"
-                self._say(logging.INFO, "This replica %s, as %s.", does, standing.identity or "its elector says")
+                if not standing.identity:
+                    self._say(logging.INFO, "Acquired leadership from the custom elector.")
+                elif self.sharing is None:
+                    self._say(logging.INFO, "Acquired leader lease as %s.", standing.identity)
+                else:
+                    self._say(logging.INFO, "Joined the shard ring as %s.", standing.identity)
                 self.gain(standing.turn, standing.term)
             elif self._is_in_doubt:
-                self._say(logging.INFO, "The Lease is renewed again, and nobody has taken it: the work goes on.")
+                self._say(logging.INFO, "Renewed the Lease; resuming work.")
                 self._resume()
         elif standing.state is ElectionState.SUSPECT and self.lead.is_open and not self._is_in_doubt:
-            self._say(
-                logging.WARNING, "The Lease can't be renewed: nothing runs, and nothing is written, until it can."
-            )
+            self._say(logging.WARNING, "Failed to renew the Lease; pausing runs and writes until it is renewed.")
             self._interrupt()
         elif standing.state is ElectionState.STANDBY and standing.holder:
             if self.sharing is None:
-                self._say(logging.INFO, "This replica stands by: %s leads.", standing.holder)
+                self._say(logging.INFO, "Waiting for leader lease, held by %s.", standing.holder)
             self._watch_stranger(standing)
         if self.sharing is not None:
             self.sharing.follow(standing, self._watches or ())
             if standing.ring is not None and standing.map is not None and standing.map.isdigit():
-                self.lead.term = int(standing.map)  # with which objects change hands: greater than each before
+                self.lead.term = int(standing.map)  # increases with every reassignment of shards
 
     def _watch_stranger(self, standing: Standing) -> None:
-        """Warn of a holder that may be none of our replicas, or no other one, if it turns out to be alive."""
+        """Warn if the Lease stays with a holder that is not an opkit replica, or that has this replica's name."""
         name, holder = standing.identity.rpartition("_")[0], standing.holder
         if self._runtime is None or (_OURS.fullmatch(holder) and holder.rpartition("_")[0] != name):
             return
         why = (
-            f"has the name of this replica, {name}: give each one another identity"
+            f"has the same name as this replica, {name}; give each replica a unique identity"
             if _OURS.fullmatch(holder)
-            else "is no replica of an opkit operator: if it is a stranger, use another lease_name"
+            else "is not an opkit replica; if it is an unrelated application, set another lease_name"
         )
 
         def look() -> None:
@@ -127,24 +126,24 @@ class LeadershipManager:
         clock.call_at(clock.now() + 2 * patience, look)
 
     def _say(self, level: int, message: str, *args: object) -> None:
-        if not self.lead.is_leaving:  # whoever stops lets go of everything, which is no news
+        if not self.lead.is_leaving:  # losing leadership is expected during shutdown
             logger.log(level, message, *args)
 
     def retire(self) -> None:
-        """Everything has ended, and the lead is given back: nobody is to be warned of that."""
+        """Ignore further election changes, because the operator has stopped and is releasing its Lease."""
         self._is_over = True
 
     def leadership(self, mode: LeaderElectionMode) -> Leadership:
-        """This replica's part at this moment."""
+        """Return a snapshot of this replica's leadership."""
         return Leadership.of(mode, self._told, self.lead.now(), self._since)
 
     def owner(self, kind: str, raw: Raw) -> ShardMember | None:
-        """The replica that has an object, as far as is known."""
+        """Return the replica that owns an object, or `None` if that is unknown."""
         standing = self._told
         if standing is None:
             return None
         if self.sharing is None:
-            from opkit._core.sharding import ShardMember  # most operators have no election, and never load it
+            from opkit._core.sharding import ShardMember  # lazy: most operators have no election
 
             return ShardMember(standing.holder) if standing.holder else None
         if standing.ring is None:
@@ -154,7 +153,9 @@ class LeadershipManager:
 
     async def seek(self, served: ServedResource, name: str, namespace: str | None) -> ShardMember | None:
         """
-        The replica that has an object, also if it is not kept here. Raises `ApiError`, as `NotFound` if there is none.
+        Return the replica that owns an object, reading the object if it is not cached.
+
+        Raises `ApiError`, or `NotFound` if there is no such object.
         """
         raw = served.find(name, namespace)
         if raw is None and self._runtime is not None:
@@ -162,7 +163,7 @@ class LeadershipManager:
         return self.owner(served.resource.kind_name, raw) if raw is not None else None
 
     def at_work(self) -> Sequence[str]:
-        """What runs for objects at this moment, for people. From any thread, also while the loop is blocked."""
+        """Describe the active runs. This works from any thread, even while the event loop is blocked."""
         while True:
             try:
                 return [
@@ -170,16 +171,16 @@ class LeadershipManager:
                     for served in self._watches or ()
                     for handler, uid in served.coordinator.running()
                 ]
-            except RuntimeError:  # something has begun or ended meanwhile
+            except RuntimeError:  # a run started or ended during the iteration
                 continue
 
     def call_last(self) -> None:
-        """Another replica may begin in a second: nothing may run here by then. From any thread."""
+        """Apply `on_stuck` if runs are still active a second before another replica may take over. Thread-safe."""
         runtime, names = self._runtime, self.at_work()
         if runtime is None or not names:
             return
         if runtime.settings.leader_election.on_stuck is OnStuck.LOG:
-            logger.error("Another replica may begin, and this one still runs %s.", ", ".join(names))
+            logger.error("Another replica may take over, but this one is still running %s.", ", ".join(names))
         elif self._give_up is not None:
             self._give_up(names)
         else:
@@ -188,16 +189,14 @@ class LeadershipManager:
     def _fail(self, names: Sequence[str]) -> None:
         if not self.failure.done():
             self.failure.set_exception(
-                LeadershipLost(f"another replica may begin, and {', '.join(names)} does not end")
+                LeadershipLost(f"another replica may take over, but this one is still running {', '.join(names)}")
             )
-
-    # What the rooms do.
 
     def lose(self) -> None:
         """
-        Another process leads: nothing is accepted, run, polled or written any more. Watches and stores go on.
+        Stop all queueing, runs, polls and writes after losing leadership. Watches and caches continue.
 
-        Writes are refused first, so that nothing that is being cancelled can still slip one through.
+        Writes are blocked first, so that a run that is being cancelled can't send one.
         """
         self.lead.lose()
         self._is_in_doubt = False
@@ -206,44 +205,42 @@ class LeadershipManager:
             served.suspend()
 
     def gain(self, turn: int = 0, term: int | None = None) -> None:
-        """This process leads: every known object is reconciled."""
+        """Start working as the leader, and reconcile every cached object."""
         self.lead.gain(turn, term)
         for served in self._watches or ():
             served.resume()
 
     def _interrupt(self) -> None:
-        """The Lease can't be renewed."""
+        """Pause, because the Lease can't be renewed."""
         self._is_in_doubt = True
         self.pause()
 
     def _resume(self) -> None:
-        """Nobody else has led meanwhile."""
+        """Resume, because the Lease was renewed before another replica took it."""
         self._is_in_doubt = False
         self.go_on()
 
     def pause(self) -> None:
-        """Others may soon work: what runs is cancelled, and kept with what waits until that is over."""
+        """Cancel the active runs, and keep them queued with the waiting requests until `go_on`."""
         self.lead.interrupt()
         self._stop_work()
         for served in self._watches or ():
             served.coordinator.interrupt()
 
     def go_on(self) -> None:
-        """Nobody else has worked meanwhile."""
+        """Resume after `pause`, provided that no other replica has worked in between."""
         self.lead.resume()
         for served in self._watches or ():
             served.coordinator.wake()
 
-    # What a shared queue has to tell.
-
     def put_again(self) -> None:
-        """What waited may be lost: everything that is known is put into the queue again."""
+        """Queue every cached object again, because the shared queue may have lost requests."""
         if self.lead.is_open:
             for served in self._watches or ():
                 served.reconcile_all()
 
     def cancel(self, resource: str, uid: str) -> None:
-        """Somebody else may have this object by now: its run is cancelled."""
+        """Cancel the run of an object that another worker may have claimed."""
         for served in self._watches or ():
             if served.resource.kind_name == resource and served.coordinator.is_running(uid):
                 served.coordinator.cancel_runs([uid])
@@ -255,5 +252,5 @@ class LeadershipManager:
 
 
 def _news_of(standing: Standing) -> tuple[object, ...]:
-    """All that is more than a renewal."""
+    """Return the fields of an election status that a plain renewal does not change."""
     return standing.state, standing.turn, standing.holder, standing.map, standing.shares

@@ -1,22 +1,13 @@
 """
-Assembly: connects the rooms, and owns the order of start and stop.
+Connect an operator's components, and start and stop them in order.
 
-Start: startup handlers, then frozen settings, then the credentials, then streams.
-Stop: streams (nothing new comes in), queues, running handlers with their grace, then shutdown handlers and what is
-still to be written (removals of finalizers, Events), then the lead, so that another replica begins when nothing of this
-one can follow any more, and last the connection that all of them may need. Whatever of the
-author's is under way when the stop is asked for, a startup handler or a login too, gets the same grace
-(semantics: 10.6).
+Startup calls the startup handlers, freezes the settings, logs in, and starts the watches. A startup handler that raises
+`TemporaryError` is retried, as in kopf.
 
-The stop: when it was asked for, and what is left of the grace since then.
-
-Takes the one request to stop; bounds what the author's functions that run outside of any object may still take. From
-the first signal on nothing of them goes on for longer than the grace (semantics: 10.6).
-
-Activities: the functions of the author that are called for the operator, not for an object.
-
-Takes handlers of the plan and what they may ask for; gives what they return. Startup handlers that fail
-temporarily are called again, as in kopf; any other failure is the caller's to tell.
+Shutdown stops the watches, closes the queues, and drains the active runs. It then calls the shutdown handlers and
+finishes pending writes (finalizer removals and Events). Only then is the Lease released, so that the next leader can't
+overlap with this one. The connection is closed last. All user code that is running when shutdown begins, including a
+startup or login handler, shares one grace period (guarantee 10.6).
 """
 
 from __future__ import annotations
@@ -65,7 +56,7 @@ _PROBE_TIMEOUT = 2.0
 
 
 async def start_up(handlers: Iterable[Handler], arguments: Mapping[str, Any], invoker: Invoker, stop: Stop) -> None:
-    """Call the startup handlers one after the other, until a stop is asked for. Raises `StartupError`."""
+    """Call the startup handlers in order, unless shutdown is requested. Raises `StartupError`."""
     for handler in handlers:
         while not stop.is_asked:
             try:
@@ -77,12 +68,12 @@ async def start_up(handlers: Iterable[Handler], arguments: Mapping[str, Any], in
                         f"the startup handler {handler.name} ({handler.file}:{handler.line}) failed: {describe(error)}"
                     ) from error
                 delay = seconds(getattr(error, "delay", None), "the delay of a TemporaryError")
-                _activity_logger.warning("The startup handler %s failed and is called again: %s", handler.name, error)
+                _activity_logger.warning("The startup handler %s failed and will be retried: %s", handler.name, error)
                 await stop.sleep(_PAUSE if delay is None else delay)
 
 
 async def shut_down(handlers: Iterable[Handler], arguments: Mapping[str, Any], invoker: Invoker) -> None:
-    """Call the shutdown handlers one after the other; the failure of one does not keep the next from its turn."""
+    """Call the shutdown handlers in order. A failure is logged, and does not skip the remaining handlers."""
     for handler in handlers:
         try:
             await invoker.call(handler, Source(f"shutdown handler {handler.name}", **arguments))
@@ -130,16 +121,18 @@ logger = logging.getLogger("opkit.operator")
 
 T = TypeVar("T")
 
-# Seconds for what is cancelled to end; what swallows its cancellation must not hold up the exit.
+# Seconds for a cancelled task to end. One that swallows its cancellation must not block the exit.
 _LAST_WORDS = 3.0
 
 
 class Stopped(Exception):
-    """Something was cut off, because the grace of the stop was over."""
+    """Report that work was cancelled because the shutdown grace period expired."""
 
 
 class Stop:
-    """The stop of one operator. `grace` is asked when it is needed: a startup handler may set it."""
+    """
+    Track the shutdown request and its grace period. `grace` is a function, because startup handlers may change it.
+    """
 
     def __init__(self, clock: Clock, grace: Callable[[], float]) -> None:
         self._clock = clock
@@ -148,7 +141,7 @@ class Stop:
         self._at: float | None = None
 
     def ask(self) -> None:
-        """Begin to stop. More than once does no harm."""
+        """Request shutdown. Repeated calls have no effect."""
         if self._at is None:
             self._at = self._clock.now()
             self._asked.set()
@@ -158,11 +151,11 @@ class Stop:
         return self._asked.is_set()
 
     async def wait(self) -> None:
-        """Wait until it is asked for."""
+        """Wait until shutdown is requested."""
         await self._asked.wait()
 
     async def sleep(self, seconds: float) -> None:
-        """Wait so long, or until the stop is asked for."""
+        """Sleep, but return early if shutdown is requested."""
         try:
             async with asyncio.timeout(seconds):
                 await self._asked.wait()
@@ -171,15 +164,15 @@ class Stop:
 
     @property
     def remaining(self) -> float:
-        """Seconds that are left of the grace."""
+        """Return the remaining seconds of the grace period."""
         began = self._clock.now() if self._at is None else self._at
         return max(0.0, began + self._grace() - self._clock.now())
 
     async def bound(self, work: Coroutine[Any, Any, T], what: str, at_least: float = 0.0) -> T:
         """
-        Do the work; after a stop only for what is left of the grace, or `at_least` so many seconds.
+        Await `work` and return its result. Raises `Stopped` if it had to be cancelled.
 
-        Gives what it gives, and raises what it raises; `Stopped` if it was cut off.
+        Once shutdown is requested, the work gets the rest of the grace period, but `at_least` this many seconds.
         """
         task = asyncio.get_running_loop().create_task(work, name=what)
         stop = asyncio.get_running_loop().create_task(self._asked.wait(), name="stop signal")
@@ -193,22 +186,22 @@ class Stop:
         finally:
             stop.cancel()
         if not task.done():
-            logger.warning("%s did not end within %g s and is cut off.", what, self._grace())
+            logger.warning("%s did not end within %g s and was cancelled.", what, self._grace())
             await _cancel(task)
             raise Stopped(what)
         return task.result()
 
     async def end(self, tasks: Sequence[asyncio.Task[Any]], at_least: float = _LAST_WORDS) -> None:
         """
-        Wait for tasks that are about to end, for what is left of the grace, or `at_least` so many seconds.
+        Wait for tasks during the rest of the grace period, but `at_least` this many seconds.
 
-        Those that take longer are named and cancelled, also if they were cancelled before and are cleaning up.
+        Tasks that take longer are logged and cancelled, even if they are cleaning up after an earlier cancellation.
         """
         if not tasks:
             return
         _, late = await asyncio.wait(tasks, timeout=max(self.remaining, at_least))
         for task in late:
-            logger.warning("The %s did not end within %g s and is cut off.", task.get_name(), self._grace())
+            logger.warning("The %s did not end within %g s and was cancelled.", task.get_name(), self._grace())
         await asyncio.gather(*map(_cancel, late))
 
 
@@ -217,30 +210,30 @@ async def _cancel(task: asyncio.Task[Any]) -> None:
     await asyncio.wait({task}, timeout=_LAST_WORDS)
 
 
-# Seconds for what is still to be posted when everything else has ended.
+# Seconds to post the remaining Events at the end of shutdown.
 _LAST_EVENTS = 2.0
 
-# Seconds that removals of finalizers get at least: a cleanup that is done need not be done again then.
+# Minimum seconds for finalizer removals, so that a finished cleanup is not repeated.
 _LAST_REMOVALS = 10.0
 
-# Seconds that shutdown handlers get even if running handlers have used up the grace.
+# Minimum seconds for shutdown handlers, even if active runs have used up the grace period.
 _LAST_TURN = 3.0
 
-# Seconds for everything to be listed before a shared queue is asked for work.
+# Maximum seconds to wait for the caches to sync before claiming work from a shared queue.
 _LISTING = 30.0
 
 Connect = Callable[[Settings, LeaderState], contextlib.AbstractAsyncContextManager[ClusterApi]]
-"""Opens the connection to a cluster once the settings are final. It sends no write without the lead."""
+"""A function that connects to the cluster once the settings are final. The connection writes only as the leader."""
 
 Elect = Callable[[Settings, LeadershipManager], "Election"]
-"""Begins to take part in the election that the settings want."""
+"""A function that joins the election that the settings configure."""
 
 MakeInvoker = Callable[[Pool, Callable[[str], Any] | None], Invoker]
-"""Makes what calls the author's functions."""
+"""A factory for the invoker of user functions."""
 
 
 class Manager:
-    """A running operator: all rooms, connected. To be made in the loop that it runs in."""
+    """Run all components of an operator. Create it in the event loop that it will run in."""
 
     def __init__(
         self,
@@ -261,8 +254,10 @@ class Manager:
         give_up: GiveUp | None = None,
     ) -> None:
         """
-        `moment` is the clock of the election. `give_up` ends the process if something goes on that another replica is
-        about to begin; without it, `run` raises `LeadershipLost`.
+        Create the manager. `moment` is the election's clock.
+
+        `give_up` ends the process if a run is still active when another replica may take over. Without it, `run` raises
+        `LeadershipLost`.
         """
         self.plan = plan
         self.settings = settings
@@ -281,7 +276,7 @@ class Manager:
         self._elect = elect
         self._election: Election | None = None
         self._dealing: asyncio.Task[None] | None = None
-        """The exchange with a shared queue."""
+        """The task that runs the shared queue client."""
         self._pool = Pool(lambda: settings.parallel.threads or settings.parallel.limit)
         self._invoker = make_invoker(self._pool, clients)
         self._probes = Probes(plan.probes, self._arguments, self._invoker)
@@ -290,15 +285,15 @@ class Manager:
 
     async def run(self) -> None:
         """
-        Run until `stop` is called, and then stop in order.
+        Run until `stop` is called, then shut down in order.
 
-        Raises `StartupError`, `CredentialsError`, `LeadershipLost`, and `ApiError` with status 401 if the credentials
-        are refused.
+        Raises `StartupError`, `CredentialsError`, `LeadershipLost`, or `ApiError` with status 401 if the credentials
+        are rejected.
         """
         try:
             await self._run()
         except Stopped:
-            pass  # told where it was cut off
+            pass  # already logged
         finally:
             self._probes.cancel()
             self._pool.close()
@@ -313,20 +308,20 @@ class Manager:
         except ValueError as error:
             raise StartupError(f"invalid settings: {error}") from error
         if problems := list(find_problems(self.plan.resources, self.settings)):
-            raise RegistrationError(problems)  # startup handlers may have chosen a role that the plan was not made for
+            raise RegistrationError(problems)  # startup handlers may have set a role that the plan does not support
         if self.settings.queue.role is Role.WORK:
-            self.settings.leader_election.mode = LeaderElectionMode.NONE  # else one worker would work, and no watcher
+            self.settings.leader_election.mode = LeaderElectionMode.NONE  # all workers must run
         self.settings.freeze()
         for warning in ignored_settings(self.settings.touched_kopf):
             logger.warning("%s", warning)
         if self.settings.leader_election.mode is not LeaderElectionMode.NONE:
             self._lead.is_elected = True
-            self._lead.lose()  # until it is gained
+            self._lead.lose()  # until the election is won
         if self.settings.leader_election.mode is LeaderElectionMode.SCOPED:
             self._share()
         if self.settings.queue.is_shared and self.settings.queue.role is not Role.WATCH:
-            self._lead.is_elected = True  # in a way: what is taken from the queue can be lost
-        # Only now: how to log in is among the settings, and a startup handler may have changed them.
+            self._lead.is_elected = True  # claims on queue entries can be lost, like leadership
+        # Connect only now, because a startup handler may have changed the login settings.
         async with contextlib.AsyncExitStack() as connection:
             connecting = connection.enter_async_context(self._connect(self.settings, self._lead))
             cluster = await stop.bound(connecting, "The login")
@@ -334,11 +329,11 @@ class Manager:
             try:
                 await self._serve(cluster)
             finally:
-                # At the same time: a server that hangs must not use up the time that a pod has to shut down.
+                # Concurrently, so that a hanging server can't use up the pod's termination grace period.
                 await asyncio.gather(self._finish_writes(), self._shut_down())
 
     def _share(self) -> None:
-        """Have a part of the objects only, which changes with the number of replicas."""
+        """Set up sharding, so that this replica handles only its part of the objects."""
         from opkit._leaderelection.shard_ownership import Agreed, Shards, Slots
         from opkit._runtime.manager.cached_shards import CachedShards
         from opkit._runtime.manager.handover import ShardHandover
@@ -363,7 +358,7 @@ class Manager:
             self._election.serve(kinds)
 
     async def _give_back(self) -> None:
-        """Let another replica begin, unless something of ours goes on that nothing can end."""
+        """Release the Lease, unless a run or a handler thread is still active."""
         if self._election is not None:
             self.leading.retire()
             await self._election.end(is_at_rest=not (self.leading.at_work() or self._pool.handlers.working()))
@@ -374,15 +369,15 @@ class Manager:
             await self._stop.bound(shutting_down, "A shutdown handler", at_least=_LAST_TURN)
 
     async def _finish_writes(self) -> None:
-        """Wait for opkit's own writes that the last runs have led to."""
+        """Wait for the finalizer removals and Events that the last runs caused."""
         if self.runtime is None or self.watches is None:
             return
         removals = [removal for served in self.watches for removal in served.finalizers.removals()]
-        # Events too only now: handlers may have posted some with their last words.
+        # Flush Events only now, because handlers may post some as they end.
         await asyncio.gather(self._stop.end(removals, at_least=_LAST_REMOVALS), self.runtime.events.flush(_LAST_EVENTS))
 
     async def probe(self) -> dict[str, Any]:
-        """Call the probes; what they give, by their names."""
+        """Call the probes, and return their results by name."""
         return await self._probes.results()
 
     async def _serve(self, cluster: ClusterApi) -> None:
@@ -398,7 +393,7 @@ class Manager:
             try:
                 await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
             finally:
-                # Whatever ended it: the grace of what is under way begins now.
+                # Start the grace period, whatever the reason for the exit.
                 self._stop.ask()
                 if self._election is not None:
                     self._election.leave()
@@ -411,7 +406,7 @@ class Manager:
 
     @contextlib.asynccontextmanager
     async def _rooms(self, cluster: ClusterApi) -> AsyncIterator[Watches]:
-        """The rooms, from the connection on until everything in them has ended."""
+        """Create the runtime and the watches, and shut them down on exit."""
         settings, lead = self.settings, self._lead
         names = [controller.name for plan in self.plan.resources for controller in plan.controllers]
         names += [poll.handler.name for plan in self.plan.resources for poll in plan.polls]
@@ -446,7 +441,7 @@ class Manager:
         self.leading.serve(runtime, watches)
         if runtime.queue_client is not None:
             self._dealing = asyncio.create_task(runtime.queue_client.run(), name="shared queue")
-            # What can't be listed must not hold up all others for ever.
+            # A resource that can't be listed must not block the others forever.
             self.clock.call_at(self.clock.now() + _LISTING, runtime.queue_client.begin)
         try:
             yield watches
@@ -457,7 +452,7 @@ class Manager:
                 self._dealing.cancel()
 
     def _make_queue_client(self) -> QueueClient:
-        """Connect this process to the queue that it shares with others."""
+        """Create the client of the shared queue."""
         from opkit._leaderelection.pod_identity import PodIdentity
         from opkit._workqueue.queue_client import QueueClient
 
@@ -473,27 +468,27 @@ class Manager:
             delay=lambda failures: settings.retry.delay(failures, chance.random()),
             listener=self.leading,
             stats=self._counters.backlog,
-            watches=settings.queue.role is not Role.WORK,  # there may be many workers
+            watches=settings.queue.role is not Role.WORK,  # workers may be numerous, so they skip this
         )
 
     async def _close(self, watches: Watches, runtime: Runtime) -> None:
-        # In the order of the way itself: first nothing comes in, then nothing begins, then what runs may end. Nothing
-        # is waited for before the queues are closed, or runs would go on starting for as long as a poll cleans up.
+        # Stop the input, then close the queues, then drain the runs. Don't await anything before the queues are closed,
+        # or runs would keep starting while a poll cleans up.
         ending = watches.close()
         for served in watches:
             served.coordinator.close()
         runtime.invoker.stop_runs()
-        # A handler that looks at `stopping` ends by itself; the others get the grace, and are cancelled after it.
-        # What has not ended with the lead is not waited for again: whoever called has to know at once that it goes on.
+        # Handlers that check `stopping` end early, and the others are cancelled after the grace period. Don't wait for
+        # runs that outlived leadership: the caller must learn of them at once.
         is_lost = self.leading.failure.done()
         await asyncio.gather(*([] if is_lost else [self._drain(watches)]), self._stop.end(ending))
         # Shutdown handlers still need the other threads.
         self._pool.handlers.close()
 
     async def _drain(self, watches: Watches) -> None:
-        """Give running handlers their grace, all at the same time, and name those that did not make use of it."""
+        """Wait for all active runs during the grace period, and log those that had to be cancelled."""
         grace, remaining = self.settings.shutdown.grace, self._stop.remaining
-        kinds = {id(served.coordinator): served for served in watches}  # versions of one kind share theirs
+        kinds = {id(served.coordinator): served for served in watches}  # versions of a kind share one
         unfinished, _ = await asyncio.gather(
             asyncio.gather(*(served.coordinator.drain(remaining) for served in kinds.values())),
             self._pool.activities.wait(remaining),
@@ -503,20 +498,20 @@ class Manager:
                 logger.warning("%s on %s did not end within %g s and was cancelled.", lane, served.name_of(uid), grace)
 
     def hold_back(self) -> None:
-        """Begin no run any more. Can be called from any thread, and in a signal handler."""
+        """Prevent new runs from starting. This is safe in any thread and in a signal handler."""
         self._lead.is_leaving = True
 
     def stop(self) -> None:
-        """Begin to stop. To be called in the loop's thread; more than once does no harm."""
+        """Request shutdown. Call it in the event loop's thread; repeated calls have no effect."""
         self.hold_back()
         self._stop.ask()
 
     def stuck(self) -> list[str]:
-        """What still runs in threads: nothing can end it but the end of the process."""
+        """Return the names of the functions that still run in threads. Only exiting the process stops them."""
         return self._pool.working()
 
 
 def _first_number(chance: random.Random) -> int:
-    """Where to begin to count runs: elsewhere in each process, so that the logs of several don't mix them up."""
-    # Of a copy: who looks at the numbers must not change the history that a seed makes.
+    """Return a random first run number, so that the logs of several processes have distinct run IDs."""
+    # Use a copy, so that this does not change the random sequence of a seeded test.
     return copy.copy(chance).getrandbits(47) + 1

@@ -1,9 +1,8 @@
 """
-Watches: which streams run.
+Start and stop watches as resources and namespaces appear and disappear.
 
-Takes the topologies of the cluster; starts and ends the rooms of resources and their streams as they come and go.
-A resource or namespace that goes away ends its streams, and its objects count as deleted (semantics: 1.15). One that is
-served in another version, or in another way, goes on with all that is known of its objects (semantics: 14.1).
+When a resource or namespace disappears, its watches stop and its objects count as deleted (guarantee 1.15). When a
+resource changes its served version or definition, its cached objects are kept (guarantee 14.1).
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ if TYPE_CHECKING:
     from opkit._runtime.manager.cached_shards import CachedShards
 
 logger = logging.getLogger("opkit.watches")
-_operator_logger = logging.getLogger("opkit.operator")  # for what concerns the operator as a whole
+_operator_logger = logging.getLogger("opkit.operator")  # for messages about the whole operator
 
 
 @dataclasses.dataclass(slots=True)
@@ -50,7 +49,7 @@ _Place = tuple[Naming, WatchScope]
 
 
 class Watches:
-    """All streams of an operator, and the resources they serve."""
+    """Manage an operator's watches and the resources that they serve."""
 
     def __init__(
         self,
@@ -63,8 +62,9 @@ class Watches:
         portions: CachedShards | None = None,
     ) -> None:
         """
-        `on_listed` is told of the kinds that have controllers, whenever all of them are known anew. `portions` say what
-        is kept of the objects; `None`: all are.
+        Create the watches. `on_listed` receives the kinds with controllers whenever all caches are synced.
+
+        `portions` limits the caches to this replica's shards; with `None`, all objects are cached.
         """
         self._plan = plan
         self._runtime = runtime
@@ -78,22 +78,22 @@ class Watches:
         self._gates = CacheSync(runtime)
         self._polls: dict[tuple[Naming, Poll], tuple[Poller, asyncio.Task[None]]] = {}
         self._cleaning_up: set[asyncio.Task[None]] = set()
-        """Polls of resources that are gone, until the author's functions have ended."""
+        """The polls of removed resources whose functions have not ended yet."""
         self._known = False
         self._reported = False
         self._announced = False
         self._on_listed = on_listed
         self._reads = runtime.settings.queue.role is Role.WORK
-        """Nothing is watched: each object is read for its run."""
+        """Whether this is a worker, which watches nothing and reads each object for its run."""
         self._portions = portions
         if portions is not None:
             portions.streams = self.streams
         self._pacing = Backoff(runtime.settings.watch.reconnect_backoff, runtime.random.random)
 
     def get(self, resource: Resource) -> Watched | None:
-        """The rooms of all those whom this resource serves, or its kind in whatever version there is now."""
+        """Return the caches that a write to this resource affects: those of its version, or else of its kind."""
         try:
-            return self._found[resource]  # each write asks for it several times
+            return self._found[resource]  # cached, because each write looks it up several times
         except KeyError:
             found = self._found[resource] = self._look_up(resource)
             return found
@@ -104,7 +104,7 @@ class Watches:
         return found[0] if len(found) == 1 else Together(found) if found else None
 
     def find(self, selector: ResourceSelector) -> ServedResource | None:
-        """The rooms of the resource that is named, if it is served; those of primary objects first."""
+        """Return the served resource that a selector names, preferring one with controllers."""
         served = list(self._served.values())
         found = selector.select({one.resource for one in served})
         meant = [one for one in served if found and one.resource == found[0]]
@@ -117,25 +117,25 @@ class Watches:
         return [running.stream for running in self._running.values()]
 
     def dead(self) -> list[str]:
-        """Streams that have ended by themselves."""
-        streams = [f"stream of {scope}" for (_, scope), running in self._running.items() if running.task.done()]
+        """Return the names of the watches and polls whose tasks have ended unexpectedly."""
+        streams = [f"watch of {scope}" for (_, scope), running in self._running.items() if running.task.done()]
         return streams + [f"poll {poller.name}" for poller, task in self._polls.values() if task.done()]
 
     @property
     def is_known(self) -> bool:
-        """Whether the cluster has said what it serves."""
+        """Return whether API discovery has succeeded."""
         return self._known
 
     @property
     def listed(self) -> bool:
-        """Whether the topology is known, and everything in it has been listed completely."""
+        """Return whether discovery has succeeded and every watch has been listed."""
         return self._known and all(stream.statistics().listed for stream in self.streams())
 
     async def run(self) -> None:
         """
-        Serve what there is to serve until cancelled.
+        Follow API discovery and keep the watches up to date, until cancelled.
 
-        Raises `ApiError` only if the very first discovery is refused with 401: nothing will come of that.
+        Raises `ApiError` only if the first discovery fails with 401, which retries would not fix.
         """
         clock = self._runtime.clock
         while True:
@@ -152,12 +152,12 @@ class Watches:
             await clock.sleep(pause)
 
     def _report(self, error: ApiError) -> None:
-        """Say it once until it is over. An interruption that the next try ends is not worth a word."""
+        """Warn about a discovery failure once per outage. A single failure after a success is only a debug message."""
         if self._reported or (self._known and self._pacing.failures < 2):
             logger.debug("API discovery failed again: %s", error)
             return
         self._reported = True
-        logger.warning("API discovery failed: %s. Retrying until it works.", error)
+        logger.warning("API discovery failed: %s. Retrying.", error)
 
     async def _follow(self) -> None:
         selectors = frozenset(self._plan.named_resources())
@@ -167,27 +167,27 @@ class Watches:
             async for topology in topologies:
                 await self._adjust(topology)
                 if self._reported:
-                    logger.info("API discovery works again.")
+                    logger.info("API discovery has recovered.")
                 self._known, self._reported = True, False
                 self._announce()
 
     async def _adjust(self, topology: Topology) -> None:
-        """Make the streams those of the topology: first end, then move, then start."""
-        # What a resource leads to may be something else from now on.
+        """Start, move and stop watches to match a discovered topology."""
+        # The lookup results may change with the topology.
         self._found.clear()
         resources = self._resources(topology)
         for naming, resource in resources.items():
             self._serve(naming, resource)
         self._relate(topology)
         if self._portions is not None:
-            self._portions.adjust()  # whom the objects concern may be somebody else from now on
+            self._portions.adjust()  # the dependents may have changed
         wanted = {
             (naming, scope): self._served[naming]
             for naming in resources
             if not self._reads
             for scope in self._served[naming].scopes(topology.namespaces)
         }
-        # Their last batches must not come after what is told in their place.
+        # Stop the old watches first, so that their last batches can't follow those of their replacements.
         await self._end([place for place in self._running if place not in wanted], {_part(place) for place in wanted})
         for place, served in wanted.items():
             if place not in self._running:
@@ -198,13 +198,13 @@ class Watches:
         self._adjust_polls({} if self._reads else resources)
 
     def _resources(self, topology: Topology) -> dict[Naming, Resource]:
-        """What is served where. The order is always the same, so that histories are repeatable."""
+        """Return the served resources by grouping key, in a deterministic order."""
         claims = [(one, resource) for one in self._plan.named_resources() if (resource := topology.resource_for(one))]
         claims.sort(key=lambda claim: (str(claim[1]), str(claim[0])))
         return {naming_of(selector, resource): resource for selector, resource in claims}
 
     def _serve(self, naming: Naming, resource: Resource) -> None:
-        """Make the rooms of a resource when it is first served; let them move when it is served in another way."""
+        """Create the `ServedResource` of a new resource, or update it if its version or definition has changed."""
         served = self._served.get(naming)
         if served is None:
             plans = [plan for plan in self._plan.resources if means(plan.resource, naming, resource)]
@@ -217,7 +217,7 @@ class Watches:
             served.move(resource)
 
     def _relate(self, topology: Topology) -> None:
-        """Connect primary resources with their secondary ones, as far as both are served."""
+        """Link each served primary resource to its served secondary resources."""
 
         def served_for(selector: ResourceSelector) -> ServedResource | None:
             resource = topology.resource_for(selector)
@@ -227,7 +227,7 @@ class Watches:
         for naming, primary in self._served.items():
             for link in links_of(primary, served_for):
                 source = namings[id(link.secondary)]
-                # Each link is made once. It lasts: a resource that goes and comes back finds it in place.
+                # Links are permanent, so a resource that is removed and reinstalled keeps them.
                 key = (naming, link.controller.name, source, link.mapper)
                 if key not in self._links:
                     self._links.add(key)
@@ -235,7 +235,7 @@ class Watches:
                     self._gates.add_source(naming, source)
 
     def _adjust_polls(self, resources: dict[Naming, Resource]) -> None:
-        """Poll for what is served, and not for what is not."""
+        """Start the polls of served resources, and stop the others."""
         for key in [key for key in self._polls if key[0] not in resources]:
             poller, task = self._polls.pop(key)
             self._served[key[0]].remove_poll(poller)
@@ -252,7 +252,7 @@ class Watches:
                     self._polls[naming, poll] = (poller, task)
 
     def kinds(self) -> frozenset[str]:
-        """What has controllers, as in `webapps.example.com`."""
+        """Return the kinds that have controllers, such as `webapps.example.com`."""
         return frozenset(served.resource.kind_name for served in self if served.controllers)
 
     def pollers(self) -> Iterable[Poller]:
@@ -273,12 +273,12 @@ class Watches:
             # A list from the server's cache could lack children that the previous process has just created.
             goes_on=served.count() > 0 or bool(served.progress.listeners),
         )
-        task = runtime.loop.create_task(stream.run(), name=f"stream of {scope}")
+        task = runtime.loop.create_task(stream.run(), name=f"watch of {scope}")
         self._running[place] = _Running(stream, task)
         self._gates.expect(naming, scope)
 
     def _progress(self, place: _Place, served: ServedResource, stream: Reflector) -> None:
-        """A stream has listed everything, or has failed."""
+        """Handle a watch whose list has finished or failed."""
         naming, scope = place
         if stream.statistics().listed:
             served.listed(scope)
@@ -290,7 +290,7 @@ class Watches:
             self._portions.progress()
 
     def _announce(self) -> None:
-        """Say once what is served, when all of it is listed."""
+        """Call `on_listed` if all caches are synced, and log the first time that they are."""
         if not self.listed:
             return
         self._on_listed(self.kinds())
@@ -298,28 +298,29 @@ class Watches:
             return
         self._announced = True
         if self._reads:
-            _operator_logger.info("Taking from the shared queue: %s.", ", ".join(sorted(self.kinds())) or "nothing yet")
+            _operator_logger.info(
+                "Processing the shared queue for: %s.", ", ".join(sorted(self.kinds())) or "no resources yet"
+            )
             return
         if self._portions is not None:
-            _operator_logger.info("Everything can be listed. That is done when this replica knows its part.")
+            _operator_logger.info("Watches are ready; caches will sync once this replica is assigned shards.")
             return
-        # Versions of one kind show the same objects.
+        # Count each kind once, because its versions contain the same objects.
         counts = {served.resource.kind_name: served.count() for served in self}
         found = ", ".join(f"{name} ({count})" for name, count in counts.items())
-        _operator_logger.info("Everything is listed: %s.", found or "there is nothing to serve yet")
+        _operator_logger.info("Caches synced: %s.", found or "no resources are served yet")
 
     async def _end(self, places: Iterable[_Place], going_on: set[_Part]) -> None:
         """
-        End streams that are not wanted any more, and wait for their ends.
+        Stop watches and wait for them to end.
 
-        What they showed counts as deleted, unless another version is watched for the same part of the kind from now on.
+        Their objects count as deleted, unless a watch of another API version takes over the same scope.
         """
         tasks = []
         for place in list(places):
             running = self._running.pop(place)
             running.task.cancel()
             tasks.append(running.task)
-            # Another version shows the same objects: nothing has gone then.
             if _part(place) not in going_on:
                 self._served[place[0]].drop(place[1])
                 self._gates.forget(*place)
@@ -327,11 +328,7 @@ class Watches:
             await asyncio.wait(tasks)
 
     def close(self) -> list[asyncio.Task[None]]:
-        """
-        Cancel all streams and polls; the tasks that are still to end.
-
-        What the streams showed does not count as deleted: only the operator goes away.
-        """
+        """Cancel all watches and polls, and return the tasks to wait for. Cached objects do not count as deleted."""
         tasks = [running.task for running in self._running.values()]
         tasks += [task for _, task in self._polls.values()]
         self._running.clear()
@@ -346,6 +343,6 @@ _Part = tuple[Naming, str | None, str | None, str | None]
 
 
 def _part(place: _Place) -> _Part:
-    """The part of a kind that a stream shows, in whatever version."""
+    """Return a watch's scope without its API version."""
     naming, scope = place
     return (naming, scope.namespace, scope.label_selector, scope.field_selector)

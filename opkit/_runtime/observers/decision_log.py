@@ -1,8 +1,8 @@
 """
-The journal: for each object, the last decisions and why they were taken.
+Record the recent decisions about each object, for `opkit explain`.
 
-An observer that keeps a tuple per decision, cheap enough for every event, and renders them as data only when somebody
-asks. Never keeps a body.
+Each decision is stored as a tuple, which is cheap enough for every event, and is rendered only on request. Bodies are
+never kept.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from opkit._registry.predicates.defaults import ignored_parts
 from opkit._runtime.observers.observer import Observer, Write
 
 KEPT = 50
-"""Decisions per object (semantics: 15.1)."""
+"""The number of decisions kept per object (guarantee 15.1)."""
 
-_FULL = KEPT + 10  # where they are cut: now and then, rather than each time
+_FULL = KEPT + 10  # trim in batches, not after every decision
 
 _CHANGES = 5
-"""Changes by others among them, at least: what an object's retries say fills the rest within minutes."""
+"""The number of updates by other clients that are always kept. Retries would push them out within minutes."""
 
 _GONE = 200
-"""Objects of a resource that are gone and still explained: the last ones, since each keeps its decisions."""
+"""The number of most recently deleted objects per kind whose decisions are kept."""
 
-# Each kind of decision, with the names of what follows (at, kind) in its tuple.
+# The field names of each kind of decision, which follow (at, kind) in its tuple.
 _FIELDS: dict[str, tuple[str, ...]] = {
     "event": ("type", "controller", "accepted", "by", "changed"),
     "request": ("controller", "trigger", "added", "due_in", "attempt"),
@@ -43,7 +43,7 @@ Decision = tuple[Any, ...]
 
 
 class DecisionLog(Observer):
-    """The decisions about the objects of one kind."""
+    """Record the decisions about the objects of one kind."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
@@ -51,11 +51,9 @@ class DecisionLog(Observer):
         self._gone: dict[str, list[Decision]] = {}
         self._names_of_gone: dict[str, str] = {}
 
-    # What is noted: the kind of a decision, and the details that it has, in their order.
-
     def on_event(self, uid: str, type: str, controller: str, accepted: bool, by: str) -> None:
         decisions = self._decisions.get(uid)
-        if decisions is None:  # an object comes to be known, or comes back
+        if decisions is None:  # a new object, or one that has reappeared
             decisions = self._decisions[uid] = self._gone.pop(uid, [])
         decisions.append((self._now(), "event", type, controller, accepted, by, ()))
         if len(decisions) > _FULL:
@@ -74,7 +72,7 @@ class DecisionLog(Observer):
                 _cut(decisions)
 
     def note_source(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
-        """Add the secondary object that caused it to the request that has just been recorded."""
+        """Record the secondary object that caused the latest request."""
         if (decisions := self._decisions.get(uid)) and decisions[-1][1] == "request":
             decisions[-1] = (*decisions[-1][:7], resource, namespace, name)
 
@@ -83,7 +81,7 @@ class DecisionLog(Observer):
             self._note(uid, "dropped", controller, report.why)
             return
         run = report.subject.run if report.subject is not None else 0
-        # A deletion is told when the object is forgotten already.
+        # A delete handler runs after its object was closed.
         decisions = self._decisions.get(uid) or self._gone.get(uid)
         if decisions is not None:
             decisions.append(
@@ -115,17 +113,17 @@ class DecisionLog(Observer):
     def _note(self, uid: str, kind: str, *details: Any) -> None:
         decisions = self._decisions.get(uid)
         if decisions is None and (decisions := self._gone.get(uid)) is None:
-            return  # the last words of what is forgotten already, or of what no controller has been shown
+            return  # the object was forgotten, or no controller has seen it
         decisions.append((self._now(), kind, *details))
         if len(decisions) > _FULL:
             _cut(decisions)
 
     def open(self, uid: str) -> None:
-        """The object is this replica's from now on, and no event has told of it."""
+        """Start the log of an object that was taken over from another replica, without an event."""
         self._decisions.setdefault(uid, [])
 
     def close(self, uid: str, name: str) -> None:
-        """The object is gone: keep its decisions for a while, so that its end can be explained by its name."""
+        """Keep a deleted object's decisions for a while, so that they can be looked up by its name."""
         decisions = self._decisions.pop(uid, None)
         if decisions is None:
             return
@@ -136,30 +134,30 @@ class DecisionLog(Observer):
             self._names_of_gone = {name: uid for name, uid in self._names_of_gone.items() if uid in self._gone}
 
     def explain_gone(self, name: str) -> list[dict[str, Any]]:
-        """The last decisions about the object that had this name (`namespace/name`) last."""
+        """Return the recent decisions about the last deleted object with this `namespace/name`."""
         return self.explain(self._names_of_gone.get(name, ""))
 
     def gone(self) -> list[str]:
-        """The names of gone objects whose decisions are kept."""
+        """Return the names of the deleted objects whose decisions are kept."""
         return list(self._names_of_gone)
 
     def explain(self, uid: str) -> list[dict[str, Any]]:
-        """The last decisions about an object, oldest first, as plain data. `at` is the clock's monotonic seconds."""
+        """Return the recent decisions about an object as dicts, oldest first. `at` is in monotonic seconds."""
         decisions = list(self._decisions.get(uid) or self._gone.get(uid) or ())
         _cut(decisions)
         return [_render(decision) for decision in decisions]
 
     def __len__(self) -> int:
-        """How many living objects have decisions."""
+        """Return the number of existing objects that have a log."""
         return len(self._decisions)
 
 
 def _cut(decisions: list[Decision]) -> None:
-    """Keep the last decisions, and the last changes by others even if they are older."""
+    """Trim a log to its latest decisions, but keep the latest updates by other clients even if they are older."""
     begin = len(decisions) - KEPT
     if begin <= 0:
         return
-    # From the end on: where changes are frequent, which is where this is, the last ones are soon found.
+    # Search backwards: the hot case is frequent updates, where the search ends early.
     newest = (place for place in reversed(range(len(decisions))) if _is_change(decisions[place]))
     changes = sorted(itertools.islice(newest, _CHANGES))
     while (older := sum(place < begin for place in changes)) + len(decisions) - begin > KEPT:
@@ -168,7 +166,7 @@ def _cut(decisions: list[Decision]) -> None:
 
 
 def _is_change(decision: Decision) -> bool:
-    """Whether it tells of an update that somebody else has made."""
+    """Return whether a decision is about an update by another client."""
     return bool(decision[1] == "event" and decision[2] == "UPDATED" and decision[5] != "write-echo")
 
 

@@ -1,8 +1,7 @@
 """
-Loops: handlers that wake themselves up by their own writes.
+Detect handlers that keep triggering themselves with their own writes.
 
-Takes the accepted updates of objects; gives a warning, once per object and minute, with the field paths that keep
-changing. Never stops anything.
+The detector only warns, at most once per object and minute, and names the fields that keep changing.
 """
 
 from __future__ import annotations
@@ -15,46 +14,46 @@ from opkit._core.api.body import Raw
 from opkit._core.api.patches import differing_paths
 
 LIMIT = 10
-"""Self-inflicted changes in a minute that are still taken for coincidence (semantics: 7.12)."""
+"""The number of self-caused updates per minute that is tolerated (guarantee 7.12)."""
 
 WINDOW = 60.0
 
-# Changes of one object that are looked at. A handler in a hot loop makes thousands in a minute.
+# Updates to keep per object. A hot loop causes thousands per minute.
 _KEPT = 100
 
-# Stamps that change with every write, so they say nothing about what keeps changing.
+# These change with every write, so they don't help to find the cause.
 _NOISE = frozenset({"metadata.resourceVersion", "metadata.managedFields"})
 
 
 @dataclasses.dataclass(slots=True)
 class _Trail:
-    """What was seen of an object under one generation, within the last minute: when, and what had changed."""
+    """Hold the times and changed paths of an object's updates in the last minute, within one generation."""
 
     seen: collections.deque[tuple[float, tuple[str, ...]]]
     warned: float | None = None
 
 
 class LoopDetector:
-    """Watches for objects that are reconciled again and again with nothing new in their spec."""
+    """Detect objects that are reconciled repeatedly without a change of their spec."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
         self._first: dict[str, tuple[int | None, float]] = {}
         self._trails: dict[str, _Trail] = {}
         self.repeated = 0
-        """Changes so far that came with nothing new in the spec."""
+        """The total number of such updates that did not change the generation."""
 
     def note(self, uid: str, new: Raw, old: Raw) -> list[str] | None:
         """
-        An update of an object was accepted right after, or during, a run of it.
+        Record an update that was accepted during or right after a run of its object.
 
-        Gives the field paths that keep changing when it is time to warn.
+        Return the field paths that keep changing if a warning is due, and `None` otherwise.
         """
         now = self._now()
         generation = new["metadata"].get("generation")
         first = self._first.get(uid)
         if first is None or first[0] != generation:
-            # Most changes are of this kind: a new generation, whose difference to the one before tells nothing.
+            # The common case: a new generation, which is not a loop.
             self._first[uid] = (generation, now)
             self._trails.pop(uid, None)
             return None
@@ -63,7 +62,7 @@ class LoopDetector:
         if trail is None:
             trail = self._trails[uid] = _Trail(collections.deque([(first[1], ())], maxlen=_KEPT))
         trail.seen.append((now, tuple(path for path in differing_paths(old, new) if path not in _NOISE)))
-        # The deque has a limit: a hot loop would fill the memory with its minute.
+        # Drop the updates that have left the window.
         while trail.seen[0][0] <= now - WINDOW:
             trail.seen.popleft()
         if len(trail.seen) <= LIMIT or (trail.warned is not None and now - trail.warned < WINDOW):

@@ -1,9 +1,4 @@
-"""
-The observer: is told what happens in the rooms. Never changes anything, and nothing waits for it.
-
-The journal, tests, the summary of `--until-idle` and metrics are observers. Each overrides the methods that it looks
-at; the rest costs nothing. Times are seconds.
-"""
+"""Define the `Observer` interface, which the decision log, the test tools and `--until-idle` implement."""
 
 from __future__ import annotations
 
@@ -23,7 +18,17 @@ logger = logging.getLogger("opkit.operator")
 
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class Refusal:
-    """A change that did not become a request, and who refused it."""
+    """
+    Describe a change that was filtered out. `by` names the filter, and `type` is the event type or trigger.
+
+    ```python
+    from opkit.observer import Observer, Refusal
+
+    class FilterLog(Observer):
+        def on_refusal(self, refusal: Refusal) -> None:
+            print(refusal.type, refusal.uid, "was filtered out by", refusal.by)
+    ```
+    """
 
     type: str
     by: str
@@ -35,7 +40,17 @@ class Refusal:
 
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class Write:
-    """A write that was sent, or was not because it would have changed nothing."""
+    """
+    Describe a write that was sent, or was skipped because it would have changed nothing.
+
+    ```python
+    from opkit.observer import Observer, Write
+
+    class WriteLog(Observer):
+        def on_write(self, write: Write) -> None:
+            print(write.verb, write.resource, write.name)
+    ```
+    """
 
     verb: str
     resource: Resource
@@ -46,49 +61,65 @@ class Write:
 
 
 class Observer:
-    """This one looks at nothing."""
+    """
+    Receive notifications of an operator's events, runs and writes.
+
+    Override the methods that you need, and pass an instance to `Operator(observers=...)`. The methods are called in the
+    event loop, so they must not block. An observer that raises an exception is disabled. Times are in seconds.
+
+    ```python
+    from opkit.observer import Observer
+
+    class RunLog(Observer):
+        def on_run(self, uid, controller, attempt, triggers, report):
+            print(controller, uid, report.outcome)
+
+    def make_operator():
+        return opkit.Operator(observers=[RunLog()])
+    ```
+    """
 
     def wants(self, method: str) -> bool:
-        """Whether it looks at what this method is told: what nobody looks at need not be made."""
+        """Return whether this observer overrides a method. opkit skips building the arguments of unused methods."""
         return getattr(getattr(self, method), "__func__", None) is not getattr(Observer, method)
 
     def on_event(self, uid: str, type: str, controller: str, accepted: bool, by: str) -> None:
-        """A change of an object was judged for a controller; `by` names the filter that refused it, if one did."""
+        """Observe a controller's filter decision about a change. If it was not accepted, `by` names the filter."""
 
     def on_refusal(self, refusal: Refusal) -> None:
-        """A change was refused."""
+        """Observe a change that was filtered out."""
 
     def on_ignored(self, uid: str, new: Raw, old: Raw) -> None:
-        """The change that was told just before was refused by the default filters: nothing in it asks for a run."""
+        """Observe the bodies of the update in the preceding `on_event`, which the default filters rejected."""
 
     def on_request(
         self, uid: str, controller: str, triggers: frozenset[Trigger], added: str, due_in: float, attempt: int
     ) -> None:
-        """A request was handed to the queue; `added` says what became of it."""
+        """Observe a request being passed to the queue. `added` is the result."""
 
     def on_call(self, call: Call) -> None:
-        """A function of the author is about to be called. The call is filled in when it is over."""
+        """Observe the start of a handler call. Its outcome is filled into `call` when it ends."""
 
     def on_run(self, uid: str, controller: str, attempt: int, triggers: frozenset[Trigger], report: Report) -> None:
-        """A run is over, and what it wanted to be written has been."""
+        """Observe the end of a run, after its patch was sent."""
 
     def on_next(self, uid: str, controller: str, due_in: float, triggers: frozenset[Trigger], attempt: int) -> None:
-        """What a run is followed by waits in the queue from now on."""
+        """Observe the retry, requeue or resync that was scheduled after a run."""
 
     def on_write(self, write: Write) -> None:
-        """A write is about to be sent."""
+        """Observe a write just before it is sent."""
 
     def on_skipped_write(self, write: Write) -> None:
-        """A write was not sent, because it would have changed nothing."""
+        """Observe a write that was skipped because it would have changed nothing."""
 
     def on_settled_write(self, uid: str, write: Write, sent: bool, why: str) -> None:
-        """A write of an object has been answered, or needed no answer."""
+        """Observe a write that has succeeded, or was skipped for the reason `why`."""
 
     def on_warning(self, uid: str, message: str) -> None:
-        """Something about an object looks wrong, and the author is warned."""
+        """Observe a warning about an object, such as a handler that triggers itself."""
 
     def on_bug(self, error: BaseException) -> None:
-        """Something failed inside opkit itself."""
+        """Observe an internal error in opkit."""
 
 
 _NOBODY = Observer()
@@ -97,7 +128,7 @@ _METHODS = tuple(name for name in vars(Observer) if name.startswith("on_"))
 
 
 class GuardedObserver(Observer):
-    """An observer of the author's, which may fail: it is told of nothing any more then, and nobody else notices."""
+    """Wrap a user's observer, and disable it if it raises an exception."""
 
     def __init__(self, member: Observer) -> None:
         self._member = member
@@ -115,17 +146,17 @@ class GuardedObserver(Observer):
             listener(*args)
         except Exception as error:
             name, self._member = type(self._member).__name__, _NOBODY
-            logger.error("The observer %s failed and is told nothing any more: %s", name, error, exc_info=error)
+            logger.error("Observer %s raised an exception and was disabled: %s", name, error, exc_info=error)
 
 
 class Observers(Observer):
-    """Several observers as one: each is told what it looks at, in the order in which they are given."""
+    """Forward each notification to several observers, in order."""
 
     def __init__(self, *members: Observer) -> None:
         for method in _METHODS:
             listeners = [getattr(member, method) for member in members if member.wants(method)]
             if listeners:
-                # On the instance: where one listens, as is the rule, it is called without a detour.
+                # In the common case of a single listener, bind it directly to save a call.
                 setattr(self, method, listeners[0] if len(listeners) == 1 else _to_all(listeners))
 
     def wants(self, method: str) -> bool:

@@ -1,23 +1,10 @@
 """
-The event recorder: Kubernetes Events about handled objects, in the author's words and in opkit's own.
+Post Kubernetes Events for handlers and for opkit itself.
 
-Takes what is to be told; posts it from one background task, so that nobody ever waits for it. Equal events are one
-Event, created at once and then brought up to date once a minute at most. Writes through the writer, as everybody does,
-so that nothing is posted while another process leads. Never a reason for a run to fail.
-
-An event: something that people should read of an object, within the limits that the API server has for it.
-
-Takes what is to be told; gives it as a value that can be compared, or raises `ValueError`. Never posts anything.
-
-Series of events: which events are one Event object, and which are too many to be told at all.
-
-Takes events and the time; gives the series that each belongs to. The limits are those of Kubernetes' own components.
-Pure: it never writes, and never looks at a clock.
-
-The backlog of Events: which series are to be written, and when.
-
-Takes series and the time; gives the next one that is due. Those of one object keep their order, also when one of them
-has to be tried again; objects don't wait for each other. Pure: it never writes, and never looks at a clock.
+One background task sends them, so posting never blocks or fails a run. Identical events form a series: one Event object
+that is created at once and whose count is updated at most once a minute. Aggregation and rate limits are those of
+client-go. The Events of one object keep their order, even across retries, and don't delay other objects. They go
+through the writer, so a standby posts nothing.
 """
 
 from __future__ import annotations
@@ -47,7 +34,7 @@ from opkit._runtime.writer.writer import Writer
 from opkit.errors import AlreadyExists, ApiError, Forbidden, NotFound, is_not_leading
 
 _TYPES = ("Normal", "Warning")
-_LONGEST_WORD = 128  # the server's own limits, in bytes
+_LONGEST_WORD = 128  # the API server's limits, in bytes
 _LONGEST_MESSAGE = 1024
 
 _WORD = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
@@ -56,7 +43,7 @@ _NAME = re.compile(rf"{_WORD}(\.{_WORD})*")
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Event:
-    """What is told of an object. Two that say the same are counted as one."""
+    """Describe one occurrence of an Event. Identical occurrences are counted in one series."""
 
     about: Raw
     """The reference to the object."""
@@ -67,19 +54,19 @@ class Event:
     message: str
     related: Raw | None = None
     is_ours: bool = False
-    """Whether opkit tells it on its own account, and not a handler."""
+    """Whether opkit posts it, as opposed to a handler."""
     on_loss: Callable[[], None] | None = None
-    """Called if it was not told and may be later: too many waited, no server answered, or another process led."""
+    """A callback for an event that was lost to a rate limit, an outage or lost leadership, and may be posted again."""
 
     @property
     def identity(self) -> tuple[str, ...]:
-        """What is the same in all events that are counted together."""
+        """Return the key that all events of one series share."""
         related = identity({"kind": self.related["kind"], "metadata": self.related}) if self.related else ""
         return (self.uid, self.type, self.reason, self.action, self.message, related)
 
     @property
     def namespace(self) -> str:
-        """Where it is kept: for objects without a namespace in `default`, as everywhere in Kubernetes."""
+        """Return the Event's namespace, which is `default` for a cluster-scoped object."""
         return self.about.get("namespace") or "default"
 
 
@@ -112,7 +99,7 @@ def event(
 
 
 def reference_to(body: Mapping[str, Any]) -> Raw:
-    """The reference to an object, as Events have it. Raises `ValueError` for what is no object."""
+    """Return the object reference for an Event. Raises `ValueError` if the body has no kind or name."""
     meta = metadata(dict(body)) if isinstance(body, Mapping) else {}
     if not meta.get("name") or not body.get("kind"):
         raise ValueError("an event must be about an object, whose body has a kind and a name")
@@ -123,26 +110,26 @@ def reference_to(body: Mapping[str, Any]) -> Raw:
         "namespace": meta.get("namespace"),
         "uid": meta.get("uid"),
     }
-    # Clients in other languages have empty texts where there is nothing.
+    # Omit empty fields, which other clients send as empty strings.
     return {key: str(value) for key, value in found.items() if value}
 
 
 def name_of(about: Raw, told: tuple[str, ...]) -> str:
-    """The name of the Event object: the same one for the same event, after a restart too."""
+    """Return the name of the Event object, which is stable across restarts."""
     digest = hashlib.sha256("\0".join(told).encode("utf-8", "replace")).hexdigest()
     name = str(about["name"])[:200].rstrip("-.")
-    if not _NAME.fullmatch(name):  # Roles and their like may be called what no Event may
+    if not _NAME.fullmatch(name):  # names of Roles, for example, can be invalid for an Event
         name = "-".join(re.findall("[a-z0-9]+", name.lower())) or "event"
     return f"{name}.{digest[:16]}"
 
 
 def as_word(name: str) -> str:
-    """A name of the author's choice as the action of an event."""
+    """Convert a handler name to a valid Event action."""
     return cut("-".join(name.split()), _LONGEST_WORD) or "Reconcile"
 
 
 def cut(text: str, longest: int = _LONGEST_MESSAGE) -> str:
-    """The beginning of a text that has room in so many bytes, in whole characters."""
+    """Truncate a string to `longest` bytes of UTF-8, without splitting a character."""
     return text.encode("utf-8", "replace")[:longest].decode("utf-8", "ignore")
 
 
@@ -154,13 +141,13 @@ def _required(what: str, value: object) -> str:
     return cut(value if isinstance(value, str) else str(value), _LONGEST_WORD)
 
 
-# So many messages of one object and reason are told one by one within so many seconds.
+# Combine the events of one object and reason beyond this many distinct messages within this many seconds.
 _MESSAGES, _WITHIN = 10, 600.0
 
-# So many series of one object and type may begin at once, and one more each time so many seconds have passed.
+# The token bucket for new series per object and type: its size, and the seconds per token.
 _BURST, _REFILL = 25, 300.0
 
-# What is remembered of each kind: events of long ago are no reason for the memory to grow.
+# The size limit of each lookup table.
 _REMEMBERED = 4096
 
 _COMBINED = "(combined from similar events): "
@@ -171,21 +158,21 @@ V = TypeVar("V")
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Series:
-    """Equal events of one object, which are one Event object with a count."""
+    """Count identical events of one object, which share one Event object."""
 
     event: Event
-    """The latest of them."""
+    """The latest event."""
     name: str
-    """That of the Event object."""
+    """The name of the Event object."""
     first: datetime.datetime
     last: datetime.datetime
     count: int = 1
     written: int = 0
-    """The count that the server has; 0 before it has any."""
+    """The count on the server, or 0 before the Event is created."""
     written_at: float = 0.0
-    """When that was sent, in monotonic seconds."""
+    """The time of the last write, in monotonic seconds."""
     refusals: int = 0
-    """Tries in a row that have failed."""
+    """The number of consecutive failed writes."""
     is_combined: bool = False
     """Whether the messages differ."""
     key: tuple[str, ...] = ()
@@ -198,12 +185,12 @@ class _Bucket:
 
 
 class SeriesBook:
-    """The series that are going on."""
+    """Assign events to series, combining similar ones and limiting the rate of new ones."""
 
     def __init__(self, source: str = "") -> None:
-        """`source` is the operator that tells them: others may say the same of the same object."""
+        """Create the index. `source` names the operator, to keep its Events apart from those of others."""
         self._source = source
-        # What the server does not know yet is never forgotten; the rest, as long as there is room.
+        # Unwritten series are never evicted. The other tables are bounded.
         self._unwritten: dict[tuple[str, ...], Series] = {}
         self._written: _Recent[tuple[str, ...], Series] = _Recent()
         self._messages: _Recent[tuple[str, str, str], dict[str, float]] = _Recent()
@@ -211,9 +198,9 @@ class SeriesBook:
 
     def enter(self, event: Event, now: float, wall: datetime.datetime) -> Series | None:
         """
-        Count an event; the series that it belongs to, which is new if its count is 1.
+        Count an event and return its series, which is new if its count is 1.
 
-        `None` if it would begin one more series of an object that has begun too many.
+        Return `None` if a new series would exceed the object's rate limit.
         """
         key, is_combined = event.identity, False
         if not self._is_one_of_few(event, now):
@@ -231,17 +218,17 @@ class SeriesBook:
         return series
 
     def settle(self, series: Series) -> None:
-        """The server knows all of a series: it may be forgotten from now on."""
+        """Mark a series as fully written, so that it can be evicted."""
         if self._unwritten.pop(series.key, None) is not None:
             self._written.note(series.key, series)
 
     def forget(self, series: Series) -> None:
-        """The next event of this kind begins a new series."""
+        """Drop a series, so that the next identical event starts a new one."""
         self._unwritten.pop(series.key, None)
         self._written.pop(series.key, None)
 
     def _is_one_of_few(self, event: Event, now: float) -> bool:
-        """Whether an event is told by itself, or with others that differ from it in nothing but their text."""
+        """Return whether an event gets its own series, as opposed to being combined with similar ones."""
         group = (event.uid, event.type, event.reason)
         told = self._messages.pop(group, None) or {}
         self._messages.note(group, told)
@@ -254,7 +241,7 @@ class SeriesBook:
         return True
 
     def _has_room(self, event: Event, now: float) -> bool:
-        """Take one token of those that fill up again with time."""
+        """Take a token from the object's bucket, and return whether one was available."""
         key = (event.uid, event.type)
         bucket = self._buckets.pop(key, None) or _Bucket(_BURST, now)
         self._buckets.note(key, bucket)
@@ -266,7 +253,7 @@ class SeriesBook:
 
 
 class _Recent(collections.OrderedDict[K, V], Generic[K, V]):
-    """A dict that forgets what was noted longest ago."""
+    """Hold a bounded number of items, evicting the oldest."""
 
     def note(self, key: K, value: V) -> None:
         self[key] = value
@@ -274,44 +261,44 @@ class _Recent(collections.OrderedDict[K, V], Generic[K, V]):
             self.popitem(last=False)
 
 
-# An outage must not fill the memory with old news.
+# The maximum number of queued series, which bounds memory during an outage.
 _WAITING = 1000
 
 
 @dataclasses.dataclass(eq=False, slots=True)
 class _Lane:
-    """What waits of one object, the oldest first."""
+    """Hold the queued series of one object, oldest first."""
 
     uid: str | None = None
-    """The object; `None` for a count by itself, which need not keep any order."""
+    """The object's UID; `None` for a count update, which needs no ordering."""
     waiting: collections.deque[Series] = dataclasses.field(default_factory=collections.deque)
     is_queued: bool = False
 
 
 class Backlog:
-    """The series that wait to be written. One at a time is taken out, and then finished or put back."""
+    """Queue series for writing. Take one at a time, then call `finish` or `put_back`."""
 
     def __init__(self) -> None:
         self._lanes: dict[str, _Lane] = {}
-        # Those of them with more than one: where everything fails at once there are none, and many lanes.
+        # The queues with several series. Tracked separately, because a mass failure creates many queues with only one.
         self._crowded: dict[_Lane, None] = {}
         self._size = 0
-        self._taken: _Lane | None = None  # one of it is being written, which the others of its object have to wait for
+        self._taken: _Lane | None = None  # its series is being written, so its other series wait
         self._queue: list[tuple[float, int, _Lane]] = []
         self._order = itertools.count()
 
     @property
     def due(self) -> float | None:
-        """When the next one is due."""
-        while self._queue and not self._queue[0][2].waiting:  # what waited there was dropped
+        """Return the time when the next series is due."""
+        while self._queue and not self._queue[0][2].waiting:  # its series were dropped
             heapq.heappop(self._queue)
         return self._queue[0][0] if self._queue else None
 
     def add(self, series: Series, now: float) -> Series | None:
         """
-        Add a series that the server does not know yet; what is dropped for it, if too many wait.
+        Queue a new series. If the queue is full, drop another series and return it.
 
-        That is the oldest of the object that has most of them: an object that tells much must not silence the others.
+        The dropped one is the oldest of the object with the most series, so that a noisy object can't crowd out others.
         """
         lane = self._lane(series)
         lane.waiting.append(series)
@@ -319,11 +306,11 @@ class Backlog:
         return self._drop() if self._size > _WAITING else None
 
     def add_count(self, series: Series, due: float) -> None:
-        """Add one whose count has to be brought up to date then."""
+        """Schedule a count update of a series."""
         self._queue_up(_Lane(waiting=collections.deque([series])), due)
 
     def take(self, now: float = math.inf) -> Series | None:
-        """The next one, if any is due by then."""
+        """Remove and return the next series that is due by `now`, if any."""
         due = self.due
         if due is None or due > now:
             return None
@@ -333,12 +320,12 @@ class Backlog:
         return lane.waiting.popleft()
 
     def hurry(self, now: float) -> None:
-        """All counts that wait for their time are due now."""
+        """Make all scheduled count updates due now."""
         self._queue = [(min(due, now) if lane.uid is None else due, order, lane) for due, order, lane in self._queue]
         heapq.heapify(self._queue)
 
     def finish(self, series: Series, now: float) -> None:
-        """What was taken is over and done with: the next one of its object may follow."""
+        """Finish the taken series, and unblock the next one of its object."""
         self._taken = None
         lane = self._lanes.get(series.event.uid)
         if lane is None:
@@ -349,7 +336,7 @@ class Backlog:
             del self._lanes[series.event.uid]
 
     def put_back(self, series: Series, due: float) -> None:
-        """What was taken has to be tried again then, before everything else of its object."""
+        """Requeue the taken series for a retry, ahead of its object's other series."""
         self._taken = None
         lane = self._lane(series)
         lane.waiting.appendleft(series)
@@ -359,7 +346,7 @@ class Backlog:
         return self._lanes.setdefault(series.event.uid, _Lane(series.event.uid))
 
     def _note(self, lane: _Lane, due: float) -> None:
-        """One more waits there."""
+        """Account for a series that was added to an object's queue."""
         self._size += 1
         if len(lane.waiting) > 1:
             self._crowded[lane] = None
@@ -387,10 +374,10 @@ logger = logging.getLogger("opkit.events")
 
 _EVENTS = Resource(group="", version="v1", plural="events", kind="Event", namespaced=True)
 
-# Seconds between two counts that are written of one Event.
+# Minimum seconds between two count updates of one Event.
 _PAUSE = 60.0
 
-# Seconds until a server that had no time, or gave no answer, is asked again, +-25 %; and how often it is.
+# The delay in seconds (with 25% jitter) and the number of retries after a transient error.
 _RETRY, _TRIES = 10.0, 12
 
 _LONGEST_MANAGER = 128
@@ -399,10 +386,10 @@ _LONGEST_INSTANCE = 128
 
 class EventRecorder:
     """
-    Posts Events in the operator's name.
+    Post Events on behalf of the operator.
 
-    `outcomes` counts what has become of them: an Event was `created` or `updated` on the server, an event was `merged`
-    into one that exists, `dropped` because there were too many or another process leads, or it `failed`.
+    `outcomes` counts the results: `created` or `updated` on the server, `merged` into an existing series, `dropped` by
+    a limit or on a standby, or `failed`.
     """
 
     def __init__(
@@ -425,7 +412,7 @@ class EventRecorder:
         self._random = random or _RANDOM
         self._book = SeriesBook(source)
         self._backlog = Backlog()
-        # Whoever posts first must neither be kept alive by the task nor be named in its logs.
+        # Use a neutral context, so that the task neither keeps the first posting run alive nor logs under its name.
         self._context = contextvars.copy_context()
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -443,11 +430,11 @@ class EventRecorder:
         is_ours: bool = False,
         on_loss: Callable[[], None] | None = None,
     ) -> None:
-        """Post an Event about an object, some time soon. Raises `ValueError` for one that no server would take."""
+        """Build an Event and queue it. Raises `ValueError` if it is invalid."""
         self.take(event(raw, reason, message, type, action=action or reason, is_ours=is_ours, on_loss=on_loss))
 
     def take(self, event: Event) -> None:
-        """Post what is an event already, some time soon."""
+        """Queue an Event that is already built."""
         now = self._clock.now()
         series = self._book.enter(event, now, self._clock.wall())
         if series is None:
@@ -460,20 +447,18 @@ class EventRecorder:
             self._wake()
         else:
             self.outcomes["merged"] += 1
-            # Others have seen to it that it is written, or it is being written: then it is looked at again after that.
+            # With a higher count, a write is already scheduled or in progress, and will pick this one up.
             if series.count == series.written + 1:
                 self._backlog.add_count(series, max(now, series.written_at + _PAUSE))
                 self._wake()
 
     def hurry(self) -> None:
-        """Bring the counts up to date now: for tests, which must not wait a minute to look at them."""
+        """Write all pending counts now, so that tests need not wait a minute."""
         self._backlog.hurry(self._clock.now())
         self._wake()
 
-    # In the background.
-
     def _wake(self) -> None:
-        """See to it that what is due is written when it is."""
+        """Start the writing task if a series is due, or set a timer for the next one."""
         due = self._backlog.due
         if due is None or (self._task is not None and not self._task.done()):
             return
@@ -484,7 +469,7 @@ class EventRecorder:
             self._timer = self._clock.call_at(due, self._wake)
             return
         loop = asyncio.get_running_loop()
-        self._task = loop.create_task(self._write_all(), name="poster of events", context=self._context)
+        self._task = loop.create_task(self._write_all(), name="event recorder", context=self._context)
 
     async def _write_all(self) -> None:
         while (series := self._backlog.take(math.inf if self._is_flushing else self._clock.now())) is not None:
@@ -519,7 +504,7 @@ class EventRecorder:
                 await self._count(series)
                 return
             except NotFound:
-                series.written = 0  # Events expire, an hour after the last change by default
+                series.written = 0  # Events expire, by default an hour after their last change
         count, body = series.count, self._body(series)
         try:
             await self._writer_of(series).create(_EVENTS, body, series.event.namespace, manager=self._manager)
@@ -530,10 +515,10 @@ class EventRecorder:
             self.outcomes["created"] += 1
 
     async def _adopt(self, series: Series, body: Raw) -> None:
-        """Go on counting where this operator was before it was started again."""
-        # The answer to the first patch tells how far that was.
+        """Continue the count of an Event that was created before a restart."""
+        # The response to this patch contains the existing count.
         known = await self._patch(series, {"lastTimestamp": body["lastTimestamp"]})
-        # Unless it is this very Event, whose creation was carried out and never answered.
+        # Don't add it if this is our own create, whose response was lost.
         if not series.refusals or any(known.get(key) != body[key] for key in ("firstTimestamp", "reportingInstance")):
             series.count += known.get("count") or 0
         await self._count(series)
@@ -562,17 +547,15 @@ class EventRecorder:
     def _tell_refusal(self, series: Series, error: ApiError) -> None:
         if isinstance(error, Forbidden) and not _is_pointless(error) and not self._was_forbidden:
             self._was_forbidden = True
-            logger.warning("Events are not posted: grant create and patch on events (core group). %s", error)
+            logger.warning(
+                "Failed to post Events; grant the RBAC permissions create and patch on events (core group). %s", error
+            )
             return
         what, whom = series.event.reason, series.event.about["name"]
         logger.debug("The event %s about %s could not be posted: %s", what, whom, error)
 
-    # What is sent.
-
     def _body(self, series: Series) -> Raw:
-        """
-        The Event in both of its forms at once: readers of core/v1 and of events.k8s.io/v1 look at different fields.
-        """
+        """Return the Event body, with the fields for readers of both core/v1 and events.k8s.io/v1."""
         told = series.event
         body = {
             "apiVersion": "v1",
@@ -592,7 +575,7 @@ class EventRecorder:
         }
         if told.related is not None:
             body["related"] = told.related
-        if "namespace" in told.about:  # older servers refuse the new form for other objects
+        if "namespace" in told.about:  # older servers reject eventTime for cluster-scoped objects
             body["eventTime"] = _microseconds(series.first)
         return {**body, **self._series(series)}
 
@@ -602,7 +585,7 @@ class EventRecorder:
         return {"series": {"count": series.count, "lastObservedTime": _microseconds(series.last)}}
 
     async def flush(self, within: float) -> None:
-        """Write all that is known now, at most so many seconds long; then give up the rest."""
+        """Write all queued Events within `within` seconds, and abandon the rest."""
         self._is_flushing = True
         try:
             self._wake()
@@ -624,12 +607,12 @@ def _lose(event: Event) -> None:
 
 
 def _is_passing(error: ApiError) -> bool:
-    """Whether the server may well take the same request a little later."""
+    """Return whether an error is transient."""
     return error.status in (0, 409, 429) or error.status >= 500
 
 
 def _is_pointless(error: ApiError) -> bool:
-    """Whether there is nobody to tell: the namespace is gone or going, or another process leads."""
+    """Return whether an Event is moot: its namespace is deleted or terminating, or this replica is not the leader."""
     causes = error.details.get("causes") or ()
     return (
         isinstance(error, NotFound)

@@ -1,8 +1,4 @@
-"""
-Links: which secondary resources concern which controllers, and by what relation.
-
-Takes the plan and the resources that are served; gives links that can be connected. Never watches anything.
-"""
+"""Link controllers to their secondary resources, by owner reference or by mapper."""
 
 from __future__ import annotations
 
@@ -25,20 +21,20 @@ from opkit._runtime.sources.secondary import Dependents, Key, Relate, named, own
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Link:
-    """A secondary resource that concerns one controller. Both may be served in another version later on."""
+    """Link one secondary resource to one controller. The link survives changes of the served API versions."""
 
     controller: Controller
     primary: ServedResource
     secondary: ServedResource
     mapper: Secondary | None = None
-    """How it does; without one, by owner reference."""
+    """The mapper, or `None` to follow owner references."""
 
     def connect(self, runtime: Runtime) -> None:
-        """Let the changes of the secondary resource lead to runs."""
+        """Make changes of the secondary resource trigger runs of the controller."""
         filters = self.mapper.filters if self.mapper is not None else Filters()
         dependents = Dependents(
             resource=self.secondary.served_as,
-            # No selector narrows secondary objects: whom one concerns, only its content tells.
+            # Watch without a selector, because only an object's content identifies its primary objects.
             store=self.secondary.watch_everything(),
             controller=self.controller,
             relate=self._relation(runtime),
@@ -46,7 +42,7 @@ class Link:
             predicates=PredicateChain(
                 controller=self.controller.full_name,
                 filters=filters,
-                # What matters of a child is mostly its status, which no generation counts.
+                # A child's status matters most, and does not change its generation.
                 strategy=ReconcileStrategy.BY_RESOURCE_VERSION,
                 default_filters=False,
                 now=runtime.clock.now,
@@ -76,7 +72,7 @@ class Link:
 
 
 def links_of(primary: ServedResource, served: Callable[[ResourceSelector], ServedResource | None]) -> Iterator[Link]:
-    """All links of a primary resource to those that are served, as `served` tells."""
+    """Yield the links from a primary resource to each secondary resource that `served` finds."""
     mappers = [one for plan in primary.plans for one in plan.secondaries]
     for controller in primary.controllers:
         for owned in controller.plan.owns:

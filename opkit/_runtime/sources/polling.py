@@ -1,16 +1,11 @@
 """
-Polling: outside state, fetched on a timer, and the primary objects whose value has changed.
+Poll external state on a timer, and reconcile the objects whose value has changed (guarantee 12.2).
 
-Takes the author's poll function; gives requests for just the objects that it concerns (`standing` tells which those
-are). An object is polled as soon as it is known, and again right after each run, to learn what the run has left. Never
-dies: an error backs off, and is shown; one object's error concerns no other. Has no filters: the function gives nothing
-but what is relevant. Nothing is polled while another process leads.
+An object is polled when it is first seen, and again right after each run. The first poll after a run sets the baseline
+that later values are compared with. If that poll starts too late, its value is compared with the one from before the
+run.
 
-Standing: for each polled object, the value that stood at its last run, and whether a newer one is worth another run.
-
-Takes the values of polls and the ends of runs; gives verdicts (semantics: 12.2). What stood at a run shows in the first
-poll that begins after it; one that begins too late for that is compared with what was known before the run. Pure: no
-loop, no clock of its own.
+A failing poll backs off without affecting other objects. Polls have no filters, and don't run on a standby.
 """
 
 from __future__ import annotations
@@ -36,43 +31,43 @@ from opkit._runtime.sources.secondary import named
 from opkit._runtime.writer.field_managers import field_manager
 from opkit.errors import describe
 
-# Seconds after the end of a run within which a poll shows what the run has left, and not what happened since.
+# A poll that starts within this many seconds after a run is assumed to show the state that the run left.
 _AT_ONCE = 1.0
 
 _UNKNOWN = object()
 
 Moment = tuple[float, int]
-"""The clock's monotonic seconds, and a number that orders what happens at the same time."""
+"""A monotonic time, and a sequence number that orders simultaneous events."""
 
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Standing:
-    """One object's values."""
+    """Hold the polled values of one object."""
 
     standing: Any = _UNKNOWN
-    """What stood at the last run; before the first run, what was polled first."""
+    """The baseline: the value at the last run, or the first polled value if there was no run."""
     polled: Any = _UNKNOWN
-    """What was polled last."""
+    """The latest polled value."""
     ended: Moment | None = None
-    """When its last run ended, as long as no poll has shown yet what stood then."""
+    """The end time of the last run, until a poll has set the new baseline."""
     failed: bool = False
-    """A poll has failed since then, or none could be made."""
+    """Whether a poll has failed, or was in backoff, since the last run."""
 
     def note_run(self, now: Moment, *, is_blind: bool = False) -> None:
-        """The object was reconciled. `is_blind` tells that polls are failing, so that none looks right after it."""
+        """Record the end of a run. `is_blind` means that polls are failing, so that none follows immediately."""
         self.ended, self.failed = now, is_blind
 
     def note_asked(self) -> None:
-        """Somebody else reconciles it for the value that was polled last, and does not tell when."""
+        """Make the latest value the baseline, because another worker runs the object and does not report back."""
         self.standing = self.polled
 
     def note_failure(self) -> None:
-        """It could not be polled."""
+        """Record a failed poll."""
         self.failed = True
 
     def take(self, value: Any, begun: Moment) -> bool:
-        """Take what a poll that began then has given; whether the object is to be reconciled."""
-        value = copy.deepcopy(value)  # the author may go on with the same list or dict
+        """Record the value of a poll that started at `begun`, and return whether the object needs a run."""
+        value = copy.deepcopy(value)  # the user may modify it later
         before, self.polled = self.polled, value
         if self.ended is None:
             if self.standing is _UNKNOWN:
@@ -80,18 +75,17 @@ class Standing:
                 return False
             return not is_same(value, self.standing)
         if begun < self.ended:
-            return False  # of before the run's end: what stood then is still to be seen
+            return False  # the poll predates the end of the run, so it is no baseline
         at_once = begun[0] - self.ended[0] <= _AT_ONCE and not self.failed
         self.standing, self.ended = value, None
         if at_once:
             return False
-        # What was known before the run is all there is to compare with. Without even that: whoever could not look right
-        # after the run does not know what it has missed.
+        # Compare with the value from before the run. Without one, a failed poll may have hidden a change.
         return self.failed if before is _UNKNOWN else not is_same(value, before)
 
 
 def is_same(one: Any, other: Any) -> bool:
-    """Equality, in whatever way the author's values have it; what can't be compared has changed."""
+    """Return whether two values are equal. Values that can't be compared count as different."""
     try:
         return bool(one == other)
     except Exception:
@@ -99,7 +93,7 @@ def is_same(one: Any, other: Any) -> bool:
 
 
 class Allowance:
-    """So many extra polls at once, and one more for each `every` seconds: runs must not turn a timer into a flood."""
+    """Limit the extra polls that runs cause, with a token bucket that gains a token each `every` seconds."""
 
     __slots__ = ("_at", "_every", "_left")
 
@@ -109,12 +103,12 @@ class Allowance:
         self._at = now
 
     def wait(self, now: float) -> float:
-        """Seconds until the next extra poll may begin."""
+        """Return the seconds until the next extra poll may start."""
         self._refill(now)
         return 0.0 if self._left >= 1.0 else (1.0 - self._left) * self._every
 
     def take(self, now: float) -> None:
-        """One begins now."""
+        """Take a token for a poll that starts now."""
         self._refill(now)
         self._left = max(0.0, self._left - 1.0)
 
@@ -128,27 +122,27 @@ _EXTRA = 10.0
 
 logger = logging.getLogger("opkit.polling")
 
-# Seconds between two tries of a failing poll at most, unless its own interval is longer.
+# The maximum backoff of a failing poll in seconds, unless its interval is longer.
 _LONGEST_PAUSE = 600.0
 
-# Seconds that the poll of one object may take, unless its interval is longer: others wait for its place.
+# The timeout of one object's poll in seconds, unless its interval is longer. It occupies a concurrency slot.
 _LONGEST_FETCH = 60.0
 
-# The share of the interval after which one more extra poll is allowed.
+# One extra poll is allowed per this fraction of the interval.
 _EXTRA_SHARE = 0.1
 
-# Seconds that a poll of the whole set waits at most for runs that are under way.
+# Maximum seconds that a poll of all objects waits for active runs.
 _CALM = 1.0
 
 _MISSING = object()
 
 _ALL = ""
-"""The key of a poll that fetches the whole set."""
+"""The key of a poll that covers all objects."""
 
 
 @dataclasses.dataclass(eq=False, slots=True)
 class _Turn:
-    """When something is polled next: one object, or the whole set."""
+    """Hold the poll schedule of one object, or of all objects together."""
 
     due: float
     allowance: Allowance
@@ -156,11 +150,11 @@ class _Turn:
     error: str | None = None
     is_running: bool = False
     is_wanted: bool = False
-    """Asked for while it was running: once more, right after that."""
+    """Whether another poll was requested while this one was running."""
 
 
 class Poller:
-    """One poll of one resource, for all of its controllers."""
+    """Run one poll function for all controllers of a resource."""
 
     def __init__(self, poll: Poll, served: ServedResource, runtime: Runtime) -> None:
         self.name = poll.handler.name
@@ -177,7 +171,7 @@ class Poller:
 
     @property
     def error(self) -> str | None:
-        """What a call failed with that has not succeeded since."""
+        """Return the error of a call that has not succeeded since, if any."""
         return next((turn.error for turn in self._turns.values() if turn.error is not None), None)
 
     async def run(self) -> None:
@@ -198,26 +192,24 @@ class Poller:
             await self._end_calls()
 
     async def _end_calls(self) -> None:
-        """Cancel the author's functions, and wait until they have cleaned up."""
+        """Cancel the active poll calls, and wait for their cleanup."""
         for task in self._running:
             task.cancel()
         if self._running:
             try:
                 await asyncio.wait(self._running)
-            except asyncio.CancelledError:  # the second one: the grace is over, for them too
+            except asyncio.CancelledError:  # cancelled again: the grace period is over
                 await self._end_calls()
                 raise
 
-    # What happens to objects.
-
     def note_known(self, uid: str) -> None:
-        """An object is there: it is polled at once."""
+        """Poll a newly seen object at once."""
         if uid not in self._standings:
             self._standings[uid] = Standing()
             self._ask(uid if self._poll.each else _ALL)
 
     def note_run(self, uid: str) -> None:
-        """An object was reconciled: what that has left is looked at."""
+        """Poll an object after a run, to set its baseline."""
         standing, key = self._standings.get(uid), uid if self._poll.each else _ALL
         if standing is not None:
             standing.note_run(self._moment(), is_blind=self._turns[key].failures > 0)
@@ -226,10 +218,8 @@ class Poller:
     def _moment(self) -> Moment:
         return self._runtime.clock.now(), next(self._serial)
 
-    # Turns.
-
     def _ask(self, key: str) -> None:
-        """Poll as soon as that may be: not while it backs off, and not again and again."""
+        """Schedule a poll as early as its backoff and rate limit allow."""
         now = self._runtime.clock.now()
         turn = self._turns.get(key)
         if turn is None:
@@ -242,7 +232,7 @@ class Poller:
         else:
             before, turn.due = turn.due, min(turn.due, now + turn.allowance.wait(now))
             if turn.due == before:
-                return  # it waits in the line for that already
+                return  # already scheduled for that time
         self._enter(key, turn)
 
     def _enter(self, key: str, turn: _Turn) -> None:
@@ -250,13 +240,13 @@ class Poller:
         self._wake.set()
 
     def _start_due(self) -> None:
-        """Start what is due, as many at once as runs are allowed."""
+        """Start the polls that are due, up to `parallel.limit` at once."""
         now = self._runtime.clock.now()
         while self._line and self._line[0][0] <= now and len(self._running) < self._runtime.settings.parallel.limit:
             due, _, key = heapq.heappop(self._line)
             turn = self._turns.get(key)
             if turn is None or turn.is_running or turn.due != due:
-                continue  # an entry that counts no more: it was asked for earlier, or runs
+                continue  # a stale entry: rescheduled, or already running
             raw = self._body(key) if key != _ALL else None
             if key != _ALL and raw is None:
                 self._forget(key)
@@ -274,7 +264,7 @@ class Poller:
         self._wake.set()
 
     async def _wait(self) -> None:
-        """Wait until something is due, or was asked for, or has ended."""
+        """Wait until a poll is due, is requested, or ends."""
         has_room = len(self._running) < self._runtime.settings.parallel.limit
         timer = None
         if self._line and has_room:
@@ -289,14 +279,14 @@ class Poller:
         try:
             await (self._fetch_all(turn) if raw is None else self._fetch(key, raw))
         except BaseException as error:
-            # A poll must not end the operator, whatever it raises; only our own cancellation is not its failure.
+            # No exception may stop the operator. Anything but our own cancellation is a failure of the poll.
             if isinstance(error, asyncio.CancelledError) and self._stopping.is_set():
                 raise
             self._fail(key, turn, raw, error)
         else:
             turn.failures, turn.error = 0, None
         turn.is_running = False
-        self._next_turn(key, turn)  # what is gone by then is found out when that turn begins
+        self._next_turn(key, turn)  # a deleted object is noticed when its next poll is due
 
     def _next_turn(self, key: str, turn: _Turn) -> None:
         now = self._runtime.clock.now()
@@ -308,7 +298,7 @@ class Poller:
     def _pause(self, turn: _Turn) -> float:
         interval = self._poll.interval
         longest = max(interval, _LONGEST_PAUSE)
-        return min(longest, interval * 2.0 ** min(turn.failures, 20))  # a larger exponent would overflow in the end
+        return min(longest, interval * 2.0 ** min(turn.failures, 20))  # the cap avoids an overflow
 
     def _fail(self, key: str, turn: _Turn, raw: Raw | None, error: BaseException) -> None:
         turn.failures += 1
@@ -318,7 +308,7 @@ class Poller:
             self._standings[uid].note_failure()
         logger.log(
             logging.ERROR if is_news else logging.DEBUG,
-            "The poll %s%s failed and is called again in %g s: %s",
+            "The poll %s%s failed and will be retried in %g s: %s",
             self.name,
             f" of {reference(raw)}" if raw is not None else "",
             self._pause(turn),
@@ -330,8 +320,6 @@ class Poller:
         self._turns.pop(uid, None)
         self._standings.pop(uid, None)
 
-    # Fetching.
-
     async def _fetch(self, uid: str, raw: Raw) -> None:
         begun = self._moment()
         async with asyncio.timeout(max(_LONGEST_FETCH, self._poll.interval)):
@@ -339,7 +327,7 @@ class Poller:
         self._take(uid, value, begun)
 
     async def _fetch_all(self, turn: _Turn) -> None:
-        # Runs that belong together, as those of the start, are looked at together.
+        # Let a burst of runs finish, such as at startup, so that one poll covers them all.
         await self._served.coordinator.wait_idle(_CALM)
         begun, turn.is_wanted = self._moment(), False
         result = await self._call(None)
@@ -355,7 +343,7 @@ class Poller:
             self._take(uid, values.get((meta.get("namespace"), str(meta.get("name"))), _MISSING), begun)
 
     def _named(self, result: Mapping[Any, Any]) -> Iterator[tuple[tuple[str | None, str], Any]]:
-        """The values by namespace and name. A key that names nothing is told of, and concerns no other."""
+        """Yield the values by namespace and name. An invalid key is logged and skipped."""
         for primary, value in result.items():
             try:
                 for key in named(primary, "default", namespaced=self._served.resource.namespaced):
@@ -375,7 +363,7 @@ class Poller:
                     self._standings[uid].note_asked()
 
     def _body(self, uid: str) -> Raw | None:
-        """The newest body of an object, if a controller is for it."""
+        """Return the newest body of an object that a controller on this replica handles."""
         for controller in self._served.controllers:
             raw = controller.store.get(uid)
             if raw is not None and controller.view.matches(raw) and controller.is_ours(raw):

@@ -3,7 +3,7 @@ Read the objects of one secondary resource for `secondary()`.
 
 The result is the cache plus the responses to this process's writes. If that could miss a write, the API server is
 queried before the handler is called: after a write with an unknown outcome, after a takeover from another replica, and
-for every run from a shared queue (semantics: 13.8, 13.9).
+for every run from a shared queue (guarantees 13.8, 13.9).
 """
 
 from __future__ import annotations
@@ -44,13 +44,13 @@ class SecondaryReader:
         self._is_shared = runtime.queue_client is not None
         self._overlay = Overlay(store, progress)
         self._snapshots: dict[str, Overlay] = {}
-        """What was listed for each run from a shared queue, by the UID of its primary object."""
+        """The list result for each run from a shared queue, by the UID of its primary object."""
         self._listed_for: dict[str, list[str | None]] = {}
         """The namespaces that each snapshot covers."""
         self._unknown: dict[str, set[_Query]] = {}
         """Writes with an unknown outcome, by the UID of the primary object whose run sent them."""
         self._stale: set[_Query] = set()
-        """What any run has to list before it uses the cache."""
+        """The queries that must be listed before any run uses the cache."""
         self._unwatched: set[Scope] = set()
         """The namespaces outside the watches in which this process has written secondary objects."""
         self._refreshing = asyncio.Lock()
@@ -59,8 +59,6 @@ class SecondaryReader:
     def resource(self) -> Resource:
         """Return the secondary resource."""
         return self._dependents.resource
-
-    # Reading.
 
     def read(self, primary: Raw) -> list[Raw]:
         """Return the objects of a primary object. Raises `NotSynced`."""
@@ -84,7 +82,7 @@ class SecondaryReader:
         return self._is_shared or bool(self._stale) or self._refreshing.locked() or identity(primary) in self._unknown
 
     async def refresh(self, primary: Raw) -> None:
-        """List whatever the cache may be missing for a run of this object. Raises `ApiError`."""
+        """List the objects that the cache may be missing for a run of this object. Raises `ApiError`."""
         uid, namespaces = identity(primary), self._namespaces(primary)
         if self._is_shared:
             snapshot = self._snapshots[uid] = Overlay(Store(), WatchProgress())
@@ -106,7 +104,7 @@ class SecondaryReader:
         self._unknown.pop(uid, None)
 
     def release(self, uid: str) -> None:
-        """Drop what was listed for a run that has ended."""
+        """Drop the list result of a run that has ended."""
         if self._is_shared:
             self._snapshots.pop(uid, None)
             self._listed_for.pop(uid, None)
@@ -153,8 +151,6 @@ class SecondaryReader:
         for uid in missing:
             overlay.delete(uid)
 
-    # Writes.
-
     def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
         """Record the response to a write by the run of a primary object (UID). `None` is an unknown outcome."""
         if not self._is_tracked(write, response, primary):
@@ -198,8 +194,6 @@ class SecondaryReader:
             if not self._runtime.settings.watch.keep_managed_fields:
                 raw["metadata"].pop("managedFields", None)
             overlay.put(raw, self._dependents.related(raw))
-
-    # Watch progress.
 
     def on_synced(self) -> None:
         """Reconcile the objects that wait for the list."""

@@ -1,9 +1,8 @@
 """
-Secondary objects: how their changes lead to runs of the primary objects that they concern.
+Trigger runs of primary objects when their secondary objects change.
 
-Takes the changes of a secondary resource; gives requests for primaries, of the old body and of the new one. Keeps an
-index from primaries to their secondary objects, for handlers that ask for them. Has filters of its own, and no default
-ones (semantics: 2.18). Never writes.
+A change triggers the primary objects of both its old and its new body. An index from primary to secondary objects
+serves the `secondary` argument. Secondary resources have their own filters, and no default filters (guarantee 2.18).
 """
 
 from __future__ import annotations
@@ -22,23 +21,23 @@ from opkit._runtime.observers.observer import Refusal
 
 logger = logging.getLogger("opkit.secondary")
 
-# Objects that were met and not shown. What ends while it is read stays among them until the next list.
+# The limit on objects that runs have used but the watch has not delivered. Deleted ones stay until the next list.
 _MOST_MET = 10_000
 
 Name = tuple[str | None, str]
-"""Namespace and name."""
+"""A namespace and a name."""
 
 Key = str | Name
-"""A primary: by its UID, or by its name."""
+"""A reference to a primary object, by UID or by name."""
 
 Relate = Callable[[Raw], Iterable[Key]]
-"""The primaries that a secondary object concerns."""
+"""A function that returns the primary objects of a secondary object."""
 
 _WIRE = {ChangeType.ADDED: "ADDED", ChangeType.UPDATED: "MODIFIED", ChangeType.DELETED: "DELETED"}
 
 
 def owners(resource: Resource) -> Relate:
-    """The relation by owner reference, whether it names the controller or not."""
+    """Return a relation that follows all owner references to a resource, not only the controller reference."""
 
     def relate(raw: Raw) -> Iterator[Key]:
         for owner in metadata(raw).get("ownerReferences") or ():
@@ -62,7 +61,7 @@ def keys_of(primary: Raw) -> tuple[Key, ...]:
 
 def named(result: Any, namespace: str | None, *, namespaced: bool) -> Iterator[Name]:
     """
-    The primaries that a mapper names: a name, a pair of namespace and name, or an iterable of those.
+    Yield the primary objects in a mapper's result: a name, a (namespace, name) pair, or an iterable of those.
 
     Raises `TypeError` for anything else.
     """
@@ -84,7 +83,7 @@ def named(result: Any, namespace: str | None, *, namespaced: bool) -> Iterator[N
 
 
 class Dependents:
-    """The objects of one secondary resource, as one controller's primaries have them."""
+    """Index the objects of one secondary resource by the primary objects of one controller."""
 
     def __init__(
         self,
@@ -96,7 +95,7 @@ class Dependents:
         predicates: PredicateChain,
         owner: str | None = None,
     ) -> None:
-        """`owner` is the kind of the primary objects, if `relate` tells them by owner references."""
+        """Create the index. `owner` is the primary kind if `relate` follows owner references."""
         self._resource = resource
         self._store = store
         self._controller = controller
@@ -106,22 +105,22 @@ class Dependents:
         self._keys: dict[str, tuple[Key, ...]] = {}
         self._uids: dict[Key, set[str]] = {}
         self._met: dict[Name, tuple[Key, ...]] = {}
-        """Objects that runs go by and no watch has shown yet, with the primaries that each concerns."""
+        """The objects that runs have used but the watch has not delivered, each with its primary objects."""
 
     @property
     def resource(self) -> Resource:
-        """The secondary resource."""
+        """Return the secondary resource."""
         return self._resource.now
 
     def adopt(self) -> None:
-        """Take what the store knows already, as if it had been added now."""
+        """Process the already cached objects as additions."""
         for uid in self._store:
             if (raw := self._store.get(uid)) is not None:
                 self.offer(Change(ChangeType.ADDED, uid, raw))
 
     def offer(self, change: Change) -> None:
-        """Take a change of a secondary object: keep the index, and ask for runs of the primaries it concerns."""
-        # Before any filter is asked: a change that is refused may still give the object another owner.
+        """Index a change of a secondary object, and queue runs of its primary objects."""
+        # Index before filtering, because a filtered-out change may still change the owner.
         concerned = self._index(change)
         name = name_of(change.body)
         # An event about a previous owner says nothing to a primary that has used the object since.
@@ -130,7 +129,7 @@ class Dependents:
         if not concerned:
             return
         verdict = self._predicates.judge(change)
-        # A child that was written by the run of its owner is no news to that owner; to any other it is.
+        # Skip the primary object whose own run wrote this change, but not the others.
         others = [key for key in concerned if not self._is_writer(key, change.origin)]
         by = verdict.by if not verdict.accepted else "write-echo" if not others else ""
         if by:
@@ -147,10 +146,10 @@ class Dependents:
 
     def meet(self, raw: Raw, is_late: bool) -> None:
         """
-        A run has written or read a secondary object, and goes by it.
+        Track a secondary object that a run has read or written.
 
-        If it ends while the watch is away, the next list shows nothing of it, as the store does: only this tells then
-        that something has changed. `is_late` tells that such a list came before the answer of that run's request.
+        If the object is deleted while the watch is down, neither the cache nor the next list contains it, and only this
+        record reveals the change. `is_late` means that such a list ended before the run's request returned.
         """
         namespace, name = name_of(raw)
         # The deletion of a cached object reaches only the primaries in the index, which lags behind a change of owner.
@@ -165,20 +164,20 @@ class Dependents:
 
     def end_list(self, namespace: str | None) -> None:
         """
-        All objects of a namespace, or of all of them, are known: what was met there and is not among them is gone.
+        Trigger the primary objects of tracked objects that are missing from a complete list.
 
-        A list that is older than the object does not show it either. That costs a spare run.
+        A list that predates an object also lacks it, which costs one extra run.
         """
         for name in [name for name in self._met if namespace in (None, name[0])]:
             self._ask_for(self._met.pop(name), name)
 
     def forget(self, uid: str) -> None:
-        """A secondary object is not kept any more, and lives on: that concerns nobody here."""
+        """Remove an evicted object from the index, without triggering a run."""
         self._predicates.forget(uid)
         self._move(uid, self._keys.get(uid, ()), ())
 
     def _is_writer(self, key: Key, origin: Origin | None) -> bool:
-        """Whether a primary is the one whose own run has made this change (semantics: 13.4)."""
+        """Return whether a change was written by this primary object's own run (guarantee 13.4)."""
         if origin is None or origin[0] != self._controller.full_name:
             return False
         if isinstance(key, str):
@@ -188,12 +187,12 @@ class Dependents:
         return raw is not None and identity(raw) == origin[1]
 
     def _index(self, change: Change) -> set[Key]:
-        """Bring the index up to date; the primaries of the old body and of the new one."""
+        """Update the index, and return the primary objects of the old and the new body."""
         before = self._keys.get(change.uid, ())
         # Also for a deletion: a mapper that uses an index may name other primaries than it did before.
         after = self.related(change.body, before)
         self._move(change.uid, before, () if change.type is ChangeType.DELETED else after)
-        # Both: an object that moves from one primary to another concerns the old one as well.
+        # An object that moves to another primary object also affects the old one.
         return {*before, *after}
 
     def _move(self, uid: str, before: tuple[Key, ...], after: tuple[Key, ...]) -> None:
@@ -213,7 +212,7 @@ class Dependents:
         try:
             return tuple(dict.fromkeys(self._relate(raw)))  # two references to the same object are common
         except Exception:
-            # Who it concerns is not known now; those that it concerned before have to look.
+            # Fall back to the previous primary objects.
             logger.exception("The mapper of %s failed on %s.", self.resource, reference(raw))
             return before
 
@@ -223,5 +222,5 @@ class Dependents:
         return [raw for uid in uids if (raw := self._store.get(uid)) is not None]
 
     def __len__(self) -> int:
-        """How many secondary objects concern somebody."""
+        """Return the number of secondary objects that have a primary object."""
         return len(self._keys)

@@ -1,10 +1,9 @@
 """
-Delivery: patches that arrive, whatever happens to the definition of their resource in between.
+Deliver patches correctly even while a CRD gains or loses its status subresource.
 
-What is known of a definition can be a moment old. A status that is sent to a subresource which is not there any more is
-refused as if the object was gone; one that is sent to the object where the subresource is new is dropped in silence.
-For a moment after a change, a server can do both. Takes a patch; gives the server's answer, or raises `ApiError`. Never
-decides what to write.
+Discovery data can be slightly stale. A status sent to a removed subresource gets a 404, as if the object were deleted.
+A status sent to the object after the subresource was added is silently dropped. Right after a CRD change, a server can
+do both.
 """
 
 from __future__ import annotations
@@ -28,16 +27,16 @@ from opkit.errors import ApiError, Conflict, NotFound
 
 logger = logging.getLogger("opkit.objects")
 
-# Tries of a patch with conditions against writers in between, each on a fresh body.
+# Attempts to patch conditions when other clients write concurrently. Each uses a fresh body.
 _TRIES = 4
 
-# Seconds after each try of a status that neither the object nor its subresource takes. A busy kube-apiserver 1.20 needs
-# up to half a second for a changed definition.
+# Delays in seconds between attempts when neither the object nor its subresource accepts a status. A busy kube-apiserver
+# 1.20 needs up to half a second to apply a CRD change.
 _PAUSES = (0.1, 0.2, 0.4, 0.8)
 
 
 class Delivery:
-    """The patches for one object, in the name of a controller; with `only`, for that very object."""
+    """Send a controller's patches to one object. With `only`, they never reach a recreated object."""
 
     def __init__(
         self,
@@ -61,13 +60,13 @@ class Delivery:
 
     async def send(self, patch: dict[str, Any], conditions: Conditions | None = None) -> list[str]:
         """
-        Send a merge patch: the status to its subresource where there is one, the rest to the object.
+        Send a merge patch: the status to the status subresource if there is one, and the rest to the object.
 
-        Each part is a request of its own, and the refusal of one does not hold up the other. Changed `conditions` go
-        with the status, which is a part of its own then in any case. Gives the fields that the server has taken and not
-        kept: the definition of the kind lacks them.
+        Each part is a separate request, and is sent even if the other fails. Changed `conditions` go with the status,
+        which is then always a separate request. Return the fields that the server dropped because the schema lacks
+        them.
         """
-        # An empty map is what a mere look at `patch.status` leaves; None, which removes it, is sent like any value.
+        # Merely reading `patch.status` leaves an empty map. None removes the field, and is sent.
         rest = {key: value for key, value in as_json(patch, nulls=True).items() if value != {}}
         status: Raw = {}
         if "status" in rest and (conditions is not None or "status" in self._resource.subresources):
@@ -93,20 +92,25 @@ class Delivery:
 
     async def _patch_conditions(self, status: Raw, conditions: Conditions) -> list[str]:
         """
-        Send a status with conditions in it. A merge patch replaces the whole list, in which others have theirs: so it
-        is made of the newest one, and holds for that version of the object alone. Gives the fields that are not kept.
+        Send a status with conditions, and return the fields that the server dropped.
+
+        A merge patch replaces the whole list, including other controllers' conditions. The patch is therefore built
+        from the newest list, and is conditional on its resource version.
         """
         assert self._only is not None
         known = self._writer.newest(self._resource, self._only)
         for tries_left in reversed(range(_TRIES)):
             before = stored(known)
             if before is None:
-                logger.warning("The conditions of %s are no list of conditions, and are replaced.", reference(known))
+                logger.warning(
+                    "The conditions of %s are not a valid list of conditions, and will be replaced.", reference(known)
+                )
             wanted = applied(conditions, before or [])
             if wanted == before:
                 return _missing(await self.patch_status({"status": status}), {"status": status}) if status else []
             meta = metadata(known)
-            # Not with `only`: after a conflict the same patch would be sent again. No other object has this version.
+            # Omit `only`, which would resend the same patch after a conflict. The version already identifies the
+            # object.
             fenced = Delivery(
                 self._writer,
                 self._resource,
@@ -126,11 +130,11 @@ class Delivery:
         raise AssertionError("the last try returns or raises")
 
     async def patch(self, patch: Raw | Sequence[Raw], type: PatchType = "merge") -> Raw:
-        """Send a patch to the object itself, as it is."""
+        """Send a patch to the object itself, unmodified."""
         return await self._send(patch, type=type)
 
     async def patch_status(self, patch: Raw | Sequence[Raw], type: PatchType = "merge") -> Raw:
-        """Send what concerns nothing but the status."""
+        """Send a patch that changes only the status."""
         if "status" not in self._resource.subresources:
             return await self._patch_object(patch, type)
         for pause in _PAUSES:
@@ -139,17 +143,17 @@ class Delivery:
             except ObjectGone:
                 raise
             except NotFound:
-                # Servers say the same of an object that is gone and of a subresource that is: the object tells.
+                # A 404 can mean a deleted object or a removed subresource. Patching the object distinguishes them.
                 answer = await self._send(patch, type=type)
                 if _dropped(answer, patch) is None:
                     return answer
             await asyncio.sleep(pause)
-        # Not the refusal of the subresource: it would be taken for the end of the object.
-        raise Conflict(f"nothing takes the status of {reference(answer)}: the definition of its kind is changing")
+        # Don't raise the 404, which callers would take for a deleted object.
+        raise Conflict(f"the status of {reference(answer)} can't be written while its CRD is changing")
 
     async def _patch_object(self, patch: Raw | Sequence[Raw], type: PatchType = "merge") -> Raw:
         answer = await self._send(patch, type=type)
-        # Kinds without a dot in their group are the server's own: they don't change while it runs.
+        # Groups without a dot are built in, and don't change at run time.
         if "." not in self._resource.group:
             return answer
         for pause in _PAUSES:
@@ -163,13 +167,13 @@ class Delivery:
             await asyncio.sleep(pause)
             answer = await self._send(status, type=type)
         if _dropped(answer, patch) is not None:
-            # There is no subresource: the definition itself lacks these fields. That need not be waited for again.
+            # There is no subresource, so the schema lacks these fields. Don't wait for them again.
             self._writer.not_kept.add(lost)
         return answer
 
 
 def _missing(answer: Raw, patch: Any, path: str = "") -> list[str]:
-    """The paths of what a merge patch sets and the answer lacks. Many kinds leave out empty values, and zeros."""
+    """Return the paths that a merge patch sets but the response lacks. Many kinds omit empty and zero values."""
     if not isinstance(patch, dict):
         return []
     if not isinstance(answer, dict):
@@ -185,7 +189,7 @@ def _missing(answer: Raw, patch: Any, path: str = "") -> list[str]:
 
 
 def _parts(answer: Raw, patch: Raw | Sequence[Raw]) -> list[str]:
-    """The parts of the status that a patch sets and the answer does not show."""
+    """Return the status fields that a patch sets but the response does not reflect."""
     if not isinstance(patch, dict):
         return sorted(str(operation.get("path")) for operation in patch)
     status = patch["status"] if isinstance(patch["status"], dict) else {}
@@ -193,7 +197,7 @@ def _parts(answer: Raw, patch: Raw | Sequence[Raw]) -> list[str]:
 
 
 def _dropped(answer: Raw, patch: Raw | Sequence[Raw]) -> Raw | Sequence[Raw] | None:
-    """What is to be sent again of a patch that the server took, leaving the status as it was."""
+    """Return the part of a patch to resend if the server accepted it but left the status unchanged."""
     if not isinstance(patch, dict):
         return patch if sets_in_vain(answer, patch) else None
     if "status" not in patch:
@@ -206,6 +210,6 @@ def _dropped(answer: Raw, patch: Raw | Sequence[Raw]) -> Raw | Sequence[Raw] | N
         patch == {"metadata": {"resourceVersion": version}, **status}
         and metadata(answer).get("resourceVersion") != version
     ):
-        return None  # it was written, and the server has changed it by defaults or pruning
-    # What holds for one version only goes on doing so: nothing has changed yet.
+        return None  # it was written, then changed by defaulting or pruning
+    # Keep the version precondition, which is still valid because nothing has changed.
     return {"metadata": {"resourceVersion": version}, **status} if version else status

@@ -14,13 +14,13 @@ _MAX_LENGTH = 128
 
 
 def field_manager(operator: str, controller: str) -> str:
-    """Return the field manager of a controller's writes (semantics: 7.11)."""
+    """Return the field manager of a controller's writes (guarantee 7.11)."""
     return f"{operator}/{controller}"[:_MAX_LENGTH]
 
 
 def finalizer_manager(operator: str, controller: str, labels: str | None, fields: str | None) -> str:
     """
-    Return the field manager with which a controller attaches finalizers (semantics: 8.12).
+    Return the field manager with which a controller attaches finalizers (guarantee 8.12).
 
     With a selector, the name identifies the installation, and survives a rename of the handler.
     """

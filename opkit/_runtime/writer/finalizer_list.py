@@ -1,9 +1,8 @@
 """
-The finalizer list: how finalizers are put on an object and taken off, for opkit itself and for handlers.
+Add and remove entries in an object's finalizer list.
 
-Takes an object and what to change in its list; gives the body that the server has then. Sends JSON patches that hold
-only for what they were made for, and makes them anew if somebody else has written in between. Never sends a whole list:
-the finalizers of others stay as they are. Never decides which finalizers belong on an object.
+Each change is a conditional JSON patch, which is rebuilt after a conflict. The list is never replaced as a whole, so
+the finalizers of other controllers are unaffected.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from opkit.errors import ApiError, NotFound
 
 logger = logging.getLogger("opkit.finalizers")
 
-# Tries of one change of the list against writers in between, each on a fresh body.
+# Attempts per change when other clients write concurrently. Each uses a fresh body.
 _TRIES = 10
 
 
@@ -26,22 +25,22 @@ async def append(
     writer: Writer, resource: Resource, raw: Raw, names_for: Callable[[Raw], Collection[str]], manager: str
 ) -> Raw:
     """
-    Append what `names_for` finds missing, to the object as it is by then; not while it is being deleted.
+    Append the finalizers that `names_for` returns for the current body, unless the object is being deleted.
 
-    Raises `ObjectGone` if it is gone, and any other `ApiError` if the server refuses for good.
+    Raises `ObjectGone` if the object no longer exists, or another `ApiError` if the patch keeps failing.
     """
     return await _change(writer, resource, raw, lambda body: _appending(body, names_for(body)), manager)
 
 
 async def remove(writer: Writer, resource: Resource, raw: Raw, name: str, manager: str) -> Raw:
-    """Take one finalizer off. Raises as `append` does."""
+    """Remove one finalizer. Raises the same errors as `append`."""
     return await _change(writer, resource, raw, lambda body: _removing(body, name), manager)
 
 
 async def _change(
     writer: Writer, resource: Resource, raw: Raw, patch_of: Callable[[Raw], list[Raw] | None], manager: str
 ) -> Raw:
-    """Apply what `patch_of` makes of the body; on a conflict again, on what the server has by then."""
+    """Send the patch that `patch_of` builds from the body. After a conflict, retry with a fresh body."""
     tries = 0
     while (patch := patch_of(raw)) is not None:
         meta = metadata(raw)
@@ -54,12 +53,12 @@ async def _change(
             if isinstance(error, NotFound):
                 if error.is_about_an_object:
                     raise ObjectGone.was(raw) from error
-                # The version may have been withdrawn while the handler ran. The others show the same objects.
+                # The API version may have been removed while the handler ran. Another version has the same objects.
                 if tries >= _TRIES or (now := await writer.served_now(resource)) == resource:
                     raise
                 resource = now
                 continue
-            # A failed test of a JSON patch is 422 to a real server, and 409 is a writer in between.
+            # A failed JSON patch test is a 422, and a concurrent write is a 409.
             if error.status not in (409, 422) or tries >= _TRIES:
                 raise
             raw = await writer.fresh(resource, raw)
@@ -68,7 +67,7 @@ async def _change(
 
 
 def _appending(raw: Raw, names: Collection[str]) -> list[Raw] | None:
-    """The JSON patch that appends these; `None` if there is nothing to do, or not any more."""
+    """Return the JSON patch that appends finalizers, or `None` if there is nothing to append."""
     if not names or is_deleting(raw):
         return None
     guard: list[Raw] = [
@@ -80,7 +79,7 @@ def _appending(raw: Raw, names: Collection[str]) -> list[Raw] | None:
 
 
 def _removing(raw: Raw, name: str) -> list[Raw] | None:
-    """The JSON patch that removes just this entry of just this object, wherever it stands."""
+    """Return the JSON patch that removes one finalizer from this exact object, or `None` if it is absent."""
     present = finalizers(raw)
     if name not in present:
         return None

@@ -2,7 +2,7 @@
 Write children without taking them from another owner, and take over the fields of former field managers.
 
 All objects of a controller share one field manager, so the server would let an apply replace the owner reference. Each
-apply with an owner therefore carries a precondition, and the child is read only if that fails (semantics: 7.15, 7.16).
+apply with an owner therefore carries a precondition, and the child is read only if that fails (guarantees 7.15, 7.16).
 """
 
 from __future__ import annotations

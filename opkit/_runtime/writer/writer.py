@@ -1,13 +1,8 @@
 """
-The writer: the one door to the API server, for opkit itself and for handlers.
+Send the API writes of opkit and of handlers.
 
-Takes requests, gives the server's answers. A merge patch that would change nothing in the stored body is not sent
-(semantics: 7.4). The answers go into the stores at once, and the events of these writes are known for echoes. Never
-decides what to write.
-
-Fences: what ties a patch to one very object, and an answer to the write that it is of.
-
-Pure functions of bodies.
+A merge patch that would not change the cached body is skipped (guarantee 7.4). Each response goes into the stores at
+once, so that they recognize the write's echo: the watch event that it causes.
 """
 
 from __future__ import annotations
@@ -43,10 +38,10 @@ def version_of(raw: Raw) -> object:
 
 def fenced(patch: Raw | Sequence[Raw], known: Raw, subresource: str | None) -> Raw | Sequence[Raw]:
     """
-    The patch, with what ties it to the object that is known.
+    Return a patch with a precondition that ties it to the known object.
 
-    A patch that names another UID is refused for the object itself. The status subresource takes no notice of it: there
-    only the version tells the object from a later one of its name.
+    The server rejects a patch with another UID. The status subresource ignores the UID, so there only the resource
+    version distinguishes a recreated object.
     """
     meta = known.get("metadata") or {}
     if not isinstance(patch, dict):
@@ -60,49 +55,49 @@ def fenced(patch: Raw | Sequence[Raw], known: Raw, subresource: str | None) -> R
 
 def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], answer: Raw) -> bool:
     """
-    Whether the answered version is surely that of this write, which was sent as this patch.
+    Return whether the resource version in a response was certainly created by this patch.
 
-    A server answers a write that changes nothing with the version that it has: that can be someone else's, whose
-    event is still on its way to us and must not be taken for an echo. A spare run is cheap, a lost one is not.
+    A no-op write returns the current version, which may come from another client. That client's event must not be
+    ignored as an echo: an extra run is cheap, and a missed one is not.
     """
     made_for = metadata(patch).get("resourceVersion") if isinstance(patch, dict) else None
     if made_for is not None and made_for == version_of(answer):
-        return False  # what it was made for is what it left: nothing has changed
+        return False  # the version is unchanged, so the write was a no-op
     for known in bodies:
-        # Taken for the very state that is known, a status is all that lies between the two: no need to compare them.
+        # A status patch conditional on the cached version is the only possible change, so skip the comparison.
         is_next = subresource == "status" and made_for is not None and made_for == version_of(known)
         if identity(known) == identity(answer) and not is_next and not explains(patch, known, answer):
             return False
     return True
 
 
-# Tries of a patch that is meant for one very object, each for the version that it has by then.
+# Attempts of a patch for one exact object, each with the object's current version.
 _TRIES = 10
 
 T = TypeVar("T")
 
-# Sends a patch as it is given, for an object that is settled already.
+# Sends a patch unmodified to an object that is already chosen.
 _Send = Callable[[Raw | Sequence[Raw]], Awaitable[Raw]]
 
 
 class ObjectGone(NotFound):
-    """The object is not there any more, or another one has its name by now: there is nothing left to do for it."""
+    """Report that an object was deleted, or was recreated with the same name."""
 
     @classmethod
     def was(cls, raw: Raw) -> ObjectGone:
-        """The one that this body was of."""
+        """Return the error for the object with this body."""
         return cls(f"{reference(raw)} is gone", details={"name": metadata(raw).get("name")})
 
 
 class Watched(Protocol):
-    """A resource that is watched, as far as writes of it are concerned."""
+    """Define what the writer needs from a watched resource."""
 
     @property
     def observer(self) -> Observer:
-        """Who is told of writes of its objects."""
+        """Return the observer of writes to this resource."""
 
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
-        """The newest body that has this name, as each stream shows it."""
+        """Return each store's newest body with this name."""
 
     def begin_write(self, name: str, namespace: str | None) -> None: ...
 
@@ -111,19 +106,19 @@ class Watched(Protocol):
     ) -> None: ...
 
     def meet(self, found: Sequence[Raw], since: float) -> None:
-        """The author's functions go by these objects, which a request has shown that began then (the loop's time)."""
+        """Track objects that a handler got from a request, which started at the loop time `since`."""
 
 
 class _Aimed:
-    """A patch that is meant for one very object."""
+    """Send a patch to one exact object, and never to a recreated one."""
 
     def __init__(self, writer: Writer, write: Write, known: Raw, send: _Send) -> None:
         self._writer, self._write, self._known, self._send = writer, write, known, send
         self.patch: Raw | Sequence[Raw] = write.body
-        """As it was sent last."""
+        """The patch as it was last sent."""
 
     async def send(self) -> Raw:
-        """Send it with what makes the server refuse it for a namesake; again, if it refuses an old version."""
+        """Send the patch with its precondition, and retry if only the resource version was stale."""
         write, known = self._write, self._known
         for tries_left in reversed(range(_TRIES)):
             self.patch = fenced(write.body, known, write.subresource)
@@ -134,13 +129,13 @@ class _Aimed:
                     raise
                 found = await self._writer.after_refusal(error, write.resource, known)
                 if not tries_left or version_of(found) == version_of(known):
-                    raise  # that was about the patch itself
+                    raise  # the patch itself was rejected
                 known = found
-        raise AssertionError("the last try gives or raises")
+        raise AssertionError("the last attempt returns or raises")
 
 
 class Writer:
-    """The door."""
+    """Send API writes, enforcing leadership and UID preconditions."""
 
     def __init__(
         self,
@@ -150,14 +145,14 @@ class Writer:
         counts: collections.Counter[tuple[str, str, str]] | None = None,
         ownership: Ownership | None = None,
     ) -> None:
-        """`counts` are of writes by resource, verb and result: sent, skipped or failed."""
+        """Create the writer. `counts` counts writes by resource, verb and result: sent, skipped or failed."""
         self._cluster = cluster
         self._observer = observer
         self._tells_writes = observer.wants("on_write")
         self._lead = lead
         self._counts = counts if counts is not None else collections.Counter()
         self.not_kept: set[tuple[object, ...]] = set()
-        """Parts of a status that a resource, served in this way, does not keep."""
+        """The status fields that each resource is known to drop."""
         self._ownership = ownership or Ownership(cluster)
         self.listeners: list[Callable[[Write, Raw | None, Origin | None], None]] = []
         """Called with the response to each write, or with `None` if its outcome is unknown."""
@@ -166,21 +161,21 @@ class Writer:
         self._watched: Callable[[Resource], Watched | None] = lambda resource: None
 
     def look_into(self, watched: Callable[[Resource], Watched | None]) -> None:
-        """Say who tells which resources are watched at this moment."""
+        """Set the function that looks up the caches of a resource."""
         self._watched = watched
 
     def watches(self, resource: Resource) -> bool:
-        """Whether objects of this resource are watched at this moment: the answers to writes are shared then."""
+        """Return whether a resource is watched, in which case the cache keeps the responses to writes."""
         return self._watched(resource) is not None
 
     def unobserved(self) -> Writer:
-        """A door of the same kind for what is no part of anybody's work: no observer is told of it."""
+        """Return a writer for opkit's own Events, whose writes are hidden from observers."""
         writer = Writer(self._cluster, Observer(), self._lead, self._counts)
         writer._under_way = self._under_way
         return writer
 
     def for_run(self) -> Writer:
-        """The door for a run that begins now: it closes for good with the lead, though this process may lead again."""
+        """Return a writer for a new run. It rejects writes once the current leadership epoch ends."""
         if not self._lead.is_elected:
             return self
         writer = copy.copy(self)
@@ -189,15 +184,15 @@ class Writer:
 
     def abandon(self) -> None:
         """
-        Give up all requests that are under way: another process may be at work by the time they arrive.
+        Cancel all requests in flight, because another replica may be the leader by the time they arrive.
 
-        They raise an `ApiError`, and writes may or may not have been carried out.
+        They raise `ApiError`, and the outcome of the writes is unknown.
         """
         for request in self._under_way:
             request.cancel()
 
     def newest(self, resource: Resource, raw: Raw) -> Raw:
-        """The newest body that is known of this very object: the given one, if no stream shows it."""
+        """Return the newest cached body with the same UID, or `raw` if there is none."""
         watched, meta, uid = self._watched(resource), metadata(raw), identity(raw)
         bodies = watched.bodies(meta["name"], meta.get("namespace")) if watched is not None else ()
         return next((body for body in bodies if identity(body) == uid), raw)
@@ -231,7 +226,7 @@ class Writer:
             for body in bodies:
                 if would_change(body, patch) or (seen and (version_number(body) or 0) < seen):
                     break
-            else:  # by whatever stream: while one lags, they differ
+            else:  # check every store, because one may lag
                 self._settled(watched, write, bodies[0], sent=False, why="would change nothing")
                 self._observer.on_skipped_write(write)
                 self._counts[resource.kind_name, write.verb, "skipped"] += 1
@@ -248,10 +243,10 @@ class Writer:
         self, resource: Resource, only: Raw, watched: Watched, bodies: Sequence[Raw]
     ) -> tuple[Raw, Sequence[Raw]]:
         """
-        The newest body that is known of this very object, and the bodies of it. Raises `ObjectGone` if it is replaced.
+        Return the newest cached body of this exact object, and all cached bodies with its name.
 
-        Streams that disagree on that, since one of them lags, can't tell who came first: the server is asked. Raises
-        `ApiError` if it does not answer.
+        Raises `ObjectGone` if it was recreated. If the stores disagree because one lags, the API server decides, which
+        can raise `ApiError`.
         """
         uid = identity(only)
         known = [body for body in bodies if identity(body) == uid]
@@ -260,16 +255,15 @@ class Writer:
         if len(known) < len(bodies):
             await self.fresh(resource, only)
             meta = metadata(only)
-            bodies = watched.bodies(meta["name"], meta.get("namespace"))  # time has passed
+            bodies = watched.bodies(meta["name"], meta.get("namespace"))  # the caches may have changed
         return known[0], bodies
 
     async def fresh(self, resource: Resource, raw: Raw) -> Raw:
         """
-        The object as the server has it: is it still the same one?
+        Read an object from the API server. Raises `ObjectGone` if it was deleted or recreated.
 
-        Raises `ObjectGone` if it is gone or replaced. Any other `ApiError` means that the server has not answered that:
-        it
-        has failed, refuses to tell, or does not serve the path, which says nothing of the object.
+        Any other `ApiError` says nothing about the object: the request failed, was forbidden, or the path is not
+        served.
         """
         meta = metadata(raw)
         try:
@@ -283,7 +277,7 @@ class Writer:
         return found
 
     async def after_refusal(self, error: ApiError, resource: Resource, raw: Raw) -> Raw:
-        """The object as it is after this refusal of a write. Who may not look takes the refusal as it is."""
+        """Read an object after a rejected write. If the read fails, raise the write's error instead."""
         try:
             return await self.fresh(resource, raw)
         except ObjectGone:
@@ -292,7 +286,7 @@ class Writer:
             raise error from None
 
     async def served_now(self, resource: Resource) -> Resource:
-        """The version of this kind that the server prefers now. Raises `NotFound` if it serves none."""
+        """Return the server's preferred version of a kind. Raises `NotFound` if none is served."""
         return await self._cluster.resolve(ResourceSelector(resource.plural, resource.group))
 
     async def create(
@@ -326,7 +320,7 @@ class Writer:
         """Apply an object. Raises `Conflict` if another manager owns a field, and with a `claim`, `AlreadyOwned`."""
         watched = self._watched(resource)
         cached = watched.bodies(name, namespace) if watched is not None else ()
-        # The answer does not tell whether the object is new. If no stream has shown it, it is taken to be.
+        # The response does not say whether the object is new. Assume so if it is not cached.
         created = watched is not None and not cached
         write = Write("apply", resource, name, namespace, None, body)
         request = functools.partial(self._cluster.apply, resource, name, namespace, body, manager=manager, force=force)
@@ -353,7 +347,7 @@ class Writer:
         origin: Origin | None = EVERYONE,
         manager: str | None = None,
     ) -> Raw:
-        """Put a whole body in the place of the one on the server. Raises `Conflict` if that has changed since."""
+        """Replace an object. Raises `Conflict` if it has changed since the body was read."""
         write = Write("replace", resource, name, namespace, None, body)
         request = functools.partial(self._cluster.replace, resource, name, namespace, body, manager=manager)
         return await self._send(write, request, self._watched(resource), origin)
@@ -368,8 +362,8 @@ class Writer:
         propagation: Propagation = "background",
         origin: Origin | None = None,
     ) -> Raw:
-        """Ask for a deletion; with `uid` only of that very object."""
-        # No echo is expected: a deletion concerns everybody, the handler that asked for it too.
+        """Delete an object; with `uid`, only if it has that UID."""
+        # Expect no echo: every controller must see a deletion, including the one that requested it.
         self._lead.check(self._turn)
         write = Write("delete", resource, name, namespace, None, None)
         if self._tells_writes:
@@ -414,7 +408,7 @@ class Writer:
             self._observer.on_write(write)
         if watched is None or write.name is None:
             answer = await self._ask(write, request, origin)
-            if watched is not None:  # its name was made by the server, so no event could be held back for it
+            if watched is not None:  # the server generated the name, so its events could not be held back
                 _settle_unnamed(watched, answer, origin, begun)
             self._settled(watched, write, answer)
             return answer
@@ -428,7 +422,7 @@ class Writer:
                 origin = None
         except ApiError as error:
             if error.status == 409 and isinstance(write.body, dict) and metadata(write.body).get("name"):
-                watched.meet([write.body], begun)  # it is there, whoever made it
+                watched.meet([write.body], begun)  # the object exists
             raise
         finally:
             watched.end_write(write.name, write.namespace, settled, origin=origin, created=created)
@@ -451,7 +445,7 @@ class Writer:
             watched.meet([sent.response], _now() - (time.monotonic() - sent.began))
 
     async def read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
-        """Read objects for a function of the author's."""
+        """Read objects on behalf of a handler."""
         begun = _now()
         found = await self.bounded(request)
         if (watched := self._watched(resource)) is not None:
@@ -479,9 +473,7 @@ class Writer:
         return answer
 
     def bounded(self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:
-        """
-        Send a request, a read too, that `abandon` can end, whoever waits for it: a thread can't let go by itself.
-        """
+        """Send a request so that `abandon` can cancel it, even if the caller is a thread, which can't be cancelled."""
         return self._bounded(request) if self._lead.is_elected else request()
 
     async def _bounded(self, request: Callable[[], Awaitable[T]]) -> T:

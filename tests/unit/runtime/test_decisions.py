@@ -91,7 +91,7 @@ def test_a_run_that_had_nothing_to_do_is_told_as_dropped(webapps):
     op.trigger(web)
     op.settle()
     assert len(told(op, web, "run")) == len(op.calls()) == 1
-    assert {line["why"].partition(" <")[0] for line in told(op, web, "dropped")} == {"refused by"}
+    assert {line["why"].partition(" <")[0] for line in told(op, web, "dropped")} == {"filtered out by"}
 
 
 @pytest.mark.rule("4.9", "11.4")

@@ -405,7 +405,7 @@ def test_nobody_asks_about_what_a_selector_still_matches(event_injector, registr
     op.modify(web, {"spec": {"n": 1}})
     op.modify(web, {"metadata": {"labels": {"x": "y"}}})
     op.settle()
-    assert "can't be removed yet" not in caplog.text
+    assert "Failed to remove the finalizers of unselected" not in caplog.text
 
 
 @pytest.mark.rule("8.11")

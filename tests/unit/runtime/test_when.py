@@ -161,7 +161,7 @@ def test_one_that_raises_lets_the_object_run(event_injector, registry, caplog):
     op = event_injector(registry)
     op.add("webs", "a")
     op.settle()
-    assert len(op.calls()) == 1 and "raised an error for default/a" in caplog.text
+    assert len(op.calls()) == 1 and "raised an exception for default/a" in caplog.text
 
 
 def test_it_must_be_a_filter_of_the_body(registry):

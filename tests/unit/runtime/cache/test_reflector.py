@@ -325,7 +325,7 @@ def test_that_it_works_again_is_told(play, caplog):
     lives = [*listing("5"), happening("MODIFIED", "6"), happening("MODIFIED", "7")]
     with caplog.at_level(logging.INFO, "opkit.stream"):
         play([ApiError.of(403)], [*lives, ApiError.of(403)], [*lives, FOR_EVER])
-    assert ["again" in message.split(": ")[0] for message in caplog.messages] == [False, True] * 2
+    assert ["has recovered" in message.split(": ")[0] for message in caplog.messages] == [False, True] * 2
 
 
 def test_a_list_alone_is_no_sign_that_it_works_again(play, caplog):
@@ -363,7 +363,7 @@ def test_what_has_never_worked_is_told_at_once(play, caplog):
     """With what the server says of it."""
     with caplog.at_level(logging.INFO, "opkit.stream"):
         play([REFUSED], [FOR_EVER])
-    assert "can't be watched: 0 Unreachable: connection refused. Retrying until it works" in caplog.text
+    assert ": 0 Unreachable: connection refused. Retrying." in caplog.text
 
 
 def test_every_sign_of_life_is_noted(play):

@@ -70,7 +70,7 @@ def test_a_kind_that_keeps_none_is_told_of_once(webapps, caplog):
         op.add("configmaps", name)
     op.settle()
     told = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
-    assert told == ["The server drops status of what is written to configmaps: the kind has no such field."]
+    assert told == ["The API server drops status from writes to configmaps, because the kind has no such field."]
 
 
 def test_the_time_is_that_of_the_last_change_of_the_status(webapps):
@@ -225,8 +225,8 @@ def test_what_is_no_list_of_conditions_is_replaced(webapps, caplog):
     op.modify_status(("webapps", "shop"), {"conditions": "none"})
     op.settle()
     assert said(op) == {"Ready": ("True", "Up")}
-    assert [record.message for record in caplog.records if "no list of conditions" in record.message] == [
-        "The conditions of default/shop are no list of conditions, and are replaced."
+    assert [record.message for record in caplog.records if "not a valid list of conditions" in record.message] == [
+        "The conditions of default/shop are not a valid list of conditions, and will be replaced."
     ]
 
 

@@ -462,7 +462,7 @@ def test_a_failed_delete_handler_is_retried_twice_and_then_logged(webapps, caplo
     op.settle()
     op.advance(10_000)
     assert [call.attempt for call in op.calls("gone")] == [1, 2, 3]
-    assert "The delete handler failed and is not called again" in caplog.text
+    assert "The delete handler failed and will not be retried" in caplog.text
 
 
 @pytest.mark.rule("9.3")

@@ -179,7 +179,7 @@ def test_who_can_never_be_asked_is_unknown(story, caplog):
     one.label(web, "no")
     one.op.settle()
     assert one.told == ["run", "UNKNOWN"]
-    assert "Can't find out whether default/a was deleted or only left the selector of premium" in caplog.text
+    assert "Cannot determine whether default/a was deleted or only left the selector of premium" in caplog.text
 
 
 def test_one_that_is_deleted_is_told_so_even_if_the_server_can_be_asked_only_later(story):
@@ -314,7 +314,7 @@ def test_the_patch_of_one_that_lives_on_is_sent_and_that_of_one_that_is_gone_is_
     op.delete(going)
     op.settle()
     assert op.get(leaving).status == {"left": True}
-    assert caplog.text.count("is not sent, because the object is gone") == 1
+    assert caplog.text.count("was not sent, because the object is deleted") == 1
 
 
 def test_what_comes_back_while_it_is_asked_why_it_left_is_told_nothing(story):

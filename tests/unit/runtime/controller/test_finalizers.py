@@ -140,7 +140,7 @@ def test_a_conflict_and_then_a_404_is_quiet_too(webapps, caplog):
     op.delete(web)
     op.advance(5)
     assert [one["why"] for one in op.explain(web) if one["what"] == "dropped"] == [
-        "the object went away before its finalizer was attached"
+        "the object was deleted before its finalizer was attached"
     ]
     op.advance(600)
     assert not op.calls() and not op.scheduled()

@@ -101,7 +101,7 @@ def test_a_failed_run_keeps_its_own_error(room, caplog, refusal):
     own = OSError("own")
     settle(results, done := report(Outcome.FAILURE, why="own", error=own))
     assert (done.outcome, done.error, done.why, done.by_runtime) == (Outcome.FAILURE, own, "own", False)
-    assert len([line for line in caplog.messages if "The patch of the failed run failed, too" in line]) == (
+    assert len([line for line in caplog.messages if "The patch of the failed run also failed" in line]) == (
         refusal.__class__ is ApiError
     )
 
@@ -162,7 +162,7 @@ def test_a_delete_handlers_patch_is_sent_if_the_object_lives_on(room, caplog):
     """Else it is told that there is nothing to write to."""
     results, writes = room
     asyncio.run(results.send_last_patch(report(), lives=False))
-    assert not writes.sent and "is not sent" in caplog.text
+    assert not writes.sent and "was not sent" in caplog.text
     caplog.clear()
     asyncio.run(results.send_last_patch(report(), lives=True))
     assert writes.sent == [("v1", PATCH)] and not caplog.text
@@ -206,4 +206,4 @@ def test_empty_values_that_a_kind_leaves_out(webapps, caplog):
     op.add("deployments", "shop", spec={"selector": {"matchLabels": labels}, "template": pod})
     op.drain()
     assert [call.outcome for call in op.calls()] == ["success"]
-    assert "The server drops" not in caplog.text
+    assert "The API server drops" not in caplog.text

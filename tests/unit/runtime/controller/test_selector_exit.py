@@ -190,7 +190,7 @@ def test_a_refusal_is_told_and_tried_again_with_growing_pauses(caplog):
         pauses.append(again.due - 100.0)
         room.waiting.append(again)
     assert pauses == sorted(set(pauses))
-    assert len(caplog.messages) == 3 and "can't be removed yet: 403" in caplog.text
+    assert len(caplog.messages) == 3 and "; will retry: 403" in caplog.text
     room.server.failure = None
     assert not room.serve()
     assert room.server.bodies["a"]["metadata"]["finalizers"] == []

@@ -123,7 +123,7 @@ def test_a_startup_handler_that_fails_temporarily_is_called_again_after_a_second
     op = event_injector(registry)
     op.advance(10)
     assert times == [0, 1, 2]
-    assert len([line for line in caplog.messages if "called again: the database is away" in line]) == 2
+    assert len([line for line in caplog.messages if "will be retried: the database is away" in line]) == 2
 
 
 def test_probes_give_their_values_and_what_they_raise(registry):

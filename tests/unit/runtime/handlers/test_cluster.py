@@ -96,7 +96,15 @@ def test_get_gives_the_object_as_it_is_on_the_server(within):
         (lambda cluster: cluster.create(CONFIG), opkit.Invalid),
         (lambda cluster: cluster.patch(("v1", "configmaps"), "nobody", None, {"data": {"a": "b"}}), opkit.NotFound),
     ],
-    ids=["no object", "no resource", "exists", "another uid", "not the handled", "no name", "patch nobody"],
+    ids=[
+        "not called for an object",
+        "no resource",
+        "exists",
+        "another uid",
+        "not the handled",
+        "no name",
+        "patch nobody",
+    ],
 )
 def test_errors_are_of_a_class_of_their_own(within, call, error):
     """Each with status, reason and message."""
@@ -310,7 +318,7 @@ def test_the_blocking_access_is_refused_in_the_loop(webapps):
 
     task = op._loop.create_task(misuse())
     op.drain()
-    assert "belongs to a handler in a thread" in str(task.exception())
+    assert "can't be used in the event loop" in str(task.exception())
     assert not kept[0]._access._calls, "nothing is left that would have to be awaited"
 
 
@@ -526,7 +534,7 @@ def test_a_resource_that_is_given_as_one_is_not_looked_up(look):
 def test_where_no_object_is_handled_there_is_none_with_a_finalizer(method):
     """As in a poll of all objects."""
     access = Cluster(None, None, manager="m")
-    with pytest.raises(TypeError, match="no object here"):
+    with pytest.raises(TypeError, match="not called for an object"):
         asyncio.run(getattr(access, method)("example.com/f"))
 
 

@@ -375,7 +375,7 @@ def test_what_works_in_a_thread_is_named_by_its_handler_and_its_object(webapps, 
 def test_where_there_is_no_server_there_is_no_client_of_another_library():
     """The error says so."""
     handler = Handler(lambda api: None, "handler", "", 0, False, clients=(("api", "pykube"),))
-    with pytest.raises(TypeError, match="a pykube client is only available with a real server"):
+    with pytest.raises(TypeError, match="a pykube client is only available with a real API server"):
         asyncio.run(Invoker(Pool(1)).call(handler, Source()))
 
 

@@ -327,7 +327,7 @@ def test_what_the_definition_lacks_is_told(registry, event_injector, caplog):
     op = event_injector(registry)
     op.add(Thing, "a", spec=FITS)
     op.settle()
-    assert "The server drops status of what is written to things.example.com" in caplog.text
+    assert "The API server drops status from writes to things.example.com" in caplog.text
 
 
 def test_mappers_and_polls(registry, event_injector):

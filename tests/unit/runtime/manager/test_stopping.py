@@ -73,7 +73,7 @@ def test_a_startup_handler_that_waits_for_ever_is_cut_off(loop, registry, caplog
     run = Run(loop, registry)
     assert run.stop_at(2) == pytest.approx(5)
     assert run.task.exception() is None and called == []
-    assert "A startup handler did not end within 5 s and is cut off" in caplog.text
+    assert "A startup handler did not end within 5 s and was cancelled" in caplog.text
 
 
 def test_a_startup_handler_may_end_within_the_grace(loop, registry):

@@ -354,10 +354,10 @@ def test_what_has_died_is_named(watch):
     watched.serve({ANY: WEBAPPS}, "a", "b")
     assert watched.watches.dead() == []
     for task in asyncio.all_tasks(watched.loop):
-        if task.get_name() in ("poll fetch", "stream of webapps.v1.example.com in a"):
+        if task.get_name() in ("poll fetch", "watch of webapps.v1.example.com in a"):
             task.cancel()
     watched.advance(1)
-    assert watched.watches.dead() == ["stream of webapps.v1.example.com in a", "poll fetch"]
+    assert watched.watches.dead() == ["watch of webapps.v1.example.com in a", "poll fetch"]
 
 
 def test_the_end_leaves_nothing_running_and_nothing_deleted(watch):
@@ -459,7 +459,7 @@ def test_trouble_is_told_once_until_it_is_over(watch, caplog):
     assert len(caplog.messages) == 1 and "API discovery failed: 503: down" in caplog.text
     for _ in range(2):
         watched.serve({ANY: WEBAPPS})
-    assert caplog.messages[1:] == ["API discovery works again."]
+    assert caplog.messages[1:] == ["API discovery has recovered."]
     for _ in range(2):
         watched.say(ApiError("down", status=503))
         watched.advance(1)

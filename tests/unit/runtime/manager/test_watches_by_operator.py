@@ -117,7 +117,7 @@ def test_all_is_listed_when_every_stream_has_listed_all(event_injector, registry
 # What runs.
 
 
-@pytest.mark.parametrize("room, name", [(Reflector, "stream of "), (Poller, "poll fetch")], ids=["stream", "poll"])
+@pytest.mark.parametrize("room, name", [(Reflector, "watch of "), (Poller, "poll fetch")], ids=["stream", "poll"])
 def test_what_has_ended_by_itself_is_known(op, registry, monkeypatch, room, name):
     """Nothing else is: only a fault of opkit's own ends it."""
 

@@ -97,5 +97,5 @@ def test_an_observer_that_fails_is_told_nothing_any_more(caplog):
         observers.on_next(uid, "c", 0.0, frozenset(), 1)
     assert failing.told == 1 and runs == ["a", "b"]
     assert [record.message for record in caplog.records] == [
-        "The observer Failing failed and is told nothing any more: no"
+        "Observer Failing raised an exception and was disabled: no"
     ]

@@ -233,7 +233,7 @@ def test_a_lack_of_permission_is_told_once(desk, caplog):
     one.post("A", "B")
     one.post("A")
     (line,) = [record.message for record in caplog.records if record.levelno >= logging.WARNING]
-    assert line.startswith("Events are not posted: grant create and patch on events (core group)")
+    assert line.startswith("Failed to post Events; grant the RBAC permissions create and patch on events (core group)")
     assert one.poster.outcomes == {"failed": 3}
 
 

@@ -88,7 +88,7 @@ PATCHES = pytest.mark.parametrize("patch", [TAKEN, JSON], ids=["merge", "json"])
 def test_a_status_that_neither_takes_is_a_failure(deliver, patch):
     """Never a silent success, nor taken for the end of the object, which is there."""
     _, raised = deliver(WITH, patch, "patch_status", status=GONE, object=LEFT)
-    assert raised.status == 409 and "nothing takes the status of" in str(raised)
+    assert raised.status == 409 and "can't be written while its CRD is changing" in str(raised)
 
 
 @PATCHES
