@@ -1,9 +1,4 @@
-"""
-Electors of the author's own: they say when this process leads.
-
-Takes an object with `async def run(self, lead)`; gives it a lead to gain and to lose, and tells the operator what
-follows.
-"""
+"""Run a user's own elector, which is an object with `async def run(self, lead)`."""
 
 from __future__ import annotations
 
@@ -21,29 +16,55 @@ from opkit.errors import describe
 
 logger = logging.getLogger("opkit.lease")
 
-# Seconds until an elector that has failed is called again.
+# Seconds before a failed elector is restarted.
 _PAUSE = 2.0
 
-# Seconds after a loss by which nothing may run any more.
+# Seconds after losing leadership by which all runs must have ended.
 _MARGIN = 1.0
 
-# Seconds for an elector to give back what it holds.
+# Seconds for an elector to release its lock.
 _RELEASE = 4.0
 
 
 class Elector(Protocol):
-    """Decides whether this replica works, for the mode `CUSTOM`."""
+    """
+    Decide whether this replica is the leader, in the leader election mode `CUSTOM`.
+
+    ```python
+    import asyncio
+
+    class MyElector:
+        async def run(self, lead):
+            while True:
+                started = lead.now()
+                if await renew_my_lock(seconds=15):
+                    lead.gain(until=started + 10)
+                else:
+                    lead.lose()
+                await asyncio.sleep(2)
+    ```
+    """
 
     async def run(self, lead: CustomLead) -> None:
         """
-        Tell the lead what is decided, until cancelled.
+        Call `lead.gain` and `lead.lose` as leadership changes, until cancelled.
 
-        If it returns or raises, the lead is lost, and it is called again.
+        If this method returns or raises, leadership is lost and the method is called again.
         """
 
 
 class CustomLead:
-    """The lead, for an elector of the author's own. To be used in the operator's loop."""
+    """
+    Let a custom elector report gained and lost leadership. Use it in the operator's event loop.
+
+    ```python
+    async def hold_lock(lead, lock):
+        async with lock:
+            lead.gain()
+            await lock.wait_until_lost()
+            lead.lose()
+    ```
+    """
 
     def __init__(self, clock: Clock, announce: Callable[[Standing], None]) -> None:
         self._clock = clock
@@ -53,14 +74,15 @@ class CustomLead:
         self._timer: asyncio.TimerHandle | None = None
 
     def now(self) -> float:
-        """The clock of `gain`, in seconds. It goes on while the machine sleeps."""
+        """Return the time in seconds on the clock that `gain` uses. It advances while the machine is suspended."""
         return self._clock.now()
 
     def gain(self, until: float | None = None) -> None:
         """
-        This replica works, until that time of `now` or until `lose`. To be called again before it is over.
+        Become or stay the leader until the time `until` (see `now`), or until `lose` is called.
 
-        From that time on nothing is begun or written, whatever keeps the elector from telling so.
+        Call it again before `until` to extend leadership. After that time no run starts and no write is sent, even if
+        the elector is stuck.
         """
         if not self._is_held:
             self._turn, self._is_held = self._turn + 1, True
@@ -68,11 +90,11 @@ class CustomLead:
         self._end_timer()
         if until is not None:
             self._timer = self._clock.call_at(until, self.lose)
-        self._number += 1  # it may be for other objects
+        self._number += 1  # a custom scope may now own other objects
         self._announce(Standing(ElectionState.LEADING, end, end, self._turn, map=str(self._number)))
 
     def lose(self) -> None:
-        """Another replica may work. More than once does no harm."""
+        """Give up leadership. Repeated calls have no effect."""
         self._end_timer()
         self._is_held = False
         self._announce(Standing(ElectionState.STANDBY, NEVER, NEVER, self._turn))
@@ -84,7 +106,7 @@ class CustomLead:
 
 
 class ScopeElector:
-    """Lets a scope of the author's own say when this replica works, and tells when it has other answers."""
+    """Adapt a user's `Scope` to the elector protocol."""
 
     def __init__(self, scope: Scope) -> None:
         self._scope = scope
@@ -98,7 +120,7 @@ class ScopeElector:
 
 
 class CustomElection:
-    """The part of an operator whose author decides."""
+    """Run a custom elector, and restart it if it ends."""
 
     def __init__(
         self, elector: Elector, clock: Clock, announce: Callable[[Standing], None], last_call: Callable[[], None]
@@ -116,7 +138,7 @@ class CustomElection:
     def _announce(self, standing: Standing) -> None:
         if standing.state is ElectionState.LEADING:
             if self._is_leaving and standing.turn != self._turn:
-                return  # what is held is kept until everything has ended, and nothing is taken any more
+                return  # during shutdown, keep leadership but don't acquire it
             self._turn = standing.turn
         if self._call is not None:
             self._call.cancel()
@@ -129,26 +151,26 @@ class CustomElection:
         while True:
             try:
                 await self._elector.run(self._lead)
-                why = "it has returned"
+                why = "run() returned"
             except Exception as error:
                 why = describe(error)
             self._lead.lose()
             if (task := asyncio.current_task()) is not None and task.cancelling():
-                return  # it was told to end, in whatever way it does that
-            logger.error("The elector has ended, so this replica does not lead; it is called again: %s", why)
+                return  # it was cancelled, and returned or raised something else
+            logger.error("The custom elector has ended, so this replica is not the leader; restarting it: %s", why)
             await self._clock.sleep(_PAUSE)
 
     def serve(self, kinds: Collection[str]) -> None:
-        """There is nothing to share."""
+        """Do nothing, because a custom election has no shards."""
 
     def gave_up(self, map: str | None, keeps: Collection[int]) -> None:
-        """There are no slots."""
+        """Do nothing, because a custom election has no shards."""
 
     def leave(self) -> None:
         self._is_leaving = True
 
     async def end(self, *, is_at_rest: bool) -> None:
-        """The elector is cancelled, and gives back what it holds while it cleans up."""
+        """Cancel the elector, and give it time to release its lock."""
         self.running.cancel()
         await asyncio.wait({self.running}, timeout=_RELEASE)
         self._lead.lose()

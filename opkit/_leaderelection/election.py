@@ -1,9 +1,8 @@
 """
-The election: the operator's part in it, from its start until the Lease is given back.
+Take part in a Lease-based election, from startup until the Lease is released.
 
-Takes the settings and a connection of its own; tells what is decided. In production it lives in another thread than the
-operator, so that a handler that blocks the loop does not lose the Lease; but only as long as the loop turns at all now
-and then. Never touches the operator's rooms.
+The election has its own connection and, in production, its own thread, so a handler that briefly blocks the operator's
+event loop does not lose the Lease. Renewals stop if that loop stalls for longer than `leader_election.stall`.
 """
 
 from __future__ import annotations
@@ -34,53 +33,53 @@ from opkit.errors import ApiError, StartupError
 
 logger = logging.getLogger("opkit.lease")
 
-# Seconds for giving the Lease back: three tries of a second, and a look.
+# Seconds to release the Lease: three attempts of one second each, and one read.
 _RELEASE = 4.0
 
 Action = Callable[[Elector, float], None]
-"""Something that the elector is to be told, with the time."""
+"""A call to make on the elector, with the current time."""
 
 Connect = Callable[[], contextlib.AbstractAsyncContextManager[tuple[ClusterApi, str | None]]]
-"""Opens a connection for the Leases; gives it with the namespace that its credentials name, if they do."""
+"""A function that opens the connection for Leases, and also yields the default namespace of its credentials."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Candidate:
-    """What the election needs to know and to tell."""
+    """Hold the settings and callbacks of an election."""
 
     settings: LeaderElectionSettings
     lease: str
     pod_identity: PodIdentity
     random: random.Random
     shards: Shards | None
-    """How the objects are shared; `None`: they are not, and one replica has all of them."""
+    """The sharding settings, or `None` for a single leader."""
     announce: Announce
     last_call: Callable[[], None]
     stats: LeaseCounters
 
 
 class Election(Protocol):
-    """One operator's part in an election."""
+    """Define an operator's interface to an election."""
 
     @property
     def running(self) -> asyncio.Future[None]:
-        """Ends only with the election. Raises `StartupError` if the operator can't take part."""
+        """Return a future that ends with the election. It raises `StartupError` if the operator can't take part."""
 
     def serve(self, kinds: Collection[str]) -> None:
-        """All objects of these kinds are known."""
+        """Report that the caches of these kinds are synced."""
 
     def gave_up(self, map: str | None, keeps: Collection[int]) -> None:
-        """Nothing begins any more in what this map has taken from us; in the slots `keeps` something still runs."""
+        """Acknowledge a shard map. `keeps` are the lost shards that still have active runs."""
 
     def leave(self) -> None:
-        """The operator stops: the lead is not taken any more, and kept as long as something has to end."""
+        """Begin shutdown: keep renewing a held Lease, but don't acquire one."""
 
     async def end(self, *, is_at_rest: bool) -> None:
-        """Give back what is held, if the operator is at rest. Else others have to wait until it lapses."""
+        """End the election. Release the Lease only if no run is active; otherwise let it expire."""
 
 
 class LeaseElection:
-    """An election by Leases. To be made in the operator's loop."""
+    """Run a Lease-based election. Create it in the operator's event loop."""
 
     def __init__(self, candidate: Candidate, place: Place, connect: Connect, make_clock: Callable[[], Clock]) -> None:
         self._candidate = candidate
@@ -89,10 +88,10 @@ class LeaseElection:
         self._make_clock = make_clock
         self._campaign: ElectionLoop | None = None
         self._actions: list[Action] = []
-        """What the operator has said before there was an elector."""
+        """The actions that arrived before the elector existed."""
         self.running = place.submit(self._run())
 
-    # In the election's own loop.
+    # These methods run in the election's event loop.
 
     async def _run(self) -> None:
         settings, clock = self._candidate.settings, self._make_clock()
@@ -153,17 +152,17 @@ class LeaseElection:
         )
 
     async def _review(self, cluster: ClusterApi, namespace: str, clock: Clock) -> None:
-        """Find out whether there are the rights that it takes; as soon as the server answers at all."""
+        """Check the RBAC permissions on Leases, retrying until the API server responds."""
         while True:
             try:
                 if self._candidate.shards is not None:
                     return await review(cluster, None, namespace, NEEDED_TO_SHARE)
                 return await review(cluster, self._candidate.lease, namespace, NEEDED)
             except ApiError as error:
-                logger.debug("The rights on Leases can't be reviewed yet: %s", error)
+                logger.debug("Failed to check the RBAC permissions on Leases; will retry: %s", error)
                 await clock.sleep(self._times.next_try(self._candidate.random))
 
-    # From the operator's loop.
+    # These methods are called from the operator's event loop.
 
     def serve(self, kinds: Collection[str]) -> None:
         self._tell(lambda elector, now: elector.serve(kinds, now))
@@ -179,7 +178,7 @@ class LeaseElection:
             self._tell(lambda elector, now: elector.release())
             await asyncio.wait({self.running}, timeout=_RELEASE)
         self.running.cancel()
-        with contextlib.suppress(asyncio.CancelledError, Exception):  # told where it was waited for
+        with contextlib.suppress(asyncio.CancelledError, Exception):  # the manager has already reported it
             await self.running
         self._place.close()
 

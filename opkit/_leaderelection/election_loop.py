@@ -1,8 +1,7 @@
 """
-The campaign: carries out what an elector decides, over a connection to an API server.
+Do the I/O for an elector: send its requests, feed it the watched Leases, and announce each change of its status.
 
-Takes an elector and a cluster; sends its requests, shows it the Leases as the watch brings them, and announces each new
-standing. Never decides anything. It works in one loop, which need not be the operator's.
+The loop makes no election decisions. It may run in another event loop than the operator's.
 """
 
 from __future__ import annotations
@@ -30,26 +29,25 @@ LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")
 # The server is asked to end each watch sooner, so a watch that is silent for this long is dead.
 _PATIENCE = 90.0
 
-# Seconds before the end of the Lease by which nothing may run any more that another holder might begin: fewer, if a
-# holder has hardly more between its doubt and that end.
+# All runs must end this many seconds before the Lease expires, or fewer if the renew deadline is close to the expiry.
 _MARGIN = 1.0
 
-# Seconds between two looks whether the operator's loop turns again.
+# Seconds between checks whether the operator's stalled event loop has recovered.
 _LOOK = 1.0
 
-# Seconds after which a watch that was forbidden is tried again.
+# Seconds before a forbidden watch is retried.
 _REVIEW = 300.0
 
 # An invalid name, a missing permission, a quota, or a terminating namespace.
 _REJECTED = (400, 403, 422)
 
 Announce = Callable[[Standing], None]
-"""Told of each change of the standing, in the campaign's loop: it must neither wait nor raise."""
+"""A callback for each change of the election status. It runs in the election's loop, and must not block or raise."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Office:
-    """Where the Leases are, and how they are found."""
+    """Locate the Leases of an election, and send requests for them."""
 
     cluster: ClusterApi
     namespace: str
@@ -61,7 +59,7 @@ class Office:
         return WatchScope(LEASES, self.namespace, self.label_selector, self.field_selector)
 
     async def carry_out(self, request: Request) -> Raw:
-        """Send it. Raises `ApiError`."""
+        """Send a request and return the response. Raises `ApiError`."""
         match request.verb:
             case "get":
                 return await self.cluster.get(LEASES, request.name, self.namespace)
@@ -74,7 +72,7 @@ class Office:
 
 
 class ElectionLoop:
-    """One elector at work. To be made in the loop that it works in."""
+    """Drive one elector. Create it in the event loop that it will run in."""
 
     def __init__(
         self,
@@ -90,9 +88,10 @@ class ElectionLoop:
         is_alive: Callable[[], bool] = lambda: True,
     ) -> None:
         """
-        `count` is told of each answer, and the seconds that it took. `last_call` is called if this process does not
-        lead any more, and another one may begin in a second. As long as `is_alive` gives false, nothing is renewed: the
-        operator itself does not turn any more.
+        Create the loop. `count` receives each finished request and its duration in seconds.
+
+        `last_call` is called after leadership is lost, a second before another replica may take over. While `is_alive`
+        returns false, the operator is stalled and the Lease is not renewed.
         """
         self.elector = elector
         self._office = office
@@ -107,7 +106,7 @@ class ElectionLoop:
         self._ends_at = math.inf
         self._wake = asyncio.Event()
         self._answered = asyncio.Event()
-        """Set when a request has been answered: a sign that the server is there."""
+        """Set when the API server responds to a request."""
         self._is_reached = self._may_watch = True
         self._sending: set[asyncio.Task[None]] = set()
         self._trouble: str | None = None
@@ -115,12 +114,12 @@ class ElectionLoop:
         """By Lease name: why the server rejected the last write, and until when that is reported."""
 
     def act(self, action: Callable[[Elector, float], None]) -> None:
-        """Let the operator tell the elector something, with the time. To be called in the campaign's loop."""
+        """Apply an action from the operator to the elector. Call it in the election's event loop."""
         action(self.elector, self._clock.now())
         self._wake.set()
 
     async def run(self) -> None:
-        """Until the elector has stopped."""
+        """Run until the elector has stopped."""
         watching = asyncio.create_task(self._watch(), name="watch of the Lease")
         try:
             while self._step().state is not ElectionState.STOPPED:
@@ -134,7 +133,7 @@ class ElectionLoop:
             raise error
 
     def _step(self) -> Standing:
-        """Send what is due, and say what follows."""
+        """Send the requests that are due, and announce the status if it has changed."""
         self._wake.clear()
         now = self._clock.now()
         if self._is_alive():
@@ -165,21 +164,21 @@ class ElectionLoop:
             logger.info("Leader election is unblocked.")
 
     def _set_end(self, standing: Standing, now: float) -> None:
-        """Find out by when everything has to be at rest."""
+        """Compute the time by which all runs must have ended."""
         if standing.state is ElectionState.LEADING:
             self._ends_at = math.inf
         elif self._announced is not None and self._announced.state is ElectionState.LEADING:
             end = standing.lease_end - min(_MARGIN, (self._times.duration - self._times.deadline) / 2)
-            # A process that was stopped for longer than the Lease lasts gets a moment to notice.
+            # A process that was suspended beyond the Lease's expiry gets a moment to react.
             self._ends_at = end if now < end else now + _MARGIN
 
     async def _wait(self) -> None:
-        """Wait until something is to be done, or has happened."""
+        """Wait until the next deadline, response or watch event."""
         assert self._announced is not None
         due, now = self.elector.due(), self._clock.now()
         if not self._is_alive():
             due = max(due, now + _LOOK)
-        # These two moments wait for nobody.
+        # These deadlines apply even while the operator is stalled.
         due = min(due, self._ends_at, *(until for _, until in self._rejections.values()))
         if self._announced.state is ElectionState.LEADING:
             due = min(due, self._announced.valid_until)
@@ -195,8 +194,6 @@ class ElectionLoop:
         finally:
             if timer is not None:
                 timer.cancel()
-
-    # Requests.
 
     async def _send(self, request: Request) -> None:
         answer: Raw | ApiError
@@ -240,32 +237,30 @@ class ElectionLoop:
 
     def _lose_sight(self) -> None:
         """
-        The server is out of reach, or in trouble. Who stands by asks then, before it takes anything.
+        Make a standby read the Lease before acquiring it, because the API server is unavailable.
 
-        An outage keeps the holder from renewing its Lease as well. Once it is over, that one gets the time to do so:
-        else each outage would change the leader, and repeat all runs.
+        An outage also keeps the leader from renewing, so the leader gets time to renew afterwards. Otherwise every
+        outage would change the leader and repeat all runs.
         """
         if self._is_reached and not self._holds_one():
             self._is_reached = False
             self.elector.look(self._clock.now())
 
     def _note(self, error: ApiError | None) -> None:
-        """Tell people what is wrong, once, and when it is over."""
+        """Log the start and the end of an outage."""
         if error is not None and self._trouble is None:
             logger.warning(
-                "The Leases in %s can't be reached, and are tried every %g s: %s",
+                "Failed to access the Leases in %s; retrying every %g s: %s",
                 self._office.namespace,
                 self._times.period,
                 error,
             )
         elif error is None and self._trouble is not None:
-            logger.info("The Leases in %s can be reached again.", self._office.namespace)
+            logger.info("Access to the Leases in %s has recovered.", self._office.namespace)
         self._trouble = str(error) if error is not None else None
 
-    # The watch.
-
     async def _watch(self) -> None:
-        """Show the elector what happens to its Leases, for ever."""
+        """Watch the Leases and pass their events to the elector, until cancelled."""
         since: str | None = None
         while True:
             began, error = self._clock.now(), None
@@ -282,7 +277,7 @@ class ElectionLoop:
                 await self._rest(error)
 
     async def _follow(self, since: str | None) -> str | None:
-        """One watch; where the next one is to go on. Raises `ApiError`."""
+        """Run one watch, and return the resource version to resume from. Raises `ApiError`."""
         listed: list[Raw] = []
         watch = self._office.cluster.watch(self._office.scope, since=since, patience=_PATIENCE)
         async with contextlib.aclosing(watch) as batches:
@@ -296,7 +291,7 @@ class ElectionLoop:
         return since
 
     def _show(self, batch: Sequence[tuple[EventType | str, Raw]], listed: list[Raw]) -> str | None:
-        """Take the events of a batch; the version of the last one that a watch can go on from."""
+        """Process a batch of events, and return the last resource version that a watch can resume from."""
         version = None
         for type_, body in batch:
             if type_ == EventType.LISTED:
@@ -311,7 +306,7 @@ class ElectionLoop:
         """
         Wait before the next watch.
 
-        Whoever leads sends a renewal in each period anyway: while the server is in trouble, that is enough.
+        After an error, a leader waits until a renewal gets a response, to avoid loading a struggling server.
         """
         self._answered.clear()
         await self._clock.sleep(self._times.next_try(self._random))
@@ -322,17 +317,17 @@ class ElectionLoop:
         return self.elector.standing(self._clock.now()).state in (ElectionState.LEADING, ElectionState.SUSPECT)
 
     async def _look(self, error: ApiError) -> None:
-        """Without the right to watch, ask again and again. It may be granted later."""
+        """Poll the Leases for a while, because watching them is forbidden. The permission may be granted later."""
         if self._may_watch:
             self._may_watch = False
-            logger.warning("The Leases in %s can't be watched, and are read instead: %s", self._office.namespace, error)
+            logger.warning("Failed to watch the Leases in %s; polling them instead: %s", self._office.namespace, error)
         until = self._clock.now() + _REVIEW
         while self._clock.now() < until:
-            if not self._holds_one():  # whose renewals find out whether somebody has changed it
+            if not self._holds_one():  # a leader's renewals already detect changes
                 self.act(lambda elector, now: elector.look(now))
             await self._clock.sleep(self._times.next_try(self._random))
 
 
 def _is_ill(error: ApiError) -> bool:
-    """Whether it is the server that fails, or the way to it, and not the request."""
+    """Return whether an error comes from the server or the network, as opposed to the request."""
     return error.status in (0, 429) or error.status >= 500

@@ -1,8 +1,8 @@
 """
-The elector: what decides, from the Leases that it is shown, what this process may do.
+Define the elector protocol, which decides from observed Leases whether this process may work.
 
-Pure: it is told the time and what the API server says, and gives requests to be sent and a standing to act on. Whoever
-carries that out (`campaign`) never decides anything, and whoever decides (`keeper`, `ring`) never waits.
+An elector does no I/O. It receives the time and API responses, and returns requests and a status. `lease_lock` and
+`ring` implement it, and `election_loop` drives it.
 """
 
 from __future__ import annotations
@@ -22,67 +22,67 @@ from opkit.errors import ApiError
 NEVER = -math.inf
 
 Shares = Mapping[str, frozenset[int]]
-"""Slots by resource."""
+"""A replica's shards, by resource."""
 
-# The share of the period by which two tries are apart at random.
+# The jitter between attempts, as a fraction of the retry period.
 _JITTER = 0.2
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Times:
-    """The periods of an election, in seconds."""
+    """Hold the durations of an election, in seconds."""
 
     duration: float = 15.0
-    """What a Lease promises after each renewal: nobody succeeds its holder before."""
+    """The lease duration: no other replica takes over until this long after a renewal."""
     deadline: float = 10.0
-    """For so long after sending its last renewal, a holder works on without another one."""
+    """The renew deadline: the leader keeps working for this long after sending its last successful renewal."""
     period: float = 2.0
-    """Between two renewals, and between two tries."""
+    """The retry period: the time between renewals, and between attempts to acquire the Lease."""
 
     @property
     def timeout(self) -> float:
-        """For how long the answer to a renewal is waited for."""
+        """Return the timeout of a renewal request."""
         return self.deadline / 2
 
     def next_try(self, chance: random.Random) -> float:
-        """The seconds until the next try: never the same for all."""
+        """Return the seconds until the next attempt, with jitter."""
         return self.period * (1 + _JITTER * chance.random())
 
     @property
     def longest_renewal(self) -> float:
-        """A holder that is heard by the server again has renewed its Lease by then."""
+        """Return the longest time that a live leader needs to renew after the server becomes reachable."""
         return self.timeout + self.period * (1 + _JITTER)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Standing:
-    """What a process may do at a moment. Times are those of the clock that the elector is told."""
+    """Hold a snapshot of this process's election status. Times are on the elector's clock."""
 
     state: ElectionState = ElectionState.STANDBY
     valid_until: float = NEVER
-    """Until then it may start runs and send writes, whatever happens to its connection."""
+    """The time until which it may start runs and send writes, even if its connection fails."""
     lease_end: float = NEVER
-    """By then nothing of it may work any more: another one can be at its place."""
+    """The time by which all its runs must have ended, because another replica may take over."""
     turn: int = 0
-    """Which of its times as a holder this is. Between two of them somebody else may have worked."""
+    """The local number of the leadership epoch. Another replica may have been the leader between two epochs."""
     term: int | None = None
-    """The version of the write that has begun this turn: greater than that of every earlier holder's."""
+    """The fencing token: the resource version of the write that began this epoch, greater than all earlier ones."""
     identity: str = ""
-    """Who we are in it."""
+    """This process's holder identity."""
     holder: str = ""
-    """Who holds the Lease, as far as is known."""
+    """The last known holder of the Lease."""
     shares: Shares | None = None
-    """The slots of a ring that this process has, by resource; `None`: everything is its own."""
+    """The shards that this process owns, by resource; `None` without sharding."""
     map: str | None = None
-    """The version of the map that these shares follow from, to be named in `Elector.gave_up`."""
+    """The version of the shard map that `shares` comes from, to pass to `Elector.gave_up`."""
     ring: ShardMap | None = None
-    """That map: who has what."""
+    """The shard map."""
     problem: str | None = None
-    """Why this process can't take part until a person acts, with the fix."""
+    """The reason why this process can't take part until an administrator acts, with the fix."""
 
     @property
     def awaited(self) -> frozenset[int]:
-        """The slots that this process gets by the map, and does not have yet, since something runs there elsewhere."""
+        """Return the shards that are assigned to this process, but that their previous owner has not released."""
         if self.ring is None or self.shares is None:
             return frozenset()
         mine = next((one.slots for one in self.ring.members.values() if one.process == self.identity), frozenset())
@@ -91,50 +91,50 @@ class Standing:
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Request:
-    """A request for a Lease, to be sent at once and once."""
+    """Describe a Lease request, which must be sent immediately and never retried."""
 
     verb: Literal["get", "create", "update", "delete"]
     name: str
     body: Raw | None = None
     timeout: float = 5.0
-    """Seconds after which its answer counts as lost. It may be carried out all the same, also later."""
+    """The seconds after which the response counts as lost. The server may still execute the request, even later."""
 
 
 class Elector(Protocol):
-    """Decides. All times are seconds of one clock that never goes back."""
+    """Decide an election without doing I/O. All times are in seconds on one monotonic clock."""
 
     def tick(self, now: float, wall: datetime.datetime) -> Sequence[Request]:
-        """What is to be sent now. `wall` is the time of day, for people who look at the Leases."""
+        """Return the requests to send now. `wall` is used only for the timestamps in the Leases."""
 
     def due(self) -> float:
-        """When `tick` has something to do next, if nothing else happens; `math.inf` for never."""
+        """Return when `tick` next has work if no input arrives, or `math.inf` for never."""
 
     def answered(self, request: Request, answer: Raw | ApiError, now: float) -> None:
-        """What has become of a request. An error with the status 0 tells that there was no answer."""
+        """Process the result of a request. An error with status 0 means that there was no response."""
 
     def listed(self, bodies: Sequence[Raw], now: float) -> None:
-        """All Leases that are watched, as a list or the beginning of a watch shows them: there are no others."""
+        """Process a complete list of the watched Leases."""
 
     def saw(self, type: str, body: Raw, now: float) -> None:
-        """An event of the watch: `ADDED`, `MODIFIED` or `DELETED`."""
+        """Process a watch event: `ADDED`, `MODIFIED` or `DELETED`."""
 
     def lost_sight(self, now: float) -> None:
-        """The watch has failed: until Leases are listed again, their holders may renew them without being seen."""
+        """Record a watch failure. Until the next list, holders may renew their Leases unobserved."""
 
     def look(self, now: float) -> None:
-        """There is no watch: what is to be known has to be asked for."""
+        """Schedule a read of the Lease, because there is no working watch."""
 
     def standing(self, now: float) -> Standing:
-        """What this process may do."""
+        """Return the current election status."""
 
     def serve(self, resources: Collection[str], now: float) -> None:
-        """All objects of these resources are known: who shares the work takes part only from then on."""
+        """Record that the caches of these resources are synced. A ring member joins only after that."""
 
     def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
-        """Nothing begins any more in slots that this map has taken away; in the slots `keeps` something still runs."""
+        """Acknowledge a shard map. `keeps` are the lost shards that still have active runs."""
 
     def leave(self) -> None:
-        """The operator stops: what is held is renewed, and nothing is taken any more."""
+        """Begin shutdown: keep renewing a held Lease, but don't acquire one."""
 
     def release(self) -> None:
-        """Everything has ended: give back what is held. `standing` says `STOPPED` when that is over."""
+        """Release the Lease after all runs have ended. The state becomes `STOPPED` when that is done."""

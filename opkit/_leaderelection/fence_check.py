@@ -1,11 +1,11 @@
 """
-The trial: whether the fence in the API server lets a process write that has just got its Lease.
+Check that the fencing admission policy accepts writes from a process that has just acquired its Lease.
 
-Takes a cluster and the name of the Lease; gives the refusal, if there is one. Never changes anything: it asks by a dry
-run, which `admission` makes the one request for Leases that the fence looks at.
+The check is a dry-run create, which is the only Lease request that the policy in `fence_policy` evaluates.
 
-It is for a fence that goes by old Leases. Up to Kubernetes 1.37, API servers stop following them for good when the last
-policy that reads Leases is deleted; with a new one, they refuse the wrong processes until they are started again.
+It detects a policy that uses stale Leases. Up to Kubernetes 1.37, an API server permanently stops watching Leases for
+policies when the last policy that reads them is deleted. A new policy then rejects the wrong processes until the server
+restarts.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from opkit.errors import ApiError
 
 LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")
 
-# Seconds between two questions.
+# Seconds between attempts.
 _PAUSE = 0.5
 
 
 async def refusal(cluster: ClusterApi, lease: str, namespace: str, *, patience: float = 3.0) -> ApiError | None:
     """
-    What the fence says to this process, which holds the Lease or has a part in the ring; `None` if it lets it write.
+    Return the error with which the policy rejects this process, or `None` if it accepts its writes.
 
-    API servers hear of a new holder within milliseconds, so a refusal counts if it lasts for `patience` seconds. `None`
-    is also the answer if there is no fence, or if nobody can tell: the server can't be reached, or the right to create
-    Leases is missing. Of several API servers only the one that answers is asked.
+    API servers learn of a new holder within milliseconds, so only a rejection that persists until the timeout counts.
+    The result is also `None` if there is no policy, the server is unreachable, or the permission to create Leases is
+    missing. With several API servers, only the one that responds is checked.
     """
     loop = asyncio.get_running_loop()
     end = loop.time() + patience
@@ -45,6 +45,6 @@ async def _refused(cluster: ClusterApi, lease: str, namespace: str) -> ApiError 
     try:
         await cluster.create(LEASES, empty_lease(lease, namespace), namespace, dry_run=True)
     except ApiError as error:
-        # The fence is asked first: whom it lets through is told that there is such a Lease already.
+        # Admission comes first, so a process that passes it gets AlreadyExists.
         return error if is_refused(error) else None
     return None

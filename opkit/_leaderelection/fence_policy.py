@@ -1,8 +1,8 @@
 """
-The fence in the API server: a policy by which it refuses what a replica writes without its Lease.
+Build the ValidatingAdmissionPolicy that rejects writes from a replica that does not hold its Lease.
 
-Takes names; gives the policy and its binding as bodies, and tells their refusals from others. Pure. It is for what no
-process can know of itself: that it was stopped between its last look at the clock and the sending of a request.
+It covers the one case that a process can't detect itself: being suspended between checking the clock and sending a
+request.
 """
 
 from __future__ import annotations
@@ -18,37 +18,37 @@ from opkit.errors import ApiError, Forbidden
 
 _NAME = "opkit-fence"
 
-# Whose token it is. Servers take it from tokens that are bound to a pod, so that nobody can claim another name.
+# The API server takes the pod name from the bound service account token, so it can't be forged.
 _POD = 'request.userInfo.?extra[?"authentication.kubernetes.io/pod-name"][?0].orValue("")'
 
 _HOLDER = 'params.?spec.?holderIdentity.orValue("")'
 
-# A dry run is a question to this policy: see `trial`. Standbys create Leases in earnest.
+# Only dry runs of Lease requests are evaluated (see `fence_check`), because standbys must create real Leases.
 _IS_NO_LEASE = 'request.resource.group != "coordination.k8s.io" || request.dryRun'
 
-# Exactly up to the last "_": `web-1` is not `web-10`.
+# Match the whole name before the last "_", so that `web-1` does not match `web-10`.
 _HOLDS = 'variables.holder.startsWith(variables.pod) && variables.holder.lastIndexOf("_") == size(variables.pod)'
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Fence:
-    """Whose writes need which Lease."""
+    """Describe which service account's writes require which Lease."""
 
     lease: str
     namespace: str
-    """That of the Lease."""
+    """The namespace of the Lease."""
     account: str
     """The service account of the operator, as NAMESPACE/NAME."""
     is_ring: bool = False
-    """Whether the replicas share the objects; else one of them has all."""
+    """Whether the replicas are sharded, as opposed to having a single leader."""
 
     @property
     def name(self) -> str:
-        """The name of the policy and of its binding: the same for both modes, so that one takes the other's place."""
+        """Return the name of the policy and its binding. Both modes use the same, so that one replaces the other."""
         return f"{_NAME}.{self.namespace}.{self.lease}"
 
     def bodies(self) -> list[Raw]:
-        """The policy and its binding."""
+        """Return the manifests of the policy and its binding."""
         return [
             _object("ValidatingAdmissionPolicy", self.name, self._policy()),
             _object("ValidatingAdmissionPolicyBinding", self.name, self._binding()),
@@ -57,13 +57,13 @@ class Fence:
     def _policy(self) -> dict[str, Any]:
         user = f"system:serviceaccount:{self.account.replace('/', ':')}"
         return {
-            # What goes wrong before a policy has looked at the user would else be refused to everybody.
+            # With Fail, an error before the user is matched would reject the requests of all users.
             "failurePolicy": "Ignore",
             "paramKind": {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease"},
             "matchConstraints": {
                 "resourceRules": [_rule(["*"], ["*/*"])],
                 "excludeResourceRules": [
-                    # Nodes renew theirs all the time. Who creates one is let through below.
+                    # Nodes renew Leases constantly. Creates are exempted by a match condition below.
                     _rule(["coordination.k8s.io"], ["leases"], ["UPDATE", "DELETE"]),
                     _rule(["", "events.k8s.io"], ["events"]),
                 ],
@@ -82,10 +82,10 @@ class Fence:
     def _validation(self) -> dict[str, str]:
         if not self.is_ring:
             return _validation(_HOLDS, f"this pod does not hold the Lease {self.namespace}/{self.lease}")
-        # It is asked for each Lease of the ring, and has to be true of all.
+        # The expression is evaluated for each Lease of the ring, and must be true for all.
         other = f"params.metadata.name != {json.dumps(f'{self.lease}-')} + variables.pod"
         return _validation(
-            f'{other} || variables.holder != ""', f"this pod has no part in the ring {self.namespace}/{self.lease}"
+            f'{other} || variables.holder != ""', f"this pod is not a member of the ring {self.namespace}/{self.lease}"
         )
 
     def _binding(self) -> dict[str, Any]:
@@ -95,13 +95,13 @@ class Fence:
         return {
             "policyName": self.name,
             "validationActions": ["Deny"],
-            # Without a Lease there is nobody to be told from others. To deny would be to deny it to everybody.
+            # Without a Lease the leader is unknown, and Deny would reject the requests of all users.
             "paramRef": {**leases, "namespace": self.namespace, "parameterNotFoundAction": "Allow"},
         }
 
 
 def is_refused(error: ApiError) -> bool:
-    """Whether such a policy has refused a write: by then, the server had seen that its Lease is another's."""
+    """Return whether the fencing policy rejected a write, because the server saw another holder of the Lease."""
     return isinstance(error, Forbidden) and f"ValidatingAdmissionPolicy '{_NAME}." in error.message
 
 
@@ -110,7 +110,7 @@ def _object(kind: str, name: str, spec: dict[str, Any]) -> Raw:
 
 
 def _rule(groups: list[str], resources: list[str], operations: Sequence[str] = ("*",)) -> dict[str, list[str]]:
-    # All operations are writes, also CONNECT: what is executed in a pod changes things.
+    # All admission operations count as writes. That includes CONNECT, because exec in a pod has side effects.
     return {"apiGroups": groups, "apiVersions": ["*"], "operations": [*operations], "resources": resources}
 
 

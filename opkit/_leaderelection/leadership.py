@@ -1,6 +1,4 @@
-"""
-Leadership: what people and programs may know of an operator's part among its replicas.
-"""
+"""Define the public snapshot of a replica's leader election state."""
 
 from __future__ import annotations
 
@@ -17,37 +15,45 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class Leadership:
-    """A snapshot of this replica's part."""
+    """
+    Hold a snapshot of this replica's leader election state, as returned by `Operator.leadership`.
+
+    ```python
+    def describe(operator: opkit.Operator) -> str:
+        leadership = operator.leadership()
+        return f"{leadership.state}; the leader is {leadership.holder}"
+    ```
+    """
 
     mode: LeaderElectionMode
     state: ElectionState = ElectionState.STANDBY
-    """`leading`, `standby`, `suspect` (the Lease can't be renewed, and nothing is done) or `stopped`."""
+    """`leading`, `standby`, `suspect` (the Lease can't be renewed, and work is paused) or `stopped`."""
     identity: str | None = None
-    """The name of this replica in the Lease."""
+    """This replica's holder identity in the Lease."""
     holder: str | None = None
-    """The name of the replica that leads, as far as is known."""
+    """The identity of the last known leader."""
     term: int | None = None
-    """A number that is greater than that of every replica that has led before."""
+    """A fencing token, which is greater than that of every previous leader."""
     valid_for: float | None = None
-    """Seconds for which it may go on working without renewing the Lease."""
+    """The seconds for which this replica may keep working without renewing the Lease."""
     since: float | None = None
-    """Seconds since the state was another one."""
+    """The seconds since the last change of `state`."""
     members: tuple[str, ...] = ()
-    """The names of all replicas that share the objects, where several do."""
+    """The identities of all replicas in the shard map, if sharding is enabled."""
     epoch: int | None = None
-    """How often the objects were divided anew."""
+    """The number of times that the shards have been assigned."""
     divided: int | None = None
-    """Into how many parts the objects are divided."""
+    """The total number of shards."""
     slots: int | None = None
-    """How many parts of the objects this replica has."""
+    """The number of shards that this replica owns."""
     taking: int | None = None
-    """How many more it will have, as soon as nothing runs in them elsewhere."""
+    """The number of shards that this replica takes over once their previous owners release them."""
     problem: str | None = None
-    """Why this replica can't take part in the election, such as a missing Lease namespace."""
+    """The reason why this replica can't take part in the election, such as a missing Lease namespace."""
 
     @classmethod
     def of(cls, mode: LeaderElectionMode, standing: Standing | None, now: float, since: float) -> Leadership:
-        """The part that follows from a standing, at this moment of its clock."""
+        """Build a snapshot from an election status at the time `now`."""
         if standing is None:
             return cls(mode, ElectionState.STANDBY if mode is not LeaderElectionMode.NONE else ElectionState.LEADING)
         state, left = standing.state, standing.valid_until - now
@@ -67,7 +73,7 @@ class Leadership:
 
 
 def _ring(standing: Standing) -> dict[str, Any]:
-    """What there is to say where several replicas share the objects."""
+    """Return the fields that apply only to sharding."""
     map, shares = standing.ring, standing.shares
     if map is None or shares is None:
         return {}

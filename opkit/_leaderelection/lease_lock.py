@@ -1,23 +1,17 @@
 """
-The keeper: takes one Lease, keeps it, and knows when it is lost.
+Acquire and renew one Lease, and detect its loss.
 
-What a holder owns is the record that it has written last, found unchanged. Neither its name in the Lease nor a flag
-that somebody forgot to take back proves anything:
+The only proof of ownership is finding our last written record unchanged. Our name in the Lease is not enough.
 
-    standby     the record is somebody else's. It is taken when that one has let go, or was silent for as long as the
-                record itself says, by our clock
-    leading     our record was sent less than `deadline` ago, and nobody has changed it
-    suspect     it was sent earlier. Renewing it now proves that nobody else has led, since each renewal holds only for
-                the version that it follows; finding another record proves the contrary
+    standby     The record is another holder's. We acquire the Lease when it is released, or when it has not
+                changed for its own duration, measured on our clock.
+    leading     Our record was sent less than `deadline` ago, and is unchanged.
+    suspect     Our record is older. A successful renewal proves that there was no other leader, because each
+                write is conditional on the resource version. Finding another record means that we have lost.
 
-Guarantees: a renewal counts from the moment of its sending, so whatever a network or a server does to it, the holder
-stops before the others may begin; a Lease that vanishes is not free, since its holder may live. Assumes that clocks
-run at rates that differ by less than `duration / deadline`.
-
-The claim: what this process has written into a Lease, and for how long it may work on the strength of it.
-
-Takes what was sent, and what was found in its place; never decides what to send. A write counts from the moment of its
-sending, and only once it was seen to be carried out: its answer may be lost, or come late.
+A write counts only once it is confirmed, and then from the time it was sent. So despite any delay in the network or the
+server, the holder stops before another may start. A deleted Lease is not free, because its holder may be alive. The
+clock rates of replicas must differ by less than `duration / deadline`.
 """
 
 from __future__ import annotations
@@ -36,26 +30,26 @@ from opkit._leaderelection.record import PLACE, LeaseRecord, empty_lease, stamp,
 from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError
 
-# Own writes without an answer that are kept in mind. One that turns up later than that counts as somebody else's.
+# Unconfirmed writes to remember. An older one that appears later counts as another holder's.
 _UNANSWERED = 32
 
 
 class Claim:
-    """Of one process on one Lease."""
+    """Track this process's writes to one Lease, and how long they allow it to work."""
 
     def __init__(self, times: Times) -> None:
         self.record: LeaseRecord | None = None
-        """Our last write, as long as nothing else was found in its place. `None`: the Lease is not ours."""
+        """Our last confirmed write, or `None` if we don't hold the Lease."""
         self.valid_until = NEVER
-        """Until then we may work."""
+        """The time until which we may work."""
         self.lease_end = NEVER
-        """From then on another one may."""
+        """The time from which another replica may work."""
         self.vouched_until = NEVER
-        """Until when a Lease that has vanished may be created anew: nobody else does so before."""
+        """The time until which we may recreate a deleted Lease. No other replica does so earlier."""
         self.turn = 0
         self._times = times
         self._unanswered: dict[LeaseRecord, float] = {}
-        """Writes that may have been carried out, and when they were sent: none that follows an old version."""
+        """The unconfirmed writes that may still take effect, with their send times."""
 
     def send(self, record: LeaseRecord, now: float) -> None:
         self._unanswered[record] = now
@@ -63,15 +57,15 @@ class Claim:
             del self._unanswered[next(iter(self._unanswered))]
 
     def sent(self, record: LeaseRecord) -> float | None:
-        """When we have written this; `None` if it was somebody else."""
+        """Return when we sent a record, or `None` if it is not one of our unconfirmed writes."""
         return self._unanswered.get(record)
 
     def stamps(self) -> set[str | None]:
-        """The times of day that are taken: no two writes may look the same."""
+        """Return the timestamps in use, because every write must be distinguishable."""
         return {record.renewed for record in self._unanswered}
 
     def confirm(self, record: LeaseRecord) -> None:
-        """This write of ours was carried out: those before it can't be any more."""
+        """Record that one of our writes took effect. Earlier ones no longer can."""
         sent = self._unanswered[record]
         self._unanswered = {other: when for other, when in self._unanswered.items() if when > sent}
         if self.record is None:
@@ -81,35 +75,35 @@ class Claim:
         self.lease_end = max(self.lease_end, sent + self._times.duration)
 
     def doubt(self) -> None:
-        """The Lease has vanished, and others may think that it is free. Until it is there again, nothing is certain."""
+        """Suspend the claim until a deleted Lease is recreated, because others may consider it free."""
         if self.vouched_until == NEVER:
             self.vouched_until, self.valid_until = self.valid_until, NEVER
 
     def forget(self) -> None:
-        """Something else was found: what we have sent can't be carried out any more, or does not count."""
+        """Drop the unconfirmed writes, because another record has superseded them."""
         self._unanswered.clear()
 
     def lose(self) -> None:
-        """Somebody else may work."""
+        """Give up the claim."""
         self.record, self.valid_until, self.vouched_until = None, NEVER, NEVER
         self.forget()
 
 
-# Refusals in a row after which it is tried again at once. More would be a race that nobody wins.
+# Consecutive conflicts that are retried immediately. More could cause a livelock.
 _RACES = 3
 
-# Seconds by which a process may come late to the creation of a Lease, which no version guards.
+# The maximum delay in seconds for creating a Lease, which no resource version protects.
 _LATE = 1.0
 
-# Requests to give the Lease back, and the seconds for each. Without them the next holder has to wait for its end.
+# Attempts to release the Lease, and the timeout of each. If all fail, the next holder waits for the expiry.
 _RELEASES, _RELEASE_TIMEOUT = 3, 1.0
 
 Notes = Callable[[], Mapping[str, str | None]]
-"""Annotations that are written with each renewal; `None` removes one."""
+"""A function that returns the annotations to write with each renewal. The value `None` removes one."""
 
 
 class LeaseLock:
-    """One process and one Lease."""
+    """Compete for one Lease on behalf of one process."""
 
     def __init__(
         self,
@@ -124,12 +118,12 @@ class LeaseLock:
         notes: Notes = dict,
     ) -> None:
         """
-        `place` is what no other pod and container can have: who finds it in the Lease has succeeded a dead process.
+        Create the lock. `place` identifies this pod and container: a holder with the same value is known to be dead.
         """
         self.name = name
         self.identity = identity
         self.may_take = True
-        """Whether the Lease is taken when it is free."""
+        """Whether to acquire the Lease when it is free."""
         self._namespace = namespace
         self._times = times
         self._random = random
@@ -140,15 +134,13 @@ class LeaseLock:
         self._claim = Claim(times)
         self._term: int | None = None
         self._sending: tuple[Request, float, int | None] | None = None
-        """The request that is under way, when it was sent, and the version that was known then."""
+        """The request in flight, its send time, and the resource version that was known then."""
         self._next = NEVER
-        """When the next request may be sent."""
+        """The earliest time for the next request."""
         self._must_look = self._must_tell = False
         self._refusals = 0
         self._is_releasing = self._is_over = False
         self._releases = _RELEASES
-
-    # What happens.
 
     def listed(self, bodies: Sequence[Raw], now: float) -> None:
         found = next((body for body in bodies if metadata(body).get("name") == self.name), None)
@@ -157,9 +149,9 @@ class LeaseLock:
             self._see(found, now)
         elif found is None and self._seen.body is None:
             if self._claim.record is None:
-                self._seen.miss(now)  # between two watches it may have been there
+                self._seen.miss(now)  # it may have existed between two watches
         else:
-            self.look(now)  # the list is older than what is known, or somebody has set the server back: it has to tell
+            self.look(now)  # the list is stale, or the server was rolled back; a read decides
 
     def saw(self, type: str, body: Raw, now: float) -> None:
         if metadata(body).get("name") == self.name and not self._seen.is_older(body):
@@ -170,7 +162,7 @@ class LeaseLock:
 
     def answered(self, request: Request, answer: Raw | ApiError, now: float) -> None:
         if self._sending is None or self._sending[0] is not request:
-            return  # there was no time left to wait for it
+            return  # we had stopped waiting for it
         _, sent, known = self._sending
         self._sending = None
         self._next = now if self._is_releasing else sent + self._times.next_try(self._random)
@@ -184,7 +176,7 @@ class LeaseLock:
             self._refusals = 0
         if self._must_tell:
             self._next = NEVER
-        # A server never answers with less than was known when it was asked, unless it was set back: that is true then.
+        # A response that is older than what we knew at send time means a rollback of the server, so believe it.
         was_set_back = known is not None and (version_of(answer) or known) < known
         if was_set_back or not self._seen.is_older(answer):
             self._see(answer, now)
@@ -195,11 +187,11 @@ class LeaseLock:
             return
         self._seen.regain_sight(now)
         if error.status == 409:
-            # Somebody has changed it, or an earlier write of ours was carried out after all. That is to be seen.
+            # Another client changed it, or an earlier write of ours took effect. Read it to find out.
             self._refusals += 1
             self._must_look = True
             if request.verb == "create" and self._claim.record is None:
-                self._seen.miss(now)  # there is one, and it may have vanished again when we look
+                self._seen.miss(now)  # it exists, but may be deleted again before we read it
             if self._refusals <= _RACES:
                 self._next = NEVER
         elif error.status == 404 and request.verb != "create":
@@ -212,7 +204,7 @@ class LeaseLock:
         record, own = self._seen.record, self._claim.record
         if (sent := self._claim.sent(record)) is not None:
             if own is None and was_absent and now - sent > _LATE:
-                # Created too late: it is waited for, like somebody else's.
+                # The create was too slow, so wait for its expiry as if it were another holder's.
                 self._claim.forget()
                 self._seen.miss(now)
             else:
@@ -234,13 +226,11 @@ class LeaseLock:
         if self._is_releasing:
             self._claim.valid_until = NEVER
 
-    # What follows.
-
     def due(self) -> float:
         if self._is_over:
             return math.inf
         if self._sending is not None:
-            # Who gives the Lease back has no time to wait for a renewal that is lost.
+            # A release has no time to wait for a lost renewal.
             return self._sending[1] + _RELEASE_TIMEOUT if self._is_releasing else math.inf
         if self._must_look or self._claim.record is not None or self._is_releasing:
             return self._next
@@ -256,31 +246,31 @@ class LeaseLock:
             self._is_over = True
             return ()
         if is_ours and is_absent and now >= self._claim.vouched_until:
-            self._claim.lose()  # others may have waited for long enough before it is there again
+            self._claim.lose()  # others may acquire it before we can recreate it
             self._next = NEVER
             return ()
         if self._must_look:
             return self._send(Request("get", self.name, timeout=self._times.timeout), now)
         if not is_ours and is_absent and now - due > _LATE:
-            self._seen.miss(now)  # the process was stopped, and what has happened meanwhile is still to be read
+            self._seen.miss(now)  # the process was suspended, and may have missed events
             return ()
         return self._write(self._freed(wall) if self._is_releasing else self._renewed(wall, now), now)
 
     def look(self, now: float) -> None:
-        """Ask for the Lease with the next tick."""
+        """Read the Lease on the next tick."""
         self._must_look, self._next = True, min(self._next, now)
 
     def trust_absence(self, now: float) -> None:
-        """If there is no Lease, there was none before: it is created at once."""
+        """Create a missing Lease at once, because it is known to have had no holder."""
         if self._claim.record is None and self._seen.body is None:
             self._seen.trust_absence(now)
 
     def tell(self) -> None:
-        """Renew as soon as possible, since there is something to be told with it."""
+        """Renew as soon as possible, to publish changed annotations."""
         self._must_tell, self._next = True, NEVER
 
     def _renewed(self, wall: datetime.datetime, now: float) -> LeaseRecord:
-        """Our record with a new time, or that of a new turn."""
+        """Return our record with a new renew time, or the first record of a new epoch."""
         before = self._claim.record or LeaseRecord(
             self.identity, acquired=stamp(wall), transitions=self._seen.record.transitions + 1
         )
@@ -289,11 +279,11 @@ class LeaseLock:
         return record
 
     def _freed(self, wall: datetime.datetime) -> LeaseRecord:
-        """That nobody has it."""
+        """Return a record without a holder."""
         return LeaseRecord("", self._stamp(wall), self._stamp(wall), self._seen.record.transitions, duration=1.0)
 
     def _stamp(self, wall: datetime.datetime) -> str:
-        """The time of day, moved by as little as makes this write another one than all before it."""
+        """Return a timestamp, advanced by microseconds if needed to make this write unique."""
         taken = self._claim.stamps() | {self._seen.record.renewed}
         while stamp(wall) in taken:
             wall += datetime.timedelta(microseconds=1)
@@ -312,23 +302,19 @@ class LeaseLock:
         self._sending = (request, now, self._seen.version)
         return (request,)
 
-    # What the operator says.
-
     def serve(self, resources: Collection[str], now: float) -> None:
-        """There is nothing to share: the Lease is taken whether everything is listed or not."""
+        """Do nothing, because a single leader does not wait for its caches."""
 
     def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
-        """There are no slots."""
+        """Do nothing, because a single leader has no shards."""
 
     def leave(self) -> None:
         self.may_take = False
 
     def release(self) -> None:
         self.may_take, self._is_releasing = False, True
-        # Nothing of ours may still be sent once another one can read that it is free.
+        # Stop all writes before another replica can see that the Lease is free.
         self._claim.valid_until = self._claim.vouched_until = self._next = NEVER
-
-    # Looking on.
 
     def state(self, now: float) -> ElectionState:
         if self._is_over:

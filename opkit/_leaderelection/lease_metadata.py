@@ -1,8 +1,4 @@
-"""
-Notes: what the members of a ring tell each other by the labels and annotations of their Leases.
-
-Takes and gives bodies of Leases; knows all names that stand in them. Never decides what to tell.
-"""
+"""Read and write the labels and annotations through which the members of a ring communicate."""
 
 from __future__ import annotations
 
@@ -14,10 +10,10 @@ from opkit._core.sharding import ShardLayout, parse_ranges, ranges
 from opkit._leaderelection.record import note_of
 
 RING = "opkit/ring"
-"""The label of all Leases of a ring."""
+"""The label on all Leases of a ring."""
 
-# What a member says of itself: how it puts objects into slots, what it has handlers for, which map it has acted on, in
-# which slots that it has lost something still runs, where it takes triggers, and that it is on its way out.
+# A member publishes its shard layout, its resources, the shard map that it has acknowledged, the lost shards that still
+# have active runs, its trigger address, and whether it is shutting down.
 _LAYOUT, _SERVES, _SEEN, _KEEPS = "opkit/layout", "opkit/serves", "opkit/seen-map", "opkit/keeps"
 _ADDRESS, _LEAVING = "opkit/address", "opkit/leaving"
 
@@ -25,19 +21,19 @@ _LONGEST_LABEL = 63
 
 
 def labels(ring: str) -> dict[str, str]:
-    """The label of the Leases of this ring."""
+    """Return the labels for the Leases of a ring."""
     if len(ring) > _LONGEST_LABEL:
         ring = f"{ring[:50]}-{hashlib.sha256(ring.encode()).hexdigest()[:12]}"
     return {RING: ring}
 
 
 def selector(ring: str) -> str:
-    """The label selector for all Leases of this ring."""
+    """Return the label selector for the Leases of a ring."""
     return ",".join(f"{key}={value}" for key, value in labels(ring).items())
 
 
 def noted(body: Raw, notes: Mapping[str, str | None], labels: Mapping[str, str]) -> Raw:
-    """The Lease with these annotations and labels beside those of others; `None` removes one."""
+    """Return a Lease with these annotations and labels merged in. The value `None` removes an annotation."""
     meta = metadata(body)
     given = {**(meta.get("annotations") or {}), **notes}
     annotations = {key: value for key, value in given.items() if value is not None}
@@ -56,7 +52,7 @@ def of_member(
     is_leaving: bool,
     address: str | None,
 ) -> dict[str, str | None]:
-    """All that a member tells."""
+    """Return the annotations of a member's Lease."""
     return {
         _LAYOUT: str(layout),
         _SERVES: ",".join(sorted(serves)),
@@ -76,16 +72,16 @@ def serves_of(body: Raw | None) -> frozenset[str]:
 
 
 def seen_map_of(body: Raw | None) -> str | None:
-    """The version of the map that this member has acted on."""
+    """Return the version of the shard map that a member has acknowledged."""
     return note_of(body, _SEEN)
 
 
 def keeps_of(body: Raw | None) -> frozenset[int]:
-    """The slots in which something of this member still runs, though they are not its own any more."""
+    """Return the lost shards in which a member still has active runs."""
     try:
         return parse_ranges(note_of(body, _KEEPS) or "")
     except ValueError:
-        return frozenset()  # edited by hand: what it keeps is known again with its next renewal
+        return frozenset()  # edited manually; the next renewal restores it
 
 
 def address_of(body: Raw | None) -> str | None:

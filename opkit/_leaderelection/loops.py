@@ -1,8 +1,8 @@
 """
-Loops: where an election takes place. In production that is a thread of its own, so that a blocked operator keeps its
-Lease; in virtual time it is the operator's loop.
+Provide the event loop in which an election runs.
 
-Takes coroutines; gives futures of the caller's loop, and tells whether that one still turns.
+In production, it has its own thread, so that a blocked operator keeps its Lease. In virtual time, it is the operator's
+loop.
 """
 
 from __future__ import annotations
@@ -16,28 +16,30 @@ from opkit._core.timing.clock import moment
 
 T = TypeVar("T")
 
-# Seconds for a loop to end its last tasks.
+# Seconds for the election thread to finish its tasks.
 _GOODBYE = 1.0
 
 
 class Place(Protocol):
-    """A loop, seen from the loop that has made this."""
+    """Give the operator's event loop access to the election's event loop."""
 
     def submit(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
-        """Run it there. To be called in the maker's loop, which its future belongs to."""
+        """Run a coroutine in the election's loop. Call it in the operator's loop, to which the future belongs."""
 
     def call(self, function: Callable[..., object], *args: object) -> None:
-        """Call it there soon. Can be called from any thread."""
+        """Schedule a call in the election's loop, from any thread."""
 
     def is_heard(self, patience: float) -> bool:
-        """Whether the maker's loop has turned within so many seconds. To be asked there, again and again."""
+        """
+        Return whether the operator's loop has responded within a timeout. Call it repeatedly in the election's loop.
+        """
 
     def close(self) -> None:
-        """End what still runs there."""
+        """Stop the election's loop."""
 
 
 class SameLoop:
-    """The maker's own loop."""
+    """Run the election in the operator's own event loop."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -52,11 +54,11 @@ class SameLoop:
         return True
 
     def close(self) -> None:
-        """There is nothing but what was submitted."""
+        """Do nothing, because the loop belongs to the operator."""
 
 
 class OwnThread:
-    """A loop in a thread of its own. It does not keep the process alive."""
+    """Run the election in an event loop in a daemon thread."""
 
     def __init__(self, name: str) -> None:
         self._maker = asyncio.get_running_loop()
@@ -83,7 +85,7 @@ class OwnThread:
         if asked is None:
             try:
                 self._maker.call_soon_threadsafe(self._hear)
-            except RuntimeError:  # it is closed
+            except RuntimeError:  # the loop is closed
                 return False
             return True
         return now - asked < patience

@@ -1,8 +1,7 @@
 """
-The witness: what is seen of one Lease, and when its holder may be succeeded.
+Track the observed state of one Lease, and compute when it can be acquired.
 
-Takes bodies as they arrive, by whatever way; says which of them are old news, and counts the silence of a holder by our
-own clock, from the moment at which we saw it change. Never sends anything.
+Expiry is measured on our own clock, from the time when we saw the Lease change, so clock skew does not matter.
 """
 
 from __future__ import annotations
@@ -14,40 +13,40 @@ from opkit._core.api.body import Raw
 from opkit._leaderelection.elector import Times
 from opkit._leaderelection.record import MAP, LeaseRecord, note_of, place_of, version_of
 
-# Seconds over which those who may take a Lease at the same moment are spread.
+# Jitter in seconds, so that replicas don't all try to acquire a Lease at once.
 _SPREAD = 0.5
 
 
 class ObservedLease:
-    """Looks at one Lease."""
+    """Hold the last observed state of one Lease."""
 
     def __init__(self, times: Times, random: random.Random, place: str | None = None) -> None:
-        """`place` is where we run: a holder that was there before us has ended."""
+        """Start observing. `place` identifies our container: a previous holder in the same container is dead."""
         self.body: Raw | None = None
-        """The Lease as it was seen last; `None` if there is none."""
+        """The last observed Lease, or `None` if it does not exist."""
         self.record = LeaseRecord()
         self.version: int | None = None
         self.is_seen = False
         self.free_at = math.inf
-        """When somebody else may take it."""
+        """The time from which another replica may acquire it."""
         self.is_shared = False
-        """Whether the members of a ring work, each on its part of the objects. Nobody succeeds them alone."""
+        """Whether the Lease holds a shard map. A single leader never acquires such a Lease."""
         self._times = times
         self._random = random
         self._place = place
         self._is_sighted = True
         self._has_met = False
-        """Whether there ever was one."""
+        """Whether the Lease was ever seen to exist."""
         self._is_spared = False
-        """Whether the holder has got more time already, since it was seen last."""
+        """Whether the holder has already had an extension since its last renewal."""
 
     def is_older(self, body: Raw) -> bool:
-        """Whether something later has been seen already: answers and the watch come by different ways."""
+        """Return whether a body is stale. Responses and watch events can arrive out of order."""
         version = version_of(body)
         return version is not None and self.version is not None and version < self.version
 
     def see(self, body: Raw | None, now: float, version: int | None = None) -> None:
-        """Take it for what there is now; `None`: nothing, since this version."""
+        """Record the current Lease. `None` means that it does not exist as of `version`."""
         is_new, before = not self.is_seen, (self.record, self.body is None, self.is_shared)
         record, self.is_shared = LeaseRecord.of(body), note_of(body, MAP) is not None
         is_first = body is not None and not self._has_met
@@ -65,35 +64,35 @@ class ObservedLease:
         if not record.holder:
             return now
         if is_first and self._place is not None and place_of(self.body) == self._place:
-            return now  # a container is started again when its last process has ended, and never before
+            return now  # a container restarts only after its previous process has exited
         return now + (record.duration or self._times.duration) + _SPREAD * self._random.random()
 
     def _end_of_unseen(self, now: float) -> float:
         """
-        A Lease that is not there is not free: somebody may have deleted it, while its holder works on.
+        Return when a missing Lease may be created: after a full duration, because its holder may still be working.
 
-        Creating one is guarded by no version either. So nothing may be missed in between.
+        No resource version protects a create, so the Lease must be observed without gaps until then.
         """
         return now + self._times.duration + _SPREAD * self._random.random()
 
     def miss(self, now: float) -> None:
-        """There is none, and there may have been one until now."""
+        """Restart the wait for a missing Lease, which may have existed until now."""
         self.is_seen, self.free_at = True, self._end_of_unseen(now)
 
     def trust_absence(self, now: float) -> None:
-        """There is none, and there was none before."""
+        """Mark a missing Lease as free, because it is known to have had no holder."""
         self.free_at = now
 
     def lose_sight(self) -> None:
-        """Nothing is heard any more: the holder may renew it all the same."""
+        """Record that the Lease can't be observed. Its holder may still be renewing it."""
         self._is_sighted = False
 
     def regain_sight(self, now: float) -> None:
         """
-        The server answers again.
+        Record that the API server responds again, and give the holder time for one renewal.
 
-        If it was silent for all, the holder gets the time that its next try may take: else each outage would change the
-        leader. But once only, or a connection that fails again and again would keep a dead one in its place.
+        Otherwise every outage would change the leader. The extension is granted only once, or a flapping connection
+        would keep a dead leader in place.
         """
         if not self._is_sighted and self.is_seen:
             if self.body is None:

@@ -1,8 +1,7 @@
 """
-An overview of who works, from the Leases alone: for people, and for programs that look on from outside.
+Summarize an election from its Leases alone, for `opkit lease` and other external viewers.
 
-Takes bodies and the time of day; gives plain data, in which replicas have the names of their pods. Never for decisions:
-an age is the difference of two machines' clocks.
+Replicas are identified by their pod names. Never base decisions on the ages here: they compare two machines' clocks.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from opkit._leaderelection.record import MAP, LeaseRecord, note_of
 
 
 def overview(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[str, Any]:
-    """What a Lease tells; with those of the members, if it is that of a ring."""
+    """Summarize a Lease, and its members' Leases if it belongs to a ring."""
     meta = metadata(lease)
     found = {"lease": meta["name"], "namespace": meta["namespace"]}
     if not _is_ring(lease, members):
@@ -31,7 +30,7 @@ def _is_ring(lease: Raw, members: Sequence[Raw]) -> bool:
 
 
 def _holding(lease: Raw, now: datetime.datetime) -> dict[str, Any]:
-    """Who holds one Lease. `silent`: it was not renewed in time, so that others may take it."""
+    """Describe the holder of one Lease. `silent` means that the Lease has expired."""
     record = LeaseRecord.of(lease)
     age = _age(record.renewed, now)
     return {
@@ -48,7 +47,7 @@ def _holding(lease: Raw, now: datetime.datetime) -> dict[str, Any]:
 def _age(stamp: str | None, now: datetime.datetime) -> float | None:
     try:
         return max((now - datetime.datetime.fromisoformat(stamp or "")).total_seconds(), 0.0)
-    except (ValueError, TypeError):  # none, or one that somebody has written by hand
+    except (ValueError, TypeError):  # missing or malformed
         return None
 
 
@@ -70,7 +69,7 @@ def _ring(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[st
 
 
 def map_of(lease: Raw) -> ShardMap | None:
-    """The map in this Lease; `None` if there is none. Raises `InvalidShardMap`."""
+    """Return the shard map in a Lease, or `None`. Raises `InvalidShardMap`."""
     text = note_of(lease, MAP)
     return read(text) if text is not None else None
 
@@ -78,7 +77,7 @@ def map_of(lease: Raw) -> ShardMap | None:
 def _members(
     lease: Raw, known: Mapping[str, ShardMember], bodies: Mapping[str, Raw], now: datetime.datetime
 ) -> Iterator[dict[str, Any]]:
-    """Those who are in the map, and those who want to be."""
+    """Describe the members in the shard map, and those that are joining."""
     for name in sorted(known.keys() | {name for name, body in bodies.items() if LeaseRecord.of(body).holder}):
         body = bodies.get(name, {})
         slots = known[name].slots if name in known else frozenset()
@@ -90,13 +89,13 @@ def _members(
             "serves": sorted(lease_metadata.serves_of(body)),
             "joins": name not in known,
             "leaves": lease_metadata.is_leaving(body),
-            # Until all of them have acted on a map, nobody takes what it gives to him.
+            # No shard is taken over until all members have acknowledged the map.
             "up_to_date": lease_metadata.seen_map_of(body) == metadata(lease).get("resourceVersion"),
         }
 
 
 def _handovers(lease: Raw, map: ShardMap, bodies: Mapping[str, Raw]) -> Iterator[dict[str, str]]:
-    """Slots that wait for what still runs in them at their former owner."""
+    """Describe the shards that wait for active runs on their previous owner."""
     for name, body in sorted(bodies.items()):
         for other, member in map.members.items():
             if other != name and (slots := member.slots & lease_metadata.keeps_of(body)):
@@ -109,11 +108,10 @@ def _pod(lease: Raw, member: str) -> str:
 
 def owner(lease: Raw, members: Sequence[Raw], resource: str, body: Raw) -> dict[str, Any]:
     """
-    Which replica has this object, in which slot, and who has to finish something there before.
+    Return an object's owner and shard, and the previous owner that still has runs in that shard.
 
-    `resource` is named as in `webapps.example.com`. Raises `InvalidShardMap`, also if the objects are divided by a
-    function
-    of the operator's own.
+    `resource` is a name such as `webapps.example.com`. Raises `InvalidShardMap` if the map is invalid, or uses a custom
+    shard key function.
     """
     map = map_of(lease)
     if map is None:
@@ -136,4 +134,6 @@ def _slot(map: ShardMap, body: Raw) -> int:
             return slot_of(meta["uid"], map.layout.slots)
         case "namespace":
             return slot_of_text(meta.get("namespace") or "", map.layout.slots)
-    raise InvalidShardMap(f"the objects are divided by {map.layout.key}, which the operator alone can tell")
+    raise InvalidShardMap(
+        f"the objects are sharded by the function {map.layout.key}, which only the operator can evaluate"
+    )

@@ -1,9 +1,4 @@
-"""
-Whereabouts: where this process runs, and what others shall know it by.
-
-Takes the environment that Kubernetes and the author's manifest give; gives names. What no other process can have tells
-a container that was started again from a second replica.
-"""
+"""Identify this process to other replicas, from the environment variables of its pod."""
 
 from __future__ import annotations
 
@@ -13,29 +8,29 @@ import random
 import socket
 from collections.abc import Mapping
 
-# Random characters that tell two processes of one name apart.
+# Random bits that distinguish two processes with the same name.
 _SUFFIX_BITS = 40
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class PodIdentity:
-    """The place of a process."""
+    """Describe where a process runs."""
 
     pod: str
-    """The name of its pod, or else of its machine."""
+    """The pod name, or the host name outside Kubernetes."""
     place: str | None = None
-    """What only one living process can have: the UID of its pod with the name of its container."""
+    """The pod UID and container name. Only one live process has them, so they identify a restarted container."""
     namespace: str | None = None
     address: str | None = None
-    """Where it takes triggers over HTTP, for replicas that are asked for an object of this one."""
+    """The address of its HTTP trigger endpoint, to which other replicas forward triggers."""
 
     @classmethod
     def here(cls, environment: Mapping[str, str] = os.environ, port: int | None = None) -> PodIdentity:
         """
-        Those of this process.
+        Return the identity of this process. `port` is its trigger port.
 
-        `POD_NAME`, `POD_NAMESPACE`, `POD_UID` and `POD_IP` come by the downward API, `CONTAINER_NAME` is set by hand.
-        `port` is where it takes triggers.
+        `POD_NAME`, `POD_NAMESPACE`, `POD_UID` and `POD_IP` come from the downward API. `CONTAINER_NAME` is a literal in
+        the manifest.
         """
         uid, container, ip = (environment.get(name) for name in ("POD_UID", "CONTAINER_NAME", "POD_IP"))
         host = f"[{ip}]" if ip and ":" in ip else ip
@@ -47,5 +42,5 @@ class PodIdentity:
         )
 
     def identity(self, chance: random.Random, name: str | None = None) -> str:
-        """A name for one process here, which no other one has: the pod's or the given one, and something random."""
+        """Return a unique holder identity: the pod name or `name`, with a random suffix."""
         return f"{name or self.pod}_{chance.getrandbits(_SUFFIX_BITS):010x}"

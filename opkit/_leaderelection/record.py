@@ -1,8 +1,7 @@
 """
-Records: what a Lease says of its holder.
+Read and write the holder record in a Lease's spec.
 
-Takes the body of a Lease; gives a value that can be compared, and bodies that say something else and leave alone what
-others have put there. Times in it are text: another clock's stamps are compared for equality, and never subtracted.
+Timestamps stay strings. They come from other clocks, so they are only compared for equality.
 """
 
 from __future__ import annotations
@@ -13,27 +12,27 @@ import datetime
 from opkit._core.api.body import Raw, metadata
 
 PLACE = "opkit/holder"
-"""The annotation that tells the pod and the container of the holder, by what no other pod can have."""
+"""The annotation with the holder's pod UID and container name."""
 
 MAP = "opkit/map"
-"""The annotation with the parts of a ring: who has it is held by several replicas at once."""
+"""The annotation with a ring's shard map. A Lease that has it belongs to the whole ring."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LeaseRecord:
-    """Who holds a Lease, and since when. Two that are equal are one and the same write."""
+    """Hold the holder and timestamps of a Lease. Equal records come from the same write."""
 
     holder: str = ""
-    """Empty: nobody does."""
+    """The holder identity, or an empty string if the Lease is free."""
     renewed: str | None = None
     acquired: str | None = None
     transitions: int = 0
     duration: float = 0.0
-    """Seconds after which a holder that does not renew may be succeeded."""
+    """The seconds after a renewal at which the Lease expires."""
 
     @classmethod
     def of(cls, body: Raw | None) -> LeaseRecord:
-        """What this Lease says; that nobody holds it, if there is none."""
+        """Return the record of a Lease. A missing Lease has no holder."""
         spec = (body or {}).get("spec") or {}
         return cls(
             holder=spec.get("holderIdentity") or "",
@@ -44,7 +43,7 @@ class LeaseRecord:
         )
 
     def put_into(self, body: Raw) -> Raw:
-        """The same Lease with this record in it. Labels, annotations and other fields of its spec are as they were."""
+        """Return a copy of a Lease with this record, keeping all other fields."""
         spec = {
             **(body.get("spec") or {}),
             "holderIdentity": self.holder,
@@ -57,32 +56,33 @@ class LeaseRecord:
 
 
 def stamp(moment: datetime.datetime) -> str:
-    """A time of day as servers write it into Leases, so that it comes back as it was sent."""
+    """Format a timestamp as the API server does, so that it is returned unchanged."""
     return moment.astimezone(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 def note_of(body: Raw | None, annotation: str) -> str | None:
-    """What stands in an annotation of a Lease; `None` if nothing does."""
+    """Return an annotation of a Lease, or `None` if it is missing or empty."""
     return (metadata(body or {}).get("annotations") or {}).get(annotation) or None
 
 
 def place_of(body: Raw | None) -> str | None:
-    """Where the holder runs, if it has said so."""
+    """Return the holder's pod UID and container name, if it has published them."""
     return note_of(body, PLACE)
 
 
 def version_of(body: Raw) -> int | None:
     """
-    The resourceVersion as a number: of two writes the later one has the greater. `None` if the server's are none.
+    Return the resourceVersion as a number, or `None` if it is not numeric.
 
-    Since Kubernetes 1.35 that is a promise for all built-in kinds (KEP-5504); it was so before.
+    Later writes have greater numbers. Kubernetes 1.35 guarantees this for built-in kinds (KEP-5504), and earlier
+    versions behave the same.
     """
     version = metadata(body).get("resourceVersion")
     return int(version) if isinstance(version, str) and version.isascii() and version.isdigit() else None
 
 
 def empty_lease(name: str, namespace: str) -> Raw:
-    """A Lease that says nothing yet."""
+    """Return a Lease body without a spec."""
     return {
         "apiVersion": "coordination.k8s.io/v1",
         "kind": "Lease",

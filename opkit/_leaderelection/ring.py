@@ -1,39 +1,23 @@
 """
-The ring: several replicas, each with a part of the objects.
+Divide shards among a *ring*: a group of replicas without a leader.
 
-Every member keeps a Lease of its own, and one more Lease has the map of who has what. There is no leader: whoever sees
-first that the map does not fit the members writes the next one, and the server takes one of them. All these Leases have
-one label, and come by one watch, in the order in which they were written: who knows a map knows all that its writer
-can have known.
+Each member holds its own Lease, and one more Lease holds the shard map. Any member that finds the map outdated writes
+the next one, and the API server accepts one such write per version. All these Leases share a label and arrive in order
+through one watch, so a member that sees a map has seen everything that its writer saw.
 
-How a slot changes hands:
+A shard changes owner in two steps:
 
-1. A new map gives it to somebody else. Its old owner begins nothing in it any more, and says in its own Lease which map
-   it has seen, and in which of the lost slots something still runs.
-2. Its new owner waits until every member of the map has said so of this very map, and until nothing runs in the slot.
+1. A new map reassigns it. The old owner starts no more runs in it, and publishes in its own Lease the map version that
+it has seen and the lost shards that still have active runs.
+2. The new owner waits until every member has acknowledged this exact map, and the shard has no active runs.
 
-So nobody has to know when a slot was lost, only that everybody knows the same. A member leaves the map if it has
-emptied its Lease, or if another one has, after it was silent for the whole duration: not to be seen is no proof.
+A member is removed from the map only after its Lease was cleared, by itself or, after expiry, by another member.
+Clearing the Lease makes the next renewal of a member that is still alive fail, so it learns that it has lost its
+shards. A missing Lease proves nothing. Old cleared Leases are deleted.
 
-The last one that leaves takes the map away, and only then a single holder can have the Lease of that name. If all were
-killed at once, the map stays, and a single holder waits: it can't know that they are dead, and nobody empties their
-Leases. `kubectl delete lease -l opkit/ring=NAME` tells it so; a ring needs no help.
-
-The roster: what is seen of a ring, its members and its map.
-
-Takes the Leases of the ring in the order in which they were written. Says who belongs into the map; never decides who
-writes it, and sends nothing.
-
-The scribe: writes the next map of a ring, when the last one does not fit its members any more.
-
-Every member has one, and all would write the same: they take turns, and the server accepts one map for each version.
-Knows the Lease with the map also when it is none yet, and does not come by the watch: a single holder has it then, and
-is waited for.
-
-Burials: what is done for the members of a ring that do it no more themselves.
-
-One that was silent for as long as its Lease promised gets it emptied. That is more than to leave it alone: should it
-live after all, its next renewal is refused, and it knows that it has lost everything. Old empty Leases are deleted.
+The last member to leave removes the map, which lets a single leader use the Lease of that name. If all members are
+killed at once, the map stays and a single leader waits, because it can't know that they are dead. Run `kubectl delete
+lease -l opkit/ring=NAME` in that case. A new ring recovers by itself.
 """
 
 from __future__ import annotations
@@ -64,20 +48,20 @@ from opkit.errors import ApiError
 
 
 class Membership:
-    """All Leases of one ring."""
+    """Track the Leases of one ring, in the order of their writes."""
 
     def __init__(self, name: str, layout: ShardLayout, times: Times, random: random.Random) -> None:
         self.name = name
         self.members: dict[str, ObservedLease] = {}
-        """By the names of their Leases: all that there are, and all that are in the map."""
+        """The members by Lease name, including those that appear only in the shard map."""
         self.lease = ObservedLease(times, random)
-        """The one with the map."""
+        """The Lease that holds the shard map."""
         self.map: ShardMap | None = None
-        """The last one that could be used."""
+        """The last valid shard map."""
         self.version: str | None = None
-        """The version of the Lease with the map. Two maps that say the same are two all the same."""
+        """The resource version of the map's Lease, which distinguishes maps with equal content."""
         self.is_usable = False
-        """Whether the map is what that Lease says now."""
+        """Whether `map` is the current content of that Lease."""
         self.unknown_format: str | None = None
         """The reason why the map can't be read, if another version of opkit wrote it."""
         self._layout = layout
@@ -85,7 +69,7 @@ class Membership:
         self._random = random
 
     def listed(self, bodies: Collection[Raw], now: float) -> None:
-        """These Leases are there, and no others."""
+        """Process a complete list of the ring's Leases."""
         found = {metadata(body)["name"]: body for body in bodies}
         for witness in (self.lease, *self.members.values()):
             witness.regain_sight(now)
@@ -97,7 +81,7 @@ class Membership:
             witness.lose_sight()
 
     def see(self, name: str, body: Raw | None, now: float) -> bool:
-        """Take a Lease for what it is now; whether anything can follow from it."""
+        """Record the current state of a Lease, and return whether it changed in a way that matters."""
         if name == self.name:
             self._see_map(body, now)
             return True
@@ -106,7 +90,7 @@ class Membership:
         seen = self.members.get(name) or self._meet(name)
         known = seen.record.holder, metadata(seen.body or {}).get("annotations")
         seen.see(body, now)
-        # Nearly all that comes are renewals.
+        # Nearly all events are plain renewals.
         return known != (seen.record.holder, metadata(body or {}).get("annotations"))
 
     def _is_mapped(self, name: str) -> bool:
@@ -129,21 +113,19 @@ class Membership:
             self.map = read(text)
         except InvalidShardMap as error:
             self.unknown_format = str(error) if isinstance(error, UnknownFormat) else None
-            return  # the next one is made from what was known before
+            return  # the next map is built from the last valid one
         self.is_usable = True
         for name in sorted(self.map.members.keys() - self.members.keys()):
             self._meet(name).miss(now)
         for name in [name for name, seen in self.members.items() if seen.body is None and not self._is_mapped(name)]:
             del self.members[name]
 
-    # Who is who.
-
     def rank(self, name: str) -> int:
-        """The place of a member among those who would all do the same: so mostly one does it, and first."""
+        """Return a member's position in name order, which staggers the writes that any member could make."""
         return sum(other < name for other, seen in self.members.items() if seen.record.holder)
 
     def others(self, besides: str) -> list[ObservedLease]:
-        """Those beside this member who hold a Lease, or may live without one."""
+        """Return the other members that hold a Lease, or may be alive without one."""
         return [
             seen
             for other, seen in self.members.items()
@@ -151,25 +133,25 @@ class Membership:
         ]
 
     def has_acknowledged(self, name: str, member: ShardMember) -> bool:
-        """Whether this member of the map has acted on it: it holds nothing more that the map gives to others."""
+        """Return whether a member has acknowledged the current map, and so has released its lost shards."""
         seen = self.members[name]
         return seen.record.holder == member.process and lease_metadata.seen_map_of(seen.body) == self.version
 
     def kept(self, besides: str) -> frozenset[int]:
-        """The slots in which something of the others still runs, though the map has given them away."""
+        """Return the lost shards in which other members still have active runs."""
         known = self.map.members if self.map is not None else {}
         return frozenset().union(
             *(lease_metadata.keeps_of(self.members[name].body) for name in known if name != besides)
         )
 
     def wanted(self) -> tuple[dict[str, ShardMember], set[str]]:
-        """Who belongs into the map, with the slots that they have in it; and who of them is about to leave."""
+        """Return the members that belong in the map, with their current shards, and the names of those leaving."""
         known: Mapping[str, ShardMember] = self.map.members if self.map is not None else {}
         members, leaving = {}, set()
         for name, seen in self.members.items():
             before = known.get(name)
             if seen.body is None:
-                if before is not None:  # its Lease has vanished, and it may live
+                if before is not None:  # its Lease was deleted, but it may be alive
                     members[name] = before
             elif seen.record.holder and lease_metadata.layout_of(seen.body) == str(self._layout):
                 slots = before.slots if before is not None else frozenset()
@@ -180,7 +162,7 @@ class Membership:
         return members, leaving
 
     def is_for_others(self) -> bool:
-        """Whether replicas that put objects into other slots are at work: we wait until all of them are gone."""
+        """Return whether replicas with another shard layout are active. We wait until all of them have left."""
         try:
             layout: str | None = str(read(note_of(self.lease.body, MAP) or "").layout)
         except UnknownFormat:
@@ -194,20 +176,20 @@ class Membership:
 
 
 RANK = 0.5
-"""Seconds between those who want to do the same for all: mostly the first has done it by then."""
+"""The delay in seconds per rank. It usually lets the first member finish a write before the next one tries."""
 
-# Seconds for which joins are collected, from the last one and from the first one on: each map costs everybody a write.
+# Batch joins for this many seconds after the last and after the first one, because each map costs every member a write.
 _JOINS, _ALL_JOINS = 1.0, 5.0
 
 
 class ShardMapWriter:
-    """Writes maps for one member."""
+    """Write the next shard map when the current one no longer matches the members."""
 
     def __init__(
         self, member: str, namespace: str, roster: Membership, layout: ShardLayout, times: Times, random: random.Random
     ) -> None:
         self.due = math.inf
-        """When it has something to send."""
+        """The time of the next request."""
         self._member = member
         self._namespace = namespace
         self._roster = roster
@@ -216,13 +198,12 @@ class ShardMapWriter:
         self._random = random
         self._misfit: object = None
         self._misfit_since = 0.0
-        # A Lease that is no map yet does not come by the watch, and need not be waited for if nobody holds it.
+        # A Lease without a map lacks the ring's label, so the watch misses it. Read it, to wait only if it has a
+        # holder.
         self._must_look, self._is_foreign = True, False
 
-    # When.
-
     def judge(self, now: float) -> None:
-        """Find out whether the map fits those who are there, and when it is our turn to write the next one."""
+        """Check whether the map matches the members, and schedule this member's write if it does not."""
         wanted, leaving = self._roster.wanted()
         if self._fits(wanted, leaving):
             self._misfit, self.due = None, math.inf
@@ -245,16 +226,14 @@ class ShardMapWriter:
         return wanted == map.members and not any(wanted[name].slots for name in leaving)
 
     def _loses_somebody(self, wanted: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
-        """Whether objects are served by nobody until there is another map."""
+        """Return whether some shards have no working owner until the next map."""
         map = self._roster.map
         before = map.members if map is not None and self._roster.is_usable else {}
         gone = any(name not in wanted or wanted[name].process != member.process for name, member in before.items())
         return gone or any(name in before and before[name].slots for name in leaving)
 
-    # What.
-
     def write(self, now: float, *, may_write: bool) -> Request | None:
-        """What is to be sent, now that it is due: the next map, or a question for what stands at its place."""
+        """Return the request that is due: a write of the next map, or a read of its Lease."""
         self.due = now + self._times.next_try(self._random)
         lease = self._roster.lease
         if (self._must_look and lease.body is None) or (self._is_foreign and now < lease.free_at):
@@ -268,12 +247,12 @@ class ShardMapWriter:
     def _is_ours(self, now: float) -> bool:
         lease = self._roster.lease
         if note_of(lease.body, MAP) is None:
-            # Whoever knows the last map can write it anew; all others wait for those who do.
+            # Members that know the last map may recreate it at once. The others wait for the expiry.
             return (lease.body is None and self._roster.map is not None) or now >= lease.free_at
         return not self._roster.is_for_others()
 
     def erase(self) -> Request | None:
-        """Take the map away, if there is one: then a single holder may have the Lease."""
+        """Return a request that removes the map, if there is one, so that a single leader can use the Lease."""
         return self._put(None) if note_of(self._roster.lease.body, MAP) is not None else None
 
     def _put(self, text: str | None) -> Request:
@@ -286,9 +265,9 @@ class ShardMapWriter:
         return Request("update" if known else "create", self._roster.name, body, self._times.timeout)
 
     def answered(self, request: Request, answer: Raw | ApiError, now: float) -> bool:
-        """Learn what stands at the place of the map; whether anything can follow from it."""
+        """Process a response about the map's Lease, and return whether the ring must be reevaluated."""
         if request.verb == "get" and (not isinstance(answer, ApiError) or answer.status == 404):
-            self.due = min(self.due, now)  # now it is known what to write
+            self.due = min(self.due, now)  # the write can follow now
         if isinstance(answer, ApiError):
             is_gone = answer.status == 404 and self._is_foreign
             self._must_look = answer.status == 409 and (request.verb == "create" or self._is_foreign)
@@ -297,34 +276,33 @@ class ShardMapWriter:
                 self._roster.lease.see(None, now)
             return is_gone
         if request.verb != "get":
-            return False  # it counts when the watch shows it: everything has to be seen in its order
+            return False  # wait for the watch event, so that all changes are seen in order
         self._must_look, self._is_foreign = False, note_of(answer, MAP) is None
         if self._is_foreign:
             self._roster.lease.see(answer, now)
         return self._is_foreign
 
 
-# Seconds after which the empty Lease of a member that has left is deleted. No request of its process can be under way
-# any more then.
+# Seconds before a departed member's cleared Lease is deleted. None of its requests can be in flight by then.
 _TOMBSTONE = 3600.0
 
 
 class LeaseReaper:
-    """Done by one member for all others."""
+    """Clear the expired Leases of other members, and later delete them."""
 
     def __init__(self, member: str, namespace: str, roster: Membership, times: Times, random: random.Random) -> None:
         self.due = math.inf
-        """When to look again. Renewals only put off what is to be done, so it is never too late."""
+        """The time of the next check. Renewals only postpone the work, so this is never too late."""
         self._member = member
         self._namespace = namespace
         self._roster = roster
         self._times = times
         self._random = random
         self._next: dict[str, float] = {}
-        """When a Lease may be tried again."""
+        """The earliest retry time for each Lease."""
 
     def plan(self) -> None:
-        """Find out when somebody may be due, now that members have come or gone."""
+        """Recompute the time of the next check after a membership change."""
         self.due = min((at for _, at in self._dues()), default=math.inf)
 
     def _dues(self) -> Iterator[tuple[str, float]]:
@@ -339,7 +317,7 @@ class LeaseReaper:
                 yield name, max(seen.free_at + _TOMBSTONE + turn, self._next.get(name, NEVER))
 
     def hold(self, now: float, wall: datetime.datetime) -> list[Request]:
-        """Requests for all that are due."""
+        """Return the requests for all Leases that are due."""
         found = [name for name, at in self._dues() if at <= now]
         for name in found:
             self._next[name] = math.inf
@@ -347,7 +325,7 @@ class LeaseReaper:
         return [self._bury(name, wall) for name in found]
 
     def answered(self, name: str, now: float) -> None:
-        """A request for this Lease has ended. What has become of it is shown by the watch."""
+        """Schedule a retry after a request has ended. The watch reports its outcome."""
         self._next[name] = now + self._times.next_try(self._random)
         self.plan()
 
@@ -355,7 +333,7 @@ class LeaseReaper:
         seen = self._roster.members[name]
         if seen.body is not None and not seen.record.holder:
             return Request("delete", name, timeout=self._times.timeout)
-        # A Lease that has vanished is created, so that whoever has held it finds another one in its place.
+        # Recreate a deleted Lease without a holder, so that its former holder notices the loss.
         empty = LeaseRecord("", stamp(wall), stamp(wall), seen.record.transitions, duration=1.0)
         body = lease_metadata.noted(
             seen.body or empty_lease(name, self._namespace), {}, lease_metadata.labels(self._roster.name)
@@ -363,12 +341,12 @@ class LeaseReaper:
         return Request("update" if seen.body else "create", name, empty.put_into(body), self._times.timeout)
 
 
-# Seconds for which the last ones to leave wait for each other, so that one of them can take the map away.
+# Seconds for which the last members wait for each other when leaving, so that one of them can remove the map.
 _LAST = 1.0
 
 
 class Ring:
-    """One member."""
+    """Act as one member of a ring."""
 
     def __init__(
         self,
@@ -384,7 +362,7 @@ class Ring:
         place: str | None = None,
         address: str | None = None,
     ) -> None:
-        """`identify` gives another name each time: whoever tries to join again does so as somebody else."""
+        """Create the member. `identify` returns a new identity on each call, because every rejoin needs one."""
         self.name = name
         self.member = f"{name}-{pod}"
         self._identify = identify
@@ -406,26 +384,24 @@ class Ring:
         self._scribe = ShardMapWriter(self.member, namespace, self._roster, layout, times, random)
         self._burials = LeaseReaper(self.member, namespace, self._roster, times, random)
         self._version: str | None = None
-        """The version of the map that `_given` follows from."""
+        """The version of the map that `_given` comes from."""
         self._given: Shares = {}
-        """What the map gives us."""
+        """The shards that the map assigns to us."""
         self._held: Shares = {}
-        """What we have: not yet what others may still work on."""
+        """The shards that we own: those assigned to us that their previous owners have released."""
         self._acted_on: str | None = None
-        """The version of the map that the operator has acted on."""
+        """The version of the map that the operator has acknowledged."""
         self._keeps: frozenset[int] = frozenset()
         self._state = ElectionState.STANDBY
         self._known_as = self._keeper.identity
         self._is_leaving = self._is_ready = self._is_sighted = False
         self._stops_at: float | None = None
-        """Until when the others are waited for, once our own Lease is given back."""
+        """The time until which we wait for other members after releasing our Lease."""
         self._is_over = False
         self._is_news = True
-        """Something has come from which something may follow."""
+        """Whether an input has arrived that requires a reevaluation."""
         self._sending: set[Request] = set()
-        """Requests that are not for our own Lease."""
-
-    # What happens.
+        """The requests in flight for Leases other than our own."""
 
     def listed(self, bodies: Sequence[Raw], now: float) -> None:
         self._keeper.listed(bodies, now)
@@ -457,13 +433,11 @@ class Ring:
                 self._burials.answered(request.name, now)
         self._follow(now)
 
-    # What follows.
-
     def _follow(self, now: float) -> None:
-        """Draw the consequences of what was seen."""
+        """Update our shards and scheduled writes from the observed state."""
         state, identity = self._keeper.state(now), self._keeper.identity
         if identity != self._known_as or (state is ElectionState.STANDBY and self._state is not ElectionState.STANDBY):
-            # Whoever we were has nothing any more, though the map may have us in it still.
+            # Our previous identity has lost its shards, even if the map still lists it.
             self._known_as, self._held, self._acted_on = identity, {}, None
             self._version, self._is_news = None, True
         if self._is_news or state is not self._state:
@@ -476,18 +450,18 @@ class Ring:
             self._burials.plan()
 
     def _give_up(self) -> None:
-        """There is another map: what it gives to others is not ours from now on."""
+        """Apply a new map, and release the shards that it assigns to other members."""
         self._version, self._acted_on = self._roster.version, None
         map = self._roster.map
         if not self._roster.is_usable or map is None:
-            return  # nobody takes anything without a map, and nobody has to give up anything
+            return  # without a valid map, no shard changes owner
         mine = map.members.get(self.member)
         is_in = mine is not None and mine.process == self._keeper.identity and map.layout == self._layout
         self._given = {name: map.share(self.member, name) for name in self._serves} if is_in else {}
         self._held = {name: slots & self._given.get(name, frozenset()) for name, slots in self._held.items()}
 
     def _may_take(self) -> bool:
-        """Whether everybody has said that nothing of what this map gives us is theirs any more."""
+        """Return whether every member has acknowledged the current map."""
         map = self._roster.map
         if not self._roster.is_usable or map is None or self._acted_on != self._version:
             return False
@@ -500,8 +474,6 @@ class Ring:
         kept = self._keeps | self._roster.kept(besides=self.member)
         self._held = {name: self._held.get(name, frozenset()) | (slots - kept) for name, slots in self._given.items()}
 
-    # Requests.
-
     def due(self) -> float:
         if self._stops_at is not None:
             return math.inf if self._is_over or self._sending else self._stops_at
@@ -509,12 +481,12 @@ class Ring:
         return min(self._keeper.due(), others)
 
     def _may_judge(self) -> bool:
-        """Whether we see the others: who can't renew its own Lease, or has no watch, can't tell whether they do."""
+        """Return whether our view of the others is current, which requires a renewed Lease and a working watch."""
         return self._state is ElectionState.LEADING and self._is_sighted
 
     def tick(self, now: float, wall: datetime.datetime) -> Sequence[Request]:
         if self._state is ElectionState.STANDBY and self._keeper.due() <= now:
-            # Others may have put into the map, and buried since, whoever has tried to take our Lease before.
+            # Use a new identity, because others may have added the previous one to the map and then cleared its Lease.
             self._keeper.identity = self._identify()
         requests = [*self._keeper.tick(now, wall)]
         self._follow(now)
@@ -530,9 +502,9 @@ class Ring:
 
     def _end(self, now: float) -> Sequence[Request]:
         """
-        Take the map away if nobody is left who shares anything: a single holder would wait for ever.
+        Remove the map if we are the last member, because it would block a single leader forever.
 
-        When all leave at once, each would think that there are others. So they wait for each other for a moment.
+        If all members leave at once, each still sees the others, so they wait briefly for each other.
         """
         if self._stops_at is None:
             self._stops_at = now + _LAST
@@ -550,13 +522,11 @@ class Ring:
         self._sending.add(request)
         return (request,)
 
-    # What the operator says.
-
     def look(self, now: float) -> None:
         self._keeper.look(now)
 
     def serve(self, resources: Collection[str], now: float) -> None:
-        """These are listed: take part, or tell the others that there is more."""
+        """Join the ring once these resources are synced, or publish a change of them."""
         if self._serves != frozenset(resources):
             self._serves = frozenset(resources)
             self._keeper.tell()
@@ -564,15 +534,15 @@ class Ring:
         self._join(now)
 
     def _join(self, now: float) -> None:
-        """Take part, as soon as the objects and the other members are known."""
+        """Join the ring as soon as the caches are synced and the other members are listed."""
         if self._keeper.may_take or self._is_leaving or not (self._is_ready and self._is_sighted):
             return
         self._keeper.may_take = True
         if self._roster.map is None or self.member not in self._roster.map.members:
-            self._keeper.trust_absence(now)  # whoever was here before us would be in the map
+            self._keeper.trust_absence(now)  # a previous holder would be in the map
 
     def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
-        """What this map has taken from us is left alone, but for what still runs in the slots `keeps`."""
+        """Acknowledge a shard map. `keeps` are the lost shards that still have active runs."""
         if map != self._version or (map == self._acted_on and self._keeps == frozenset(keeps)):
             return
         self._acted_on, self._keeps, self._is_news = map, frozenset(keeps), True
@@ -593,12 +563,10 @@ class Ring:
         self._is_leaving, self._held = True, {}
         self._keeper.release()
 
-    # Looking on.
-
     def standing(self, now: float) -> Standing:
         mine, is_usable = self._keeper.standing(now), self._roster.is_usable
         is_ending = mine.state is ElectionState.STOPPED and not self._is_over
-        # All by hand, since `dataclasses.replace` takes longer than everything else that a renewal costs.
+        # Avoid `dataclasses.replace`, which would cost more than the rest of a renewal.
         return Standing(
             ElectionState.SUSPECT if is_ending else mine.state,
             mine.valid_until,

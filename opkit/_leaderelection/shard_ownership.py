@@ -1,8 +1,7 @@
 """
-Shares: which objects are this replica's, where several share them.
+Determine whether this replica owns an object when sharding is enabled.
 
-Takes what an election gives; says of an object whether that is in it. It is asked before the filters, and once more
-when a run begins. Never decides who has what.
+Ownership is checked before the filters, and again when a run starts.
 """
 
 from __future__ import annotations
@@ -18,9 +17,9 @@ from opkit._leaderelection.elector import Standing
 from opkit._leaderelection.state import ElectionState
 
 Key = Callable[[str | None, str, str], str]
-"""Tells from the namespace, the name and the UID of an object, which never change, with which others it stays."""
+"""A function from an object's namespace, name and UID to a shard key. Objects with equal keys stay together."""
 
-# Objects whose slots are remembered: each is asked for several times per event.
+# The size of the shard lookup cache. Each event looks up its object several times.
 _REMEMBERED = 1 << 17
 
 _NOTHING: frozenset[int] = frozenset()
@@ -29,12 +28,18 @@ _NOTHING: frozenset[int] = frozenset()
 @dataclasses.dataclass(frozen=True, slots=True)
 class Shards:
     """
-    How replicas share the objects, for the mode `SCOPED`.
+    Configure how objects are divided among replicas, in the leader election mode `SCOPED`.
 
-    `by` is `"uid"`, `"namespace"`, which keeps the objects of a namespace together, or a function of namespace, name
-    and UID that gives a text: objects with the same text stay together. `slots` is the number of parts that are given
-    to replicas, a power of two from 16 to 1024. Replicas that differ in one of them don't share anything: the new ones
-    wait until the old ones are gone.
+    `by` is `"uid"`, `"namespace"`, or a function of namespace, name and UID that returns a string. Objects with the
+    same value stay on the same replica. `slots` is the number of shards, a power of two from 16 to 1024. Replicas with
+    different values never work at the same time: the new ones wait until the old ones have stopped.
+
+    ```python
+    @opkit.on.startup()
+    def configure(settings: opkit.Settings):
+        settings.leader_election.mode = "scoped"
+        settings.leader_election.scope = opkit.Shards(by="namespace", slots=64)
+    ```
     """
 
     by: str | Key = "uid"
@@ -48,56 +53,77 @@ class Shards:
 
     @property
     def layout(self) -> ShardLayout:
-        """What all replicas have to agree on."""
+        """Return the shard layout, on which all replicas must agree."""
         key = f"{self.by.__module__}.{self.by.__qualname__}" if callable(self.by) else self.by
         return ShardLayout(key, self.slots)
 
 
 class Scope(Protocol):
-    """An agreement of the author's own on who has which objects, for the mode `SCOPED`."""
+    """
+    Divide objects among replicas by your own rule, in the leader election mode `SCOPED`.
+
+    ```python
+    import asyncio
+    import os
+
+    class ByRegion:
+        async def run(self, changed):
+            await asyncio.Event().wait()  # the assignment never changes
+
+        def owns(self, body):
+            return body.spec.get("region") == os.environ["REGION"]
+
+        def until(self):
+            return None
+    ```
+    """
 
     async def run(self, changed: Callable[[], None]) -> None:
-        """Take part in the agreement until cancelled. Call `changed` when `owns` gives other answers than before."""
+        """Maintain the assignment until cancelled. Call `changed` whenever the results of `owns` change."""
 
     def owns(self, body: Body) -> bool:
-        """Whether an object is this replica's. Asked for each event and each run: it must be quick."""
+        """Return whether this replica owns an object. It is called for every event and run, so it must be fast."""
 
     def until(self) -> float | None:
-        """Until when these answers hold, in the seconds of `opkit.clock.moment`; `None`: until they change."""
+        """
+        Return the time at which the results of `owns` expire, or `None` if they hold until `changed` is called.
+
+        The clock is `time.clock_gettime(time.CLOCK_BOOTTIME)` on Linux, and `CLOCK_MONOTONIC` on other Unix systems.
+        """
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Change:
-    """What has become of the objects of one kind."""
+    """Describe how the ownership of one kind's objects has changed."""
 
     has_lost: bool
-    """Some of them are another replica's by now."""
+    """Whether some objects now belong to another replica."""
     is_new: Callable[[Raw], bool] | None
-    """Tells those that have become ours; `None`: there are none."""
+    """A predicate for the newly owned objects, or `None` if there are none."""
 
 
 class ShardOwnership(Protocol):
-    """What this replica has of the objects."""
+    """Determine which objects this replica owns."""
 
     def has(self, kind: str, raw: Raw) -> bool:
-        """Whether an object is this replica's."""
+        """Return whether this replica owns an object."""
 
     def slot(self, raw: Raw) -> int:
-        """The part of the objects that one belongs to."""
+        """Return the shard of an object."""
 
     def count(self, kind: str) -> int:
-        """How many parts of a kind are this replica's."""
+        """Return the number of shards of a kind that this replica owns."""
 
     def follow(self, standing: Standing) -> Callable[[str], Change]:
-        """Take what an election gives; what has changed by that, for each kind."""
+        """Apply an election status, and return a function that gives the resulting change for each kind."""
 
 
 class Slots:
     """
-    Shares by the slots of a ring.
+    Determine ownership from a ring's shard map.
 
-    A replica that does not keep the objects of the others has to list those that become its own. So it may have a slot
-    and not work in it yet: `known` tells where it can, and `given` what there is to list.
+    A replica that caches only its own shards must list a new shard before working in it. `given` holds the shards to
+    list, and `known` those that are synced.
     """
 
     def __init__(self, shards: Shards) -> None:
@@ -105,9 +131,9 @@ class Slots:
         self._held: Mapping[str, frozenset[int]] = {}
         self.slot = _slotting(shards)
         self.known: Mapping[str, frozenset[int]] | None = None
-        """The slots of each kind whose objects are all here; `None`: those of all replicas are."""
+        """The synced shards of each kind, or `None` if all objects are cached."""
         self.given: Mapping[str, frozenset[int]] = {}
-        """The slots that this replica has, or is about to have. Only kept up to date together with `known`."""
+        """The shards that this replica owns or is about to own. It is maintained only if `known` is set."""
 
     def has(self, kind: str, raw: Raw) -> bool:
         return self.slot(raw) in self._held.get(kind, _NOTHING)
@@ -132,9 +158,9 @@ class Slots:
 
 def _given(standing: Standing) -> Mapping[str, frozenset[int]] | None:
     """
-    What the map gives to this replica, whether others have let go of it or not; `None` if it is not in the map.
+    Return the shards that the map assigns to this replica, whether or not their previous owners have released them.
 
-    Whoever is not in it will be soon, or leaves: it keeps what it has until then.
+    Return `None` if the replica is not in the map. It is then joining or leaving, and keeps its caches.
     """
     ring = standing.ring
     if ring is None:
@@ -146,17 +172,17 @@ def _given(standing: Standing) -> Mapping[str, frozenset[int]] | None:
 
 
 class Agreed:
-    """Shares by a scope of the author's own."""
+    """Determine ownership from a user's `Scope`."""
 
     def __init__(self, scope: Scope) -> None:
         self._scope = scope
         self._is_held = False
         self._known: dict[str, bool] = {}
-        """The last answers, by UID: what has changed since is what changes hands."""
+        """The last result for each UID, to detect the objects that change owner."""
 
     def has(self, kind: str, raw: Raw) -> bool:
         if len(self._known) >= _REMEMBERED:
-            self._known.clear()  # what is not known looks new, and is reconciled once more than needed
+            self._known.clear()  # forgotten objects look new, which costs one extra run each
         self._known[identity(raw)] = found = self._is_held and bool(self._scope.owns(Body.of(raw)))
         return found
 

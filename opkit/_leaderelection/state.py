@@ -1,4 +1,4 @@
-"""State: what a process may do by an election, in one word. Operators that take part in none know it too."""
+"""Define the election states, in a module that is cheap to import for operators without an election."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ import enum
 
 
 class ElectionState(enum.StrEnum):
-    """What a process may do, and what becomes of what it has."""
+    """Enumerate the states of a replica in an election."""
 
     STANDBY = "standby"
-    """Another one works, or may do so at any time: nothing is kept for later."""
+    """Another replica is, or may become, the leader. No requests are queued."""
     LEADING = "leading"
-    """Runs start, and writes are sent."""
+    """This replica starts runs and sends writes."""
     SUSPECT = "suspect"
-    """Its last renewal is too long ago: nothing starts and nothing is sent, but nobody has succeeded it as yet."""
+    """The renewal is overdue. Runs and writes are paused, but no other leader has been seen yet."""
     STOPPED = "stopped"
-    """It has given its Lease back, and takes none any more."""
+    """This replica has released its Lease, and will not acquire it again."""

@@ -146,8 +146,8 @@ def test_a_server_that_fails_is_asked_once_a_period(field, status, caplog):
         ElectionState.SUSPECT,
         ElectionState.LEADING,
     ]
-    told = [record.message for record in caplog.records if "reached" in record.message]
-    assert len(told) == 2 and "tried every 2 s" in told[0] and "again" in told[1]
+    told = [record.message for record in caplog.records if "the Leases in" in record.message]
+    assert len(told) == 2 and "retrying every 2 s" in told[0] and "has recovered" in told[1]
 
 
 @pytest.mark.rule("11.12")
@@ -187,7 +187,7 @@ def test_without_the_right_to_watch_the_lease_is_read(field, caplog):
     field.advance(1000)
     reads = field.server.times("get", since=begin + 0.1)
     assert len(reads) > 400 and all(gap >= TIMES.period for gap in gaps(reads))
-    assert caplog.text.count("can't be watched, and are read instead: 403") == 2
+    assert caplog.text.count("; polling them instead: 403") == 2
     leader.act(lambda elector, now: elector.release())
     field.advance(TIMES.period * 1.2 + 0.1)
     assert field.states("b") == [ElectionState.STANDBY, ElectionState.LEADING]
@@ -333,7 +333,8 @@ def test_what_is_missing_is_told_with_the_rule_to_add():
     """As it stands in a Role."""
     rule = r"\{apiGroups: \[coordination.k8s.io\], resources: \[leases\], verbs: \[get, create, update, list, watch\]\}"
     with pytest.raises(
-        StartupError, match=rf"has no right to update the Lease ns/op: add to a Role in the namespace ns: {rule}"
+        StartupError,
+        match=rf"RBAC permission to update the Lease ns/op; add this rule to a Role in the namespace ns: {rule}",
     ):
         reviewed(Reviews(["update"]))
 

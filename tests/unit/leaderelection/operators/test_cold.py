@@ -274,7 +274,7 @@ def test_the_server_is_asked_for_no_more_than_is_kept(ring, request, caplog):
         ("server",): int(does == "server"),
         ("client",): int(does == "client"),
     }
-    word = "this replica's part only" if does == "server" else "drops what others have"
+    word = "only this replica's shards" if does == "server" else "filters them by shard"
     assert len([one for one in caplog.messages if word in one]) == 3
 
 

@@ -100,7 +100,7 @@ def test_an_elector_that_ends_loses_the_lead_and_is_called_again(elected, caplog
     replica_group.advance(5)
     assert not replica_group[0].operator.leads and elector.calls == 2
     assert (
-        "The elector has ended, so this replica does not lead; it is called again: ValueError: no database"
+        "The custom elector has ended, so this replica is not the leader; restarting it: ValueError: no database"
         in caplog.text
     )
 

@@ -536,7 +536,7 @@ def test_who_embeds_an_operator_is_told_of_what_does_not_end(event_injector):
     op.add(*SHOP)
     op.advance(1)
     op.fail("update", "leases").unreachable(100)
-    with pytest.raises(LeadershipLost, match="another replica may begin, and stubborn on default/shop does not end"):
+    with pytest.raises(LeadershipLost, match="may take over, but this one is still running stubborn on default/shop"):
         op.advance(DURATION)
     assert op.now < DURATION + 2.5
 
@@ -705,7 +705,7 @@ def test_a_stranger_with_the_same_lease_keeps_it(replicas, caplog):
         replica_group.lease("op").edit(renewTime=f"2026-01-01T00:00:{number:02}.000000Z")
     assert replica_group.leader is None
     assert {replica.operator.leadership().holder for replica in replica_group} == {"stranger"}
-    assert "stranger still holds the Lease, and is no replica of an opkit operator" in caplog.text
+    assert "stranger still holds the Lease, and is not an opkit replica" in caplog.text
     until(replica_group, lambda: replica_group.leader, within=DURATION + 1)
 
 
@@ -714,7 +714,7 @@ def test_two_replicas_of_one_name_are_told_apart_and_warned_of(led, caplog):
     replica_group = led(settings=single(identity="shop"))
     replica_group.advance(2 * DURATION + 1)
     holder = replica_group.leader.operator.leadership().identity
-    assert f"{holder} still holds the Lease, and has the name of this replica, shop" in caplog.text
+    assert f"{holder} still holds the Lease, and has the same name as this replica, shop" in caplog.text
 
 
 # Rights.
@@ -742,7 +742,9 @@ def test_missing_rights_end_the_start_with_the_rule_to_add(replicas, rights):
     rights |= {"create", "update"}
     replica_group = replicas(operator(copies), n=1, settings=single())
     rule = r"verbs: \[get, create, update, list, watch\]"
-    with pytest.raises(StartupError, match=rf"has no right to create, update the Lease default/op.*{rule}"):
+    with pytest.raises(
+        StartupError, match=rf"lacks the RBAC permission to create, update the Lease default/op.*{rule}"
+    ):
         replica_group.advance(1)
 
 
