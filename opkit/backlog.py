@@ -1,21 +1,8 @@
 """
-Backlogs: a work queue that several processes share, kept by PostgreSQL, Redis or an engine of your own.
+Share a work queue between processes, in PostgreSQL, Redis or a backend of your own.
 
-    settings.queue.strategy = opkit.backlog.postgres("postgresql://opkit@db/opkit")
-
-`Backlog` is the protocol; `opkit.testing.BacklogConformance` has the tests that every engine has to pass.
-
-    memory_engine         in this process: for tests, and as the shortest example of an engine
-    postgres_engine       PostgreSQL 13 and newer
-    postgres_connections  its connections, and what their errors mean
-    postgres_session      opening one connection, also through a pooler
-    postgres_url          URLs as libpq reads them
-    postgres_statements   its tables, and all that is asked of them
-    redis_engine          Redis 6.2 and newer, and Valkey
-    redis_connections     its connections, and what their errors mean
-    redis_url             URLs as redis-cli reads them
-    redis_scripts         what runs inside of it
-    texts                 entries as engines store them
+Set `settings.queue.strategy` to the result of `postgres`, `redis` or `from_url`. `Backlog` is the protocol of a
+backend, and `opkit.testing.BacklogConformance` has the tests that every backend must pass.
 """
 
 from __future__ import annotations
@@ -60,11 +47,17 @@ __all__ = [
 
 def postgres(url: str, *, name: str = "opkit") -> Backlog:
     """
-    Return a backlog in PostgreSQL 13 or newer. Needs asyncpg, which the `postgres` extra installs.
+    Return a shared queue in PostgreSQL 13 or newer. Needs asyncpg, which the `postgres` extra installs.
 
     `url` is a URL that psql accepts, such as `postgresql://user:password@host:5432/database`. `name` is the schema of
     the tables, which is created if it is missing; use one for each operator and cluster. PgBouncer must be in session
     mode. Raises `BacklogError` if the driver is missing, or if the URL is invalid or can't be honored.
+
+    ```python
+    @opkit.on.startup()
+    def configure(settings: opkit.Settings):
+        settings.queue.strategy = opkit.backlog.postgres("postgresql://opkit@db/opkit")
+    ```
     """
     from opkit._workqueue.backends.postgres.backend import PostgresBacklog
 
@@ -73,11 +66,17 @@ def postgres(url: str, *, name: str = "opkit") -> Backlog:
 
 def redis(url: str, *, name: str = "opkit") -> Backlog:
     """
-    Return a backlog in Redis 6.2 or newer, or in Valkey. Needs redis-py, which the `redis` extra installs.
+    Return a shared queue in Redis 6.2 or newer, or in Valkey. Needs redis-py, which the `redis` extra installs.
 
     `url` is a URL that redis-cli accepts, such as `redis://:password@host:6379/0`, or `rediss://` for TLS. `name` is
     the prefix of the keys; use one for each operator and cluster. Raises `BacklogError` if the driver is missing or the
     URL is invalid.
+
+    ```python
+    @opkit.on.startup()
+    def configure(settings: opkit.Settings):
+        settings.queue.strategy = opkit.backlog.redis("redis://redis:6379/0")
+    ```
     """
     from opkit._workqueue.backends.redis.backend import RedisBacklog
 
@@ -85,20 +84,39 @@ def redis(url: str, *, name: str = "opkit") -> Backlog:
 
 
 def memory() -> Backlog:
-    """A backlog in this process, for tests: it ends with the process."""
+    """
+    Return a shared queue in this process's memory, for tests.
+
+    ```python
+    settings = opkit.Settings()
+    settings.queue.strategy = opkit.backlog.memory()
+    ```
+    """
     from opkit._workqueue.backends.memory import MemoryBacklog
 
     return MemoryBacklog()
 
 
 def from_url(url: str, *, name: str = "opkit") -> Backlog:
-    """The backlog that a URL means, as `opkit run --queue` takes it. Raises `BacklogError` for any other URL."""
+    """
+    Return the shared queue for a PostgreSQL or Redis URL, as `opkit run --queue` does.
+
+    Raises `BacklogError` for any other URL.
+
+    ```python
+    import os
+
+    @opkit.on.startup()
+    def configure(settings: opkit.Settings):
+        settings.queue.strategy = opkit.backlog.from_url(os.environ["QUEUE_URL"])
+    ```
+    """
     url = url.strip()
-    scheme = url.partition("://")[0]  # the rest may be unreadable, and has to be told without its password
+    scheme = url.partition("://")[0]  # don't parse the rest, which may be malformed and contain a password
     if scheme in ("postgres", "postgresql"):
         return postgres(url, name=name)
     if scheme.lower() in ("redis", "rediss", "valkey", "valkeys"):
         return redis(url, name=name)
     # Anything but a scheme may contain a password, as libpq's `host=... password=...` does.
-    problem = f"{scheme}:// is no queue" if re.match(r"[\w+.-]+://", url) else "the address is not a URL"
+    problem = f"{scheme}:// is not a supported queue" if re.match(r"[\w+.-]+://", url) else "the address is not a URL"
     raise BacklogError(f"{problem}: use postgresql://user:password@host/database or redis://host")

@@ -1,8 +1,8 @@
 """
-Queues: what an author needs for one of their own, to be given in `settings.queue.strategy`.
+Write a custom work queue, to set as `settings.queue.strategy`.
 
-`Queue` is the protocol, and `InMemoryQueue` the implementation that comes with opkit. A queue holds `Request`s, one for
-each object at most: `merge` is the rule by which two become one.
+`Queue` is the protocol, and `InMemoryQueue` is the default implementation. A queue holds at most one `Request` per
+object, and `merge` combines two requests for the same object.
 """
 
 from __future__ import annotations

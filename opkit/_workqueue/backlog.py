@@ -1,12 +1,9 @@
 """
-The backlog: a queue that several processes share, kept by an engine such as PostgreSQL or Redis.
+Define the protocol for the backends of a shared queue, such as PostgreSQL and Redis.
 
-Watchers put requests for objects into it, workers take them. Like a `Queue`, it has one request at most for each object
-and controller, and two of them become one by `merge` alone. Unlike a queue, it is asked and answers later, it may be
-away, and it outlives its clients.
-
-Takes pointers and what a request says, never bodies. All times in it are seconds from the moment of the call, measured
-by the engine's clock: those of its clients may differ by minutes.
+Watchers put entries into the queue, and workers claim them. As in a `Queue`, there is at most one entry per object and
+controller. Entries refer to objects and never contain bodies. All times are seconds from the moment of the call,
+measured on the backend's clock, because the clocks of clients may differ by minutes.
 """
 
 from __future__ import annotations
@@ -20,15 +17,21 @@ from opkit._workqueue.requests import RESYNC_ONLY, Request, merge
 from opkit.errors import BacklogUnavailable
 
 PATIENCE = 5
-"""The run of an entry has never come to an end so many times in a row: it may be what ends its workers."""
+"""The number of consecutive expired claims after which an entry backs off, because it may be crashing its workers."""
 
 
 class WritesRejectedError(BacklogUnavailable):
-    """Report an engine that responds but does not accept writes, such as a standby."""
+    """Report a backend that responds but does not accept writes, such as a standby."""
 
 
 class Place(NamedTuple):
-    """Where an entry waits: there is one for each object and controller."""
+    """
+    Identify an entry by its resource, controller and object UID.
+
+    ```python
+    place = opkit.backlog.Place("webapps.example.com", "reconcile", "uid-1")
+    ```
+    """
 
     resource: str
     """The kind without its version, as in `webapps.example.com`."""
@@ -38,16 +41,25 @@ class Place(NamedTuple):
 
 @dataclasses.dataclass(slots=True, eq=False)
 class Entry:
-    """What waits for an object: where to find it, and the request for its next run."""
+    """
+    Hold a queued run: the reference to its object, and its request.
+
+    ```python
+    from opkit.queue import Request
+
+    request = Request("uid-1", due=0.0, triggers=frozenset({opkit.Trigger.MANUAL}))
+    entry = opkit.backlog.Entry("webapps.example.com", "reconcile", "default", "shop", request)
+    ```
+    """
 
     resource: str
     controller: str
     namespace: str | None
     name: str
     request: Request
-    """Its key is the object's UID. `due` and `retry_due` are seconds from now; it has no body."""
+    """The request, without a body. Its key is the object's UID, and `due` and `retry_due` are seconds from now."""
     returns: int = 0
-    """How many runs in a row have never come to an end: their workers died, or could not reach the engine."""
+    """The number of consecutive claims that expired, because their workers died or lost the connection."""
 
     @property
     def place(self) -> Place:
@@ -55,14 +67,21 @@ class Entry:
 
     @property
     def priority(self) -> int:
-        """0: it has changed, or somebody wants it; 1: it was listed, which says nothing new; 2: only its resync."""
+        """Return the priority: 0 (the highest) for a change or an explicit request, 1 for a list, 2 for a resync."""
         if self.request.triggers == RESYNC_ONLY:
             return 2
         return 1 if self.request.listed else 0
 
 
 def moved(entry: Entry, by: float) -> Entry:
-    """A copy whose times are counted from another moment, so many seconds earlier. It has no body."""
+    """
+    Return a copy of an entry, without its body, with `by` seconds added to its times.
+
+    ```python
+    def to_absolute(entry, now):
+        return opkit.backlog.moved(entry, now)
+    ```
+    """
     one = entry.request
     retry_due = None if one.retry_due is None else one.retry_due + by
     request = Request(
@@ -82,7 +101,15 @@ def moved(entry: Entry, by: float) -> Entry:
 
 
 def merge_entries(waiting: Entry, arriving: Entry) -> Entry:
-    """Merge an entry into the one that waits at the same place; the one that waits there now."""
+    """
+    Merge an arriving entry into the queued entry with the same place, and return the queued entry.
+
+    ```python
+    def put(queued: dict, entry):
+        waiting = queued.get(entry.place)
+        queued[entry.place] = entry if waiting is None else opkit.backlog.merge_entries(waiting, entry)
+    ```
+    """
     merge(waiting.request, arriving.request)
     waiting.namespace, waiting.name = arriving.namespace, arriving.name
     waiting.returns = max(waiting.returns, arriving.returns)
@@ -91,10 +118,15 @@ def merge_entries(waiting: Entry, arriving: Entry) -> Entry:
 
 def returned(entry: Entry, delay: Callable[[Entry], float]) -> Entry:
     """
-    An entry whose run has never come to an end, as it waits again.
+    Prepare an entry whose claim has expired for requeueing, and return it.
 
-    At once the first times. From the fifth on it waits `delay` seconds, as if the run had failed: a run that kills its
-    process must not take down one worker after the other.
+    It is due at once the first four times. From then on it waits `delay(entry)` seconds, like a failed run, so that a
+    run that kills its process can't take down one worker after another.
+
+    ```python
+    async def requeue(backlog, expired: opkit.backlog.Hold):
+        await backlog.put([opkit.backlog.returned(expired.entry, lambda entry: 30.0)])
+    ```
     """
     entry.returns += 1
     request = entry.request
@@ -108,126 +140,171 @@ def returned(entry: Entry, delay: Callable[[Entry], float]) -> Entry:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Hold:
-    """An entry that a worker has taken. Nobody else gets anything of its object until it is done, or time is up."""
+    """
+    Represent a worker's claim on an entry. No other worker gets its object until the claim ends or expires.
+
+    ```python
+    async def keep(backlog, hold: opkit.backlog.Hold) -> bool:
+        lost = await backlog.extend([hold], 30)
+        return not lost
+    ```
+    """
 
     entry: Entry
     token: int
-    """Greater than that of each earlier hold of the object."""
+    """A fencing token, which is greater than that of every earlier claim on the object."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class End:
-    """The end of a run."""
+    """
+    Describe the end of a run, for `Backlog.done`.
+
+    ```python
+    async def finish(backlog, hold):
+        await backlog.done([opkit.backlog.End(hold)])
+    ```
+    """
 
     hold: Hold
     again: Entry | None = None
-    """What waits for the object from now on; `None`: nothing, but what was put meanwhile."""
+    """The entry to queue next, such as a retry. With `None`, only entries that were put during the run remain."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Taken:
-    """What a worker got."""
+    """
+    Hold the result of `Backlog.take`.
+
+    ```python
+    async def claim(backlog) -> list[str]:
+        taken = await backlog.take("webapps.example.com", "reconcile", 10, holder="worker-1", hold=30)
+        return [hold.entry.name for hold in taken.holds]
+    ```
+    """
 
     holds: Sequence[Hold]
     next_in: float | None = None
-    """If there was not more: the seconds until the next entry of the controller is due that nobody holds; `None`: there
-    is none."""
+    """If fewer than `limit` were claimed: the seconds until the controller's next unclaimed entry is due, or `None`."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Waiting:
-    """An entry as others see it."""
+    """
+    Describe a queued or claimed entry, as returned by `Backlog.waiting`.
+
+    ```python
+    async def running(backlog) -> list[str]:
+        return [one.entry.name for one in await backlog.waiting() if one.holder]
+    ```
+    """
 
     entry: Entry
     holder: str | None = None
-    """Who runs it. Another entry for the same object and controller may wait behind it."""
+    """The worker that has claimed it, if any. Another entry for the same object and controller may be queued too."""
     left: float | None = None
-    """Seconds until it counts as lost, unless its holder extends that."""
+    """The seconds until the claim expires, unless it is extended."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Counts:
-    """How much there is for one controller."""
+    """
+    Hold the numbers of one controller's entries, as returned by `Backlog.counts`.
+
+    ```python
+    async def depth(backlog) -> int:
+        return sum(counts.due for counts in (await backlog.counts()).values())
+    ```
+    """
 
     due: int = 0
-    """Entries that could start now."""
+    """The number of entries that are due."""
     scheduled: int = 0
-    """Entries whose time has not come yet."""
+    """The number of entries that are not due yet."""
     held: int = 0
-    """Entries that are with a worker."""
+    """The number of entries that workers have claimed."""
 
 
 class Backlog(Protocol):
     """
-    A shared queue.
+    Store a work queue that several processes share. Implement this protocol to add a backend.
 
-    All methods but `open` raise `BacklogUnavailable` while the engine can't be reached; whoever calls tries again. What
-    was asked for may have been done then: each method may be called twice with the same values. All methods may be
-    called at the same time, all from one event loop.
+    Every method raises `BacklogUnavailable` while the backend is unreachable, and the caller retries. The failed call
+    may have taken effect, so each method must tolerate being repeated with the same arguments. Methods may be called
+    concurrently, from one event loop. Times are seconds from the moment of the call, on the backend's clock.
+
+    ```python
+    async def depth(backlog: opkit.backlog.Backlog) -> int:
+        await backlog.open()
+        try:
+            return len(await backlog.waiting())
+        finally:
+            await backlog.close()
+    ```
     """
 
     async def open(self) -> None:
         """
-        Connect, and make what is missing in the engine. To be called once, before all others.
+        Connect, and create any missing storage. Call this once, before all other methods.
 
-        Raises `BacklogUnavailable`, after which it may be called again, and `BacklogError` with what to do if the
-        engine refuses: its address, password or version.
+        Raises `BacklogUnavailable` if the call can be retried, or `BacklogError` with a fix if the address, the
+        credentials or the server version are wrong.
         """
 
     async def close(self) -> None:
-        """Disconnect. What waits, waits; what this client holds comes back when its time is over."""
+        """Disconnect. Queued entries stay, and this client's claims are requeued when they expire."""
 
     async def identity(self) -> str:
         """
-        Which data these are. Another answer than before means that entries may have been lost: the engine was emptied,
-        restored, or restarted without all that it had confirmed.
+        Return a string that changes whenever entries may have been lost.
 
-        This is also the readiness check: raise `BacklogUnavailable` while the engine rejects writes.
+        That is when the backend was emptied, restored, or restarted without all confirmed writes. This is also the
+        readiness check: raise `BacklogUnavailable` while the backend rejects writes.
         """
 
     async def put(self, entries: Sequence[Entry]) -> None:
         """
-        Add entries, each merged into the one that waits at its place. They are durable when this returns.
+        Add entries durably, merging each into the queued entry with the same place.
 
-        There is at most one entry for each place in a call. Each is put at once and as a whole, the call is not. While
-        the object is held its entry waits: exactly one more run follows.
+        A call has at most one entry per place. Each entry is stored atomically, but the call as a whole is not. An
+        entry for a claimed object waits, so that exactly one more run follows.
         """
 
     async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
         """
-        Take up to `limit` entries of this controller that are due, those of the highest priority and due for longest
-        first, and hold their objects for `hold` seconds.
+        Claim up to `limit` due entries of a controller for `hold` seconds, by priority and then by due time.
 
-        Never gives an object that is held, for whatever controller, nor one object twice.
+        An object that is claimed for any controller is never returned, and no object is returned twice.
         """
 
     async def wait(self, resource: str, controller: str, timeout: float) -> None:
         """
-        Wait until there may be something new for `take`, or for so many seconds.
+        Wait until `take` may have new work, or for `timeout` seconds. Returning early is allowed.
 
-        New is what anybody has put, given back or let go of since this client's last `take` for the controller began.
-        Time alone makes nothing new: for that there is `Taken.next_in`. May return early.
+        New work is any entry that was put, requeued or released since this client's last `take` for the controller
+        began. Entries that merely become due don't count: `Taken.next_in` covers those.
         """
 
     async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
-        """Hold these for `hold` seconds from now on. Gives those that are lost: their time was over."""
+        """Extend claims to `hold` seconds from now, and return those that have already expired."""
 
     async def done(self, ends: Sequence[End]) -> Sequence[Hold]:
         """
-        Let go of these, each merged with what was put meanwhile. Gives those that were lost before, for which nothing
-        has changed.
+        Release claims, and merge each follow-up entry with any entry that was put during the run.
+
+        Return the claims that were already lost; nothing is changed for those.
         """
 
     async def reclaim(self, delay: Callable[[Entry], float]) -> Sequence[Entry]:
-        """Put back what is held for longer than it may be (see `returned`), of all controllers. Gives these entries."""
+        """Requeue the expired claims of all controllers (see `returned`), and return their entries."""
 
     async def cancel(self, places: Sequence[Place]) -> None:
-        """Remove what waits there. A run that goes on is not concerned, nor what follows from it."""
+        """Remove queued entries. Active claims and their follow-up entries are unaffected."""
 
     async def waiting(
         self, resource: str | None = None, uid: str | None = None, limit: int = 1000
     ) -> Sequence[Waiting]:
-        """What is held, and then what waits, by due time: of everything, of one resource, or of one object."""
+        """Return the claimed entries, then the queued ones by due time, optionally for one resource or object."""
 
     async def counts(self) -> Mapping[tuple[str, str], Counts]:
-        """How much there is, by resource and controller."""
+        """Return the numbers of entries, by resource and controller."""

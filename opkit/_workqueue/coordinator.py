@@ -1,9 +1,8 @@
 """
-The coordinator: which request runs now.
+Start the runs of all controllers of one kind, within its concurrency limit.
 
-Takes requests for the controllers of one resource, gives each a slot of the resource's budget and the lock of its
-object together, so that no slot is ever held by one who waits. Turns the outcome of a run into queue
-operations: this is the only way back. Never calls Kubernetes, never sees a handler.
+A request gets a concurrency slot and its object's lock together, so no slot is wasted on waiting for a lock. When the
+run ends, the coordinator queues its follow-up request.
 """
 
 from __future__ import annotations
@@ -26,12 +25,12 @@ from opkit._workqueue.requests import RESYNC_ONLY, Request
 logger = logging.getLogger("opkit.coordinator")
 
 Serve = Callable[[Request], Awaitable[Request | None]]
-"""Runs a request; gives what is to wait for the object next, or `None` for nothing."""
+"""A function that runs a request, and returns the object's next request or `None`."""
 
-# After a fault of opkit's own the request is put back, so that nothing is lost; not at once, so that it can't spin.
+# Seconds before a request is retried after an internal error. The delay prevents a hot loop.
 _AFTER_A_BUG = 30.0
 
-# Seconds for cancelled runs to end; one that swallows its cancellation must not hold up the exit.
+# Seconds for cancelled runs to end. One that swallows its cancellation must not block the exit.
 _LAST_WORDS = 3.0
 
 _DELAYED = frozenset({Trigger.RETRY, Trigger.REQUEUE})
@@ -39,31 +38,31 @@ _DELAYED = frozenset({Trigger.RETRY, Trigger.REQUEUE})
 
 @dataclasses.dataclass(eq=False, slots=True)
 class ControllerQueue:
-    """One controller's way through the coordinator: its queue, and who serves what comes out of it."""
+    """Pair a controller's queue with the function that runs its requests."""
 
     name: str
     queue: Queue
     serve: Serve
     urgent: bool = False
-    """Served before all lanes that are not."""
+    """Whether it is served before all non-urgent queues."""
     stats: QueueCounters = dataclasses.field(default_factory=QueueCounters)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class CoordinatorStatistics:
-    """A snapshot of the coordinator."""
+    """Hold a snapshot of the coordinator's counts."""
 
     limit: int
     running: int
     most_running: int
-    """The most that ever ran at once."""
+    """The highest number of concurrent runs so far."""
     waiting: int
     discarded: int
-    """Requests that `ConflictStrategy.DISCARD` dropped."""
+    """The number of requests that `ConflictStrategy.DISCARD` dropped."""
 
 
 class Coordinator:
-    """Slots and locks of one resource, shared by all of its controllers."""
+    """Manage the concurrency slots and object locks that all controllers of one kind share."""
 
     def __init__(
         self,
@@ -100,25 +99,23 @@ class Coordinator:
         self._idle.set()
 
     def join(self, lane: ControllerQueue) -> None:
-        """Serve one more lane."""
+        """Register a controller queue."""
         lane.queue.bind(self.wake)
-        # A lane that comes later must not run what the others are not allowed to.
+        # A queue that joins later must respect the existing locks and gates.
         for key in (*self._running, *self._gated):
             lane.queue.hold(key)
         self._lanes.append(lane)
         (self._urgent if lane.urgent else self._ordinary).append(lane)
 
-    # Requests come in.
-
     def add(self, lane: ControllerQueue, request: Request) -> Added | None:
         """
-        Take a request; what became of it. `None`: dropped by `ConflictStrategy.DISCARD`.
+        Queue a request and return the result, or `None` if `ConflictStrategy.DISCARD` dropped it.
 
-        Only changes from outside meet the conflict strategy; what a run or a person asks for is always kept, and so is
-        the start of a deletion. Urgent lanes are not about the run that goes on, so nothing of theirs meets it.
+        The conflict strategy applies only to external changes. It never affects retries, explicit requests, the start
+        of a deletion or urgent queues.
         """
         if not self._lead.is_open:
-            return Added.REFUSED  # another process works, and sees this change too
+            return Added.REFUSED  # the leader sees this change too
         if self._conflict is not ConflictStrategy.WAIT and not lane.urgent and self._conflicts(request):
             if self._conflict is ConflictStrategy.DISCARD:
                 self._discarded += 1
@@ -141,21 +138,19 @@ class Coordinator:
         return request.key in self._running and request.is_change and not request.afresh
 
     def wake(self) -> None:
-        """Look for work in the next turn of the loop; many calls before that are one."""
+        """Schedule a search for work in the next loop iteration. Repeated calls are coalesced."""
         if not self._awake:
             self._awake = True
             self._loop.call_soon(self._pump)
 
-    # Runs start and end.
-
     def _pump(self) -> None:
-        """Start all that can start now, and set the timer for what comes next."""
+        """Start all runs that can start now, and set the timer for the next one."""
         self._awake = False
-        # `None` is the gate of everything. The gates of single namespaces hold their objects' keys back in the queues.
+        # `None` gates all namespaces. A gate on one namespace holds its objects' keys in the queues instead.
         if self._stopped or self._lead.is_leaving or not self._lead.is_held or None in self._closed:
             return
         now = self._clock.now()
-        # In one turn: what became due at the same moment starts at the same moment.
+        # Start all requests that are due in one loop iteration.
         while len(self._running) < self._limit:
             if (found := self._next(now)) is None:
                 break
@@ -163,7 +158,7 @@ class Coordinator:
         self._set_timer()
 
     def _next(self, now: float) -> tuple[ControllerQueue, Request] | None:
-        """The request whose turn it is: urgent lanes first, the others one after another."""
+        """Take the next due request: from urgent queues first, then round-robin from the others."""
         for lane in self._urgent:
             if (request := lane.queue.take(now)) is not None:
                 return lane, request
@@ -177,20 +172,20 @@ class Coordinator:
 
     def _set_timer(self) -> None:
         due = None
-        if len(self._running) < self._limit:  # else the end of a run looks again
+        if len(self._running) < self._limit:  # otherwise the end of a run wakes us
             for lane in self._lanes:
                 first = lane.queue.next_due()
                 if first is not None and (due is None or first < due):
                     due = first
         if due == self._timer_due:
-            return  # most runs end without moving what is due next
+            return  # most runs don't change the next due time
         if self._timer is not None:
             self._timer.cancel()
         self._timer_due = due
         self._timer = None if due is None else self._clock.call_at(due, self._on_timer)
 
     def _on_timer(self) -> None:
-        # Forgotten first: asyncio may fire a moment early, and the same due time has to set a new timer then.
+        # Reset first: asyncio may fire slightly early, and the same due time must then set a new timer.
         self._timer = self._timer_due = None
         self.wake()
 
@@ -199,7 +194,7 @@ class Coordinator:
             other.queue.hold(request.key)
         if not self._running:
             self._idle.clear()
-        if request.triggers == RESYNC_ONLY:  # it had been waiting for nothing: each object always has one of these
+        if request.triggers == RESYNC_ONLY:  # a resync counts as an add only when it runs
             lane.stats.adds += 1
         request.started = now
         task = self._loop.create_task(self._run(lane, request), name=f"{lane.name} {request.key}")
@@ -210,7 +205,7 @@ class Coordinator:
     async def _run(self, lane: ControllerQueue, request: Request) -> None:
         again: Request | None = request
         try:
-            # A stop may come between the start of the task and its first line: nothing has begun then.
+            # Shutdown may have begun between the creation of the task and its first step.
             if not self._lead.is_leaving:
                 again = await lane.serve(request)
         except asyncio.CancelledError:
@@ -224,10 +219,10 @@ class Coordinator:
 
     def _interrupted(self, request: Request) -> Request | None:
         """
-        What becomes of a request whose run was cancelled, which only the runtime does.
+        Return the request to requeue after opkit has cancelled a run, or `None` if leadership is lost.
 
-        The lead is lost, and the queue goes with it; or the lead is in doubt, and nothing may be lost. When the process
-        stops, the queue knows: one in memory is closed, and one that is shared has others who go on.
+        If leadership is only uncertain, the request must be kept. During shutdown, an in-memory queue is closed and
+        rejects it, and a shared queue passes it to another worker.
         """
         if not self._lead.is_open:
             return None
@@ -242,12 +237,12 @@ class Coordinator:
         return request
 
     def _finish(self, lane: ControllerQueue, key: str, again: Request | None) -> None:
-        """The one place where the outcome of a run becomes queue operations."""
+        """Queue the follow-up request of a finished run, and release its lock."""
         del self._running[key]
         self._cancelled.discard(key)
-        # Put back before the lock is released, so that nobody sees the object with nothing waiting for it.
+        # Requeue before releasing the lock, so that the object never appears idle in between.
         if again is not None and self._lead.is_open:
-            if again.triggers == RESYNC_ONLY:  # which is all that most runs are followed by
+            if again.triggers == RESYNC_ONLY:  # the common case, which is not counted
                 lane.queue.add(again)
             else:
                 _hand_over(lane, again)
@@ -257,15 +252,13 @@ class Coordinator:
             self._idle.set()
         self.wake()
 
-    # The end, and looking on.
-
     async def wait_idle(self, within: float) -> None:
-        """Wait until nothing runs, at most so many seconds."""
+        """Wait up to `within` seconds until no run is active."""
         try:
             async with asyncio.timeout(within):
                 while not self._idle.is_set():
                     await self._idle.wait()
-                    await asyncio.sleep(0)  # what is due next begins in the turn after the end of a run
+                    await asyncio.sleep(0)  # the next run starts one loop iteration after a run ends
         except TimeoutError:
             pass
 
@@ -273,39 +266,39 @@ class Coordinator:
         return key in self._running
 
     def running(self) -> Iterable[tuple[str, str]]:
-        """What runs now, as (lane's name, key)."""
+        """Return the queue name and key of each active run."""
         return [(lane.name, key) for key, (lane, _, _) in self._running.items()]
 
     def running_requests(self) -> Iterable[tuple[ControllerQueue, Request]]:
-        """What runs now, with the request that it began with."""
+        """Return the queue and request of each active run."""
         return [(lane, request) for lane, _, request in self._running.values()]
 
     def running_tasks(self) -> Iterable[tuple[Request, asyncio.Task[None]]]:
-        """What runs now, each with the task that ends with it."""
+        """Return the request and task of each active run."""
         return [(request, task) for _, task, request in self._running.values()]
 
     def waiting(self) -> Iterable[tuple[str, Request]]:
-        """What waits now, as (lane's name, request)."""
+        """Return each queued request with the name of its queue."""
         return [(lane.name, request) for lane in self._lanes for request in lane.queue.waiting()]
 
     def next_due(self, ignore: Callable[[Request], bool]) -> float | None:
-        """When the next request is due that is not to be ignored, held ones included."""
+        """Return the earliest due time of all requests that are not ignored, including held ones."""
         dues = (request.due for lane in self._lanes for request in lane.queue.waiting() if not ignore(request))
         return min(dues, default=None)
 
     def lanes(self) -> Iterable[ControllerQueue]:
-        """All lanes, in the order in which they have joined."""
+        """Return all controller queues, in the order of their registration."""
         return list(self._lanes)
 
     def held(self) -> list[str]:
-        """The keys whose requests don't start now, though they may be due: they run, or stand behind a gate."""
+        """Return the keys that can't start even if due, because they are running or gated."""
         return [*self._running, *self._gated]
 
     def set_gates(self, closed: frozenset[str | None]) -> None:
         """
-        Close the gates of these namespaces, and open all others; `None` stands for everything.
+        Gate these namespaces, and open all others. `None` stands for all namespaces.
 
-        Requests for objects behind a closed gate are taken and merged, and do not start until it is opened.
+        Requests in a gated namespace are queued and merged, but don't start.
         """
         self._closed = closed
         for key in [key for key, namespace in self._gated.items() if namespace not in closed]:
@@ -315,22 +308,22 @@ class Coordinator:
         self.wake()
 
     def interrupt(self) -> None:
-        """Cancel what runs, and keep it with what waits: the lead is in doubt, and nothing begins until it is sure."""
+        """Cancel and requeue the active runs, because leadership is uncertain."""
         self.cancel_runs(self._running)
 
     def suspend(self) -> None:
         """
-        Drop what waits and cancel what runs: the lead is lost, and another process works now.
+        Clear the queues and cancel the active runs, because leadership is lost.
 
-        Runs in threads can't be cancelled; their locks are held until they end. A queue of the author's own may keep
-        what it holds: nothing is taken from it without the lead.
+        Runs in threads can't be cancelled, and keep their locks until they end. A custom queue may keep its requests:
+        nothing is taken from it on a standby.
         """
         for lane in self._lanes:
             lane.queue.clear()
         self.cancel_runs(self._running)
 
     def close(self) -> None:
-        """Refuse requests and start nothing any more. What runs, runs."""
+        """Reject new requests and stop starting runs. Active runs continue."""
         self._stopped = True
         for lane in self._lanes:
             lane.queue.close()
@@ -339,32 +332,32 @@ class Coordinator:
 
     async def drain(self, grace: float) -> list[tuple[str, str]]:
         """
-        Wait for what runs, at most `grace` seconds; then cancel it. To be called after `close`.
+        Wait up to `grace` seconds for the active runs, then cancel them. Call `close` first.
 
-        Gives what had to be cancelled, as (lane's name, key).
+        Return the queue name and key of each cancelled run.
         """
         await self.wait_idle(grace)
         unfinished = list(self.running())
-        self._cancelled.clear()  # a second cancellation lets go of threads
+        self._cancelled.clear()  # a second cancellation abandons threads
         tasks = self.cancel_runs(self._running)
         if tasks:
             await asyncio.wait(tasks, timeout=_LAST_WORDS)
         return unfinished
 
     def cancel_runs(self, keys: Iterable[str]) -> list[asyncio.Task[None]]:
-        """Cancel the runs of these keys, once each; the tasks that are about to end."""
+        """Cancel the runs of these keys, unless already cancelled, and return their tasks."""
         running = [(key, *self._running[key]) for key in keys if key not in self._cancelled]
         self._cancelled.update(key for key, *_ in running)
         for key, lane, task, request in running:
             task.cancel()
-            # A task that is cancelled before its first line never reaches its last one either, where it lets go.
+            # A task that is cancelled before it starts never runs its `finally` block.
             coroutine = task.get_coro()
             if inspect.iscoroutine(coroutine) and inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
                 self._finish(lane, key, self._interrupted(request))
         return [task for _, _, task, _ in running]
 
     def is_cancelling(self, key: str) -> bool:
-        """Whether the run of this key is being cancelled by the runtime, not by its own doing."""
+        """Return whether opkit, and not the handler itself, is cancelling the run with this key."""
         return key in self._cancelled
 
     def statistics(self) -> CoordinatorStatistics:
@@ -378,12 +371,12 @@ class Coordinator:
 
 
 def _hand_over(lane: ControllerQueue, request: Request) -> Added:
-    """Add a request for more than a resync to its queue, and count it."""
+    """Add a request other than a plain resync to its queue, and count it."""
     waiting, stats = lane.queue.get(request.key), lane.stats
     added = lane.queue.add(request)
     if added is Added.REFUSED:
         return added
-    # Each object has its resync waiting, which nobody takes for work before its time.
+    # Every object has a resync queued, which does not count as queued work.
     if waiting is None or waiting.triggers == RESYNC_ONLY:
         stats.adds += 1
     else:

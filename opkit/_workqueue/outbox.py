@@ -1,9 +1,8 @@
 """
-The outbox: what is on its way to a shared queue.
+Buffer entries, cancellations and finished runs, and send them to the shared queue in batches.
 
-Takes entries, cancellations and the ends of runs; hands them to the backlog in batches. While a batch is on its way the
-next one gathers: so one alone is not held up, and many cost little. While the engine is away all of it stays here, the
-entries of one place merged. Never takes anything out of the backlog.
+The next batch accumulates while one is in flight, so single items are not delayed and many are cheap. During an outage,
+everything stays buffered, and entries for the same object are merged.
 """
 
 from __future__ import annotations
@@ -15,17 +14,17 @@ from opkit._core.timing.clock import Clock
 from opkit._workqueue.backlog import Backlog, End, Entry, Place, merge_entries, moved
 from opkit._workqueue.queue import Added
 
-# So many go in one call: a larger one would keep others waiting in the engine.
+# The maximum batch size. Larger batches would block the backend's other clients.
 _BATCH = 500
 
 
-# Seconds between two calls: under load many gather, while one alone goes at once. For the end of a run nobody waits but
-# the next change of that very object.
+# Minimum seconds between calls, so that batches form under load. Finished runs can wait longer, because they only block
+# the next run of the same object.
 _PUTS, _ENDS = 0.01, 0.02
 
 
 class _Pace:
-    """Lets something happen at once, but not too often."""
+    """Enforce a minimum interval between calls, without delaying the first."""
 
     def __init__(self, clock: Clock, pause: float) -> None:
         self._clock = clock
@@ -39,10 +38,10 @@ class _Pace:
 
 
 class Outbox:
-    """What one process puts into the backlog. The times in it are those of the loop's clock."""
+    """Buffer one process's entries and cancellations. Times are on the event loop's clock."""
 
     def __init__(self, backlog: Backlog, clock: Clock, limit: int) -> None:
-        """`limit` entries are kept while the engine is away."""
+        """Create the outbox. It keeps at most `limit` entries while the backend is unavailable."""
         self._backlog = backlog
         self._clock = clock
         self._limit = limit
@@ -51,22 +50,22 @@ class Outbox:
         self._cancelled: dict[Place, None] = {}
         self._news = asyncio.Event()
         self._next: asyncio.Future[None] | None = None
-        """Done when the engine has what is here now, if somebody waits for that."""
+        """A future for the delivery of the buffered items, if a caller waits for it."""
         self._current: asyncio.Future[None] | None = None
-        """The same for what is on its way."""
+        """A future for the delivery of the batch in flight."""
         self.is_away = True
         self.has_refused = False
-        """Something has been refused, and has to be derived anew from what is known."""
+        """Whether an entry was rejected, so that all cached objects must be queued again."""
 
     def __len__(self) -> int:
         return len(self._entries)
 
     def get(self, place: Place) -> Entry | None:
-        """The entry that is still to be sent."""
+        """Return the unsent entry for a place, if any."""
         return self._entries.get(place)
 
     def put(self, entry: Entry) -> Added:
-        """Take an entry for the backlog."""
+        """Buffer an entry, or merge it into the unsent one."""
         waiting = self._entries.get(entry.place)
         if waiting is not None:
             before = waiting.request.due
@@ -80,14 +79,14 @@ class Outbox:
         return Added.SCHEDULED
 
     def cancel(self, place: Place, *, everywhere: bool = True) -> Entry | None:
-        """Have what waits there removed, here alone or `everywhere`. Gives what was still to be sent."""
+        """Remove and return the unsent entry for a place. With `everywhere`, also remove it from the backend."""
         if everywhere:
             self._cancelled[place] = None
             self._news.set()
         return self._entries.pop(place, None)
 
     async def stored(self) -> None:
-        """Wait until the engine has all that is here now. Raises `BacklogUnavailable` if it can't be reached."""
+        """Wait until the backend has stored the buffered items. Raises `BacklogUnavailable` if it is unreachable."""
         if self._entries or self._cancelled:
             self._next = self._next or asyncio.get_running_loop().create_future()
             await asyncio.shield(self._next)
@@ -95,24 +94,24 @@ class Outbox:
             await asyncio.shield(self._current)
 
     async def send(self) -> None:
-        """Send what is here, as soon as there is something. Raises `BacklogUnavailable`: it is still here then."""
+        """Wait for items and send them. Raises `BacklogUnavailable`, in which case they stay buffered."""
         await self._news.wait()
         await self._pace.keep()
         self._news.clear()
         self._current, self._next = self._next or asyncio.get_running_loop().create_future(), None
         try:
-            # First the cancellations: they take out what is unsent, so whatever is here is newer.
+            # Send cancellations first: they remove unsent entries, so any buffered entry is newer.
             await self._send_cancellations()
             await self._send_entries()
         except Exception as error:
             self._news.set()
             self._current.set_exception(error)
-            self._current.exception()  # nobody may be waiting for it
+            self._current.exception()  # mark it as retrieved: there may be no waiter
             raise
         else:
             self._current.set_result(None)
         finally:
-            self._current.cancel()  # if this was cancelled itself
+            self._current.cancel()  # in case this task was cancelled
             self._current = None
 
     async def _send_cancellations(self) -> None:
@@ -133,7 +132,7 @@ class Outbox:
                 self._take_back(left)
 
     def _take_back(self, entries: list[Entry]) -> None:
-        """These could not be sent, and were here before what has come meanwhile."""
+        """Return unsent entries to the buffer, ahead of those that arrived in the meantime."""
         later, self._entries = self._entries, {entry.place: entry for entry in entries}
         for entry in later.values():
             waiting = self._entries.get(entry.place)
@@ -141,10 +140,10 @@ class Outbox:
 
 
 class Ends:
-    """The ends of runs, on their way to the backlog."""
+    """Buffer finished runs, and release their claims in batches."""
 
     def __init__(self, backlog: Backlog, clock: Clock, on_lost: Callable[[End], None]) -> None:
-        """`on_lost` hears of runs whose time was over before they ended."""
+        """Create the buffer. `on_lost` receives the runs whose claims had already expired."""
         self._backlog = backlog
         self._clock = clock
         self._on_lost = on_lost
@@ -159,11 +158,11 @@ class Ends:
         self._empty.clear()
 
     async def sent(self) -> None:
-        """Wait until the engine knows of all of them."""
+        """Wait until the backend has received all finished runs."""
         await self._empty.wait()
 
     async def send(self) -> None:
-        """Send what is here, as soon as there is something. Raises `BacklogUnavailable`: it is still here then."""
+        """Wait for finished runs and send a batch. Raises `BacklogUnavailable`, in which case they stay buffered."""
         await self._news.wait()
         await self._pace.keep()
         ends, now = self._ends[:_BATCH], self._clock.now()
@@ -171,7 +170,7 @@ class Ends:
             [End(end.hold, moved(end.again, -now) if end.again is not None else None) for end in ends]
         )
         del self._ends[: len(ends)]
-        gone = {(hold.entry.place, hold.token) for hold in lost}  # objects may have the same tokens
+        gone = {(hold.entry.place, hold.token) for hold in lost}  # tokens are unique only per object
         for end in ends:
             if (end.hold.entry.place, end.hold.token) in gone:
                 self._on_lost(end)

@@ -1,11 +1,4 @@
-"""
-The queue: which object is due next.
-
-Takes requests, gives them back when they are due, one at a time; keeps at most one per key. Never knows what
-a key means, never waits, never calls a handler.
-
-`Queue` is the protocol; an object that implements it may be given in `settings.queue.strategy`.
-"""
+"""Define the `Queue` protocol and its in-memory implementation, which order requests by due time, one per key."""
 
 from __future__ import annotations
 
@@ -21,107 +14,142 @@ from opkit._workqueue.requests import Request, merge
 
 
 class Added(enum.StrEnum):
-    """What became of a request that was added."""
+    """
+    Enumerate the results of adding a request to a queue.
+
+    ```python
+    from opkit.queue import Added
+
+    def try_add(queue, request) -> bool:
+        return queue.add(request) is not Added.REFUSED
+    ```
+    """
 
     SCHEDULED = "scheduled"
-    """It waits."""
+    """The request was queued."""
 
     MERGED_EARLIER = "merged-earlier"
-    """One waited already; it is due earlier now."""
+    """The request was merged into a queued one, which is now due earlier."""
 
     MERGED = "merged"
-    """One waited already, and is due no later."""
+    """The request was merged into a queued one, which is not due any earlier."""
 
     REFUSED = "refused"
-    """The queue is closed: the operator stops, or does not lead."""
+    """The request was rejected, because the operator is stopping or is not the leader."""
 
 
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class QueueStatistics:
-    """A snapshot of the queue."""
+    """
+    Hold a snapshot of a queue's sizes.
+
+    ```python
+    from opkit.queue import InMemoryQueue
+
+    assert InMemoryQueue().statistics().waiting == 0
+    ```
+    """
 
     waiting: int
     held: int
-    """Keys whose request, if any, is not given out because a run of that key goes on."""
+    """The number of held keys, such as those with an active run."""
     closed: bool
     stale: int
-    """Entries of the lines that stand for nothing any more."""
+    """The number of obsolete internal entries that have not been removed yet."""
 
 
 class Queue(Protocol):
     """
-    What a coordinator asks of a queue.
+    Queue the requests of a controller. To use your own implementation, set `settings.queue.strategy`.
 
-    Expected flow: `add` any number of times; `take` gives the request that has been due for longest and whose key
-    is not held; the coordinator holds the key while it runs and releases it afterwards.
+    opkit calls `add` any number of times, and `take` to get the next due request. It holds the request's key during the
+    run, and releases it afterwards.
 
-    Guarantees that an implementation gives: what was added and not refused, cancelled or cleared is taken exactly
-    once after its last addition; one request per key waits at most; a held key is never taken; requests of one key
-    are merged by `opkit.queue.merge`. Nothing blocks, and all calls come from the loop's thread.
+    An implementation must keep at most one request per key, merging them with `opkit.queue.merge`. It must never return
+    a held key from `take`. An accepted request that is not cancelled or cleared must be taken exactly once after its
+    last addition. All calls come from the event loop's thread, and must not block.
+
+    ```python
+    from opkit.queue import InMemoryQueue
+
+    class LoggingQueue(InMemoryQueue):
+        def add(self, request):
+            print("queued", request.key)
+            return super().add(request)
+
+    @opkit.on.startup()
+    def configure(settings: opkit.Settings):
+        settings.queue.strategy = LoggingQueue()
+    ```
     """
 
     def add(self, request: Request) -> Added:
-        """Add, or merge into the one that waits for its key."""
+        """Add a request, or merge it into the queued request with the same key."""
 
     def take(self, now: float) -> Request | None:
-        """Give out the request that is due for longest, if there is one whose key is not held."""
+        """Remove and return the request that has been due the longest and is not held, or `None`."""
 
     def next_due(self) -> float | None:
-        """When the next request that is not held is due; `None` if nothing waits."""
+        """Return the earliest due time of the requests that are not held, or `None`."""
 
     def hold(self, key: str) -> None:
-        """Keep this key's request back until it is released."""
+        """Prevent the request with this key from being taken until the key is released."""
 
     def release(self, key: str) -> None:
-        """Let this key's request go when it is due."""
+        """Allow the request with this key to be taken again."""
 
     def get(self, key: str) -> Request | None:
-        """The request that waits for this key, held or not."""
+        """Return the queued request with this key, even if it is held."""
 
     def cancel(self, key: str) -> Request | None:
-        """Remove the request of this key, and give it back."""
+        """Remove and return the queued request with this key."""
 
     def waiting(self) -> Iterator[Request]:
-        """All requests that wait, held ones too, in no order."""
+        """Return all queued requests, including held ones, in any order."""
 
     def clear(self) -> None:
-        """Remove everything that waits. Holds stay."""
+        """Remove all queued requests. Held keys stay held."""
 
     def close(self) -> None:
-        """Refuse additions from now on. What waits, waits."""
+        """Reject further additions. Queued requests stay."""
 
     def open(self) -> None:
-        """Accept additions (again)."""
+        """Accept additions again."""
 
     def bind(self, wake: Callable[[], None]) -> None:
-        """Be given the function to call when something may have become due by itself, from outside of `add`."""
+        """Store a callback to call when a request becomes available by other means than `add`."""
 
     def __len__(self) -> int:
-        """How many requests wait, held ones included."""
+        """Return the number of queued requests, including held ones."""
 
 
 _Entry = tuple[float, int, Request]
 _DUE = operator.itemgetter(0)
 
-# So many entries are no work for a heap.
+# A heap of this size is cheap enough without sorting.
 _SMALL = 64
 
 
 class InMemoryQueue:
     """
-    The queue that comes with opkit: a dict of what waits, and two lines of due times over it.
+    Keep requests in memory, ordered by due time. This is the default queue.
 
-    New entries go into a heap. When one is taken and the heap has outgrown the sorted line, both become one sorted
-    line, whose end is the next that is due: taking from there costs the same however many wait, while a heap of a
-    million is searched through its whole depth each time.
+    New entries go into a heap. Once the heap outgrows the sorted list beside it, both are merged into that list, from
+    which `take` costs the same at any size. A rescheduled or cancelled request leaves a stale entry, and stale entries
+    are removed when they outnumber the others.
 
-    A request knows its entry. One whose due time moved, or that was cancelled, leaves the old entry behind, which
-    counts no more. Such stale entries are left out when the lines are sorted, and that is done when they
-    outnumber the others.
+    ```python
+    from opkit.queue import InMemoryQueue, Request
+
+    queue = InMemoryQueue()
+    queue.add(Request("uid-1", due=5.0, triggers=frozenset({opkit.Trigger.MANUAL})))
+    assert queue.take(now=0.0) is None
+    assert queue.take(now=5.0).key == "uid-1"
+    ```
     """
 
     def __init__(self, *, keeps_bodies: bool = True) -> None:
-        """Without bodies, those that wait hold none in memory: for who reads them from the store."""
+        """Create an empty queue. Unless it `keeps_bodies`, it drops the bodies of requests to save memory."""
         self._keeps_bodies = keeps_bodies
         self._requests: dict[str, Request] = {}
         self._heap: list[_Entry] = []
@@ -138,17 +166,17 @@ class InMemoryQueue:
         waiting = self._requests.get(request.key)
         if waiting is None:
             self._requests[request.key] = request
-            if request.key not in self._held:  # what follows a run comes while its key is held still
+            if request.key not in self._held:  # a follow-up request arrives while its key is still held
                 self._enter(request)
             return Added.SCHEDULED
         before = waiting.due
         earlier = merge(waiting, request)
-        if waiting.due != before:  # later, too: an event that finds a backoff whose early run is spent
+        if waiting.due != before:  # it can also move later, when an event meets a backoff
             self._enter(waiting)
         return Added.MERGED_EARLIER if earlier else Added.MERGED
 
     def _enter(self, request: Request) -> None:
-        """Put the request's due time into the heap, unless its key is held: releasing does it then."""
+        """Add a request to the heap. For a held key, `release` does that later."""
         if request.key in self._held:
             return
         entry = request.entry = (request.due, next(self._sequence), request)
@@ -157,11 +185,13 @@ class InMemoryQueue:
             self._sort()
 
     def _sort(self) -> None:
-        """Make one line of both, without what is stale. Each entry takes part a few times, as the line doubles."""
+        """
+        Merge the heap into the sorted list, and drop stale entries. The list doubles each time, which amortizes this.
+        """
         self._sorted += self._heap
         self._heap.clear()
         self._sorted = [entry for entry in self._sorted if entry[2].entry is entry]
-        # By numbers alone first, which is half the work. What is due at the same time is left for the second time.
+        # Sorting by the float alone first halves the total work. The second sort only breaks ties.
         self._sorted.sort(key=_DUE, reverse=True)
         self._sorted.sort(reverse=True)
 
@@ -183,7 +213,7 @@ class InMemoryQueue:
         return entry[0]
 
     def _head(self) -> _Entry | None:
-        """The first entry that stands for something."""
+        """Return the earliest entry that is not stale."""
         if len(self._heap) > len(self._sorted) + _SMALL:
             self._sort()
         heap, line = self._heap, self._sorted
@@ -218,14 +248,14 @@ class InMemoryQueue:
         return iter(list(self._requests.values()))
 
     def due(self, now: float) -> list[Request]:
-        """What could be taken now, in no order. Costs as much as there is of it, however many wait."""
+        """Return the requests that could be taken now, in any order. The cost depends only on their number."""
         found = []
         for entry in reversed(self._sorted):
             if entry[0] > now:
                 break
             found.append(entry)
         heap, places = self._heap, [0]
-        while places:  # below one that is not due nothing is
+        while places:  # the children of a node that is not due are not due either
             place = places.pop()
             if place < len(heap) and heap[place][0] <= now:
                 found.append(heap[place])
@@ -246,7 +276,7 @@ class InMemoryQueue:
         self._closed = False
 
     def bind(self, wake: Callable[[], None]) -> None:
-        """Nothing becomes due here but by `add` and by time: there is nothing to call back for."""
+        """Do nothing, because requests become available only through `add` and the passage of time."""
 
     def __len__(self) -> int:
         return len(self._requests)

@@ -1,9 +1,7 @@
 """
-The exchange: one process, and the backlog that it shares with others.
+Connect one process to a shared queue: send its entries, claim work, and extend the claims of its active runs.
 
-Connects to the engine and stays connected; sends what the queues have for it, and fetches what they want. What this
-process holds is extended for as long as it runs. When that can't be done in time, another worker may begin: so writes
-are refused by the clock, and runs are cancelled, before it can. Never knows what an object is.
+If claims can't be extended in time, writes are rejected and runs are cancelled before another worker can take over.
 """
 
 from __future__ import annotations
@@ -25,51 +23,51 @@ from opkit.errors import BacklogError, BacklogUnavailable
 
 logger = logging.getLogger("opkit.backlog")
 
-# Of the time that objects are held: when runs are cancelled that could not be extended, and when none may go on.
+# Fractions of the claim duration: when unextended runs are cancelled, and when they must have ended.
 _SURE, _LAST = 0.8, 0.95
 
-# Seconds for runs to end that are cancelled.
+# Seconds for cancelled runs to end.
 _MOMENT = 1.0
 
-# Seconds between two looks at what has become of the engine and of what is held.
+# Seconds between maintenance rounds, which extend claims and check the backend.
 _LOOKS = 5.0
 
-# Seconds between two counts of all that waits.
+# Seconds between counts of the queue's entries.
 _COUNTS = 15.0
 
-# Seconds between two warnings of an engine that comes and goes.
+# Minimum seconds between warnings about a flapping backend.
 _WORDS = 60.0
 
 T = TypeVar("T")
 
 Step = Callable[[], Awaitable[None]]
-"""One turn of something that goes on for ever. Raises `BacklogError`."""
+"""One iteration of a background loop. It may raise `BacklogError`."""
 
-# Seconds between two tries while the engine is away, and for it to take the last words of this process.
+# Seconds between retries during an outage, and for the final flush at shutdown.
 _PAUSE, _LAST_WORDS = 0.5, 5.0
 
 
 class Listener(Protocol):
-    """The operator, as far as its shared queue is concerned."""
+    """Define how the queue client controls the operator."""
 
     def put_again(self) -> None:
-        """Entries may have been lost: everything that is known has to be put again."""
+        """Queue every cached object again, because entries may have been lost."""
 
     def pause(self) -> None:
-        """Others may soon take what runs here: cancel it, and begin nothing."""
+        """Cancel the active runs and start no new ones, because their claims are about to expire."""
 
     def go_on(self) -> None:
-        """That is over."""
+        """Resume after `pause`."""
 
     def call_last(self) -> None:
-        """Others are about to begin: nothing may run here any more."""
+        """Handle runs that are still active just before their claims expire."""
 
     def cancel(self, resource: str, uid: str) -> None:
-        """Somebody else may have this object: cancel its run."""
+        """Cancel the run of an object that another worker may have claimed."""
 
 
 class QueueClient:
-    """A client of a backlog, for all queues of a process. To be made in the operator's loop."""
+    """Access the shared queue for all controllers of a process. Create it in the operator's event loop."""
 
     def __init__(
         self,
@@ -86,9 +84,10 @@ class QueueClient:
         watches: bool = True,
     ) -> None:
         """
-        `hold` is for how many seconds objects are held, unless that is extended. `limit` entries are kept while the
-        engine is away. `delay` gives the seconds that an object waits after so many failures. `watches` says whether
-        this process puts objects into the queue, and counts, for its metrics, what waits.
+        Create the client. `hold` is the claim duration in seconds.
+
+        `limit` is the number of entries to buffer during an outage. `delay` returns the backoff in seconds for a number
+        of failures. With `watches`, this process puts objects into the queue, and counts its entries for metrics.
         """
         self._backlog = backlog
         self._clock = clock
@@ -109,17 +108,15 @@ class QueueClient:
         self._timer: asyncio.TimerHandle | None = None
         self._is_paused = False
         self._takers: set[asyncio.Task[None]] = set()
-        self.error = "it has not answered yet"
-        """Why the engine can't be used at the moment; empty while it can."""
+        self.error = "not connected yet"
+        """The reason why the backend is unavailable, or an empty string."""
         # By whether the cause is rejected writes, which is logged even if the outage began with a lost connection.
         self._logged: set[bool] = set()
         self._next_warning = {False: -math.inf, True: -math.inf}
         self._failed_senders: set[Step] = set()
 
-    # From the beginning to the end.
-
     async def run(self) -> None:
-        """Connect, and do what is to be done, until cancelled. Raises `BacklogError` if the engine refuses."""
+        """Connect and run the background loops until cancelled. Raises `BacklogError` if the configuration is wrong."""
         await self._when_available(self._backlog.open)
         self._identity = await self._when_available(self._backlog.identity)
         self._answered()
@@ -146,19 +143,19 @@ class QueueClient:
             self._look_now.set()
 
     def serve(self, fill: Step) -> None:
-        """Let a queue fetch what it wants, until `leave`."""
+        """Call a queue's prefetch function repeatedly, until `leave`."""
         self._takers.add(self._loop.create_task(self._repeat(fill), name="taking from the shared queue"))
 
     def begin(self) -> None:
-        """Entries may be taken from now on: the objects are known that they are for."""
+        """Allow claiming entries, because the caches are synced."""
         self._begun.set()
 
     def leave(self) -> None:
-        """Take nothing any more."""
+        """Stop claiming entries."""
         self._leaving.set()
 
     async def finish(self) -> None:
-        """Everything has ended: give the engine a moment to hear of it, and disconnect."""
+        """Flush the buffers within a time limit, and disconnect. Call this after all runs have ended."""
         self.leave()
         if self._opened.is_set():
             with contextlib.suppress(TimeoutError):
@@ -168,14 +165,14 @@ class QueueClient:
             task.cancel()
         self._forget_timer()
         if not self._holds:
-            self._lead.limit(math.inf)  # what is written from now on is about no run
+            self._lead.limit(math.inf)  # later writes don't depend on a claim
         with contextlib.suppress(TimeoutError, BacklogError):
             async with asyncio.timeout(_LAST_WORDS):
                 await self._backlog.close()
 
     async def _say_last(self) -> None:
         if self._takers:
-            await asyncio.wait(self._takers)  # what is on its way to us would be held for nobody
+            await asyncio.wait(self._takers)  # claims in flight must be received, so that they can be released
         await self._ends.sent()
         while True:
             try:
@@ -184,26 +181,26 @@ class QueueClient:
                 await self._clock.sleep(_PAUSE)
 
     async def _repeat(self, step: Step) -> None:
-        """Do something again and again, also while the engine is away."""
+        """Repeat a step forever, retrying after errors."""
         await self._opened.wait()
         while not (self._leaving.is_set() and asyncio.current_task() in self._takers):
             try:
                 await step()
             except BacklogError as error:
                 await self._fail(error)
-            except Exception as error:  # an engine of the author's own, or a bug: nobody else would tell
-                await self._fail(BacklogError(f"it has failed in an unknown way, {error!r}"), error)
+            except Exception as error:  # a custom backend's error, or a bug
+                await self._fail(BacklogError(f"unexpected error: {error!r}"), error)
 
     async def _fail(self, error: BacklogError, unknown: Exception | None = None) -> None:
-        """Say it once until it is over; once a minute, if it comes and goes. What is `unknown` is shown whole."""
+        """
+        Log an outage once, and at most once a minute if it flaps. An `unknown` error is logged with its traceback.
+        """
         now, cause = self._clock.now(), isinstance(error, WritesRejectedError)
         if not self._logged & {cause, True} and now >= self._next_warning[cause]:
             self._logged.add(cause)
             self._next_warning[cause] = now + _WORDS
             why = str(error).rstrip(".")
-            logger.warning(
-                "The shared queue can't be used: %s. Trying until it works; nothing is lost.", why, exc_info=unknown
-            )
+            logger.warning("The shared queue can't be used: %s. Retrying; no work is lost.", why, exc_info=unknown)
         self.error, self.outbox.is_away = str(error), True
         self._look_now.set()
         await self._clock.sleep(_PAUSE)
@@ -212,19 +209,18 @@ class QueueClient:
         self.error, self.outbox.is_away = "", False
         if self._logged:
             self._logged.clear()
-            logger.info("The shared queue works again.")
-
-    # Taking, and giving back.
+            logger.info("The shared queue has recovered.")
 
     async def take(self, resource: str, controller: str, limit: int) -> Taken:
-        """Fetch entries that are due, once this process works. Raises `BacklogError`."""
+        """Claim due entries, after waiting until this process may start runs. Raises `BacklogError`."""
         if not await self._may_take():
             return Taken(())
         sent, started = self._lead.now(), self._clock.now()
         taken = await self._backlog.take(resource, controller, limit, holder=self._holder, hold=self._hold)
         self._stats.takes.observe(self._clock.now() - started)
         if self._lead.now() - sent > (1 - _SURE) * self._hold:
-            # Their time would be over before that of others, which were extended while this answer was on its way.
+            # Release these claims: the response was so slow that they would expire before the others, which were
+            # extended.
             for hold in taken.holds:
                 self._ends.add(End(hold, moved(hold.entry, self._clock.now())))
             return Taken((), 0.0)
@@ -232,11 +228,11 @@ class QueueClient:
         for hold in taken.holds:
             self._holds[resource, hold.entry.request.key] = hold
         if is_first and taken.holds:
-            self._sure_since(sent)  # what was there before ends earlier
+            self._sure_since(sent)  # existing claims expire earlier, so only the first sets the limit
         return taken
 
     async def _may_take(self) -> bool:
-        """Wait until this process may begin runs; whether it still may."""
+        """Wait until this process may start runs. Return `False` if it is shutting down."""
         if self._begun.is_set() and self._lead.is_held:
             return not self._leaving.is_set()
         await self._or_leave(self._begun.wait())
@@ -245,12 +241,12 @@ class QueueClient:
         return not self._leaving.is_set()
 
     async def news(self, resource: str, controller: str, taken: Taken) -> None:
-        """Wait until there may be more than what was taken last. Raises `BacklogError`."""
+        """Wait until there may be new work after the last `take`. Raises `BacklogError`."""
         patience = _LOOKS if taken.next_in is None else min(max(0.0, taken.next_in), _LOOKS)
         await self._or_leave(self._backlog.wait(resource, controller, patience))
 
     async def _or_leave(self, waiting: Coroutine[Any, Any, Any]) -> None:
-        """Wait for something, but not any more when this process stops."""
+        """Await a coroutine, but return early at shutdown."""
         tasks = {self._loop.create_task(waiting), self._loop.create_task(self._leaving.wait())}
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -262,25 +258,23 @@ class QueueClient:
 
     @property
     def puts(self) -> bool:
-        """Whether this process sees to it that each object is in the queue: it watches, and does not stand by."""
+        """Return whether this process keeps the queue filled, because it watches and is not a standby."""
         return self._watches and self._lead.is_open
 
     def has(self, hold: Hold) -> bool:
-        """Whether this process still has the object."""
+        """Return whether this process still has a claim."""
         return self._holds.get((hold.entry.resource, hold.entry.request.key)) is hold
 
     def end(self, hold: Hold, again: Entry | None) -> None:
-        """The run of an entry is over, or it has not begun and is given back."""
+        """Release a claim whose run has ended or never started, and queue `again`."""
         if self.has(hold):
             del self._holds[hold.entry.resource, hold.entry.request.key]
         self._ends.add(End(hold, again))
 
     def _ended_late(self, end: End) -> None:
-        """Somebody else may have had the object since: what follows from the run is one more wish."""
+        """Queue the follow-up of a run whose claim had expired as a normal entry."""
         if end.again is not None:
             self.outbox.put(end.again)
-
-    # Looking after what is held, and after the engine.
 
     async def _look(self) -> None:
         with contextlib.suppress(TimeoutError):
@@ -293,22 +287,22 @@ class QueueClient:
         identity = await self._backlog.identity()
         if self._failed_senders:
             return
-        self._answered()  # first: while it counts as away, the outbox refuses what is put again
+        self._answered()  # first, because a full outbox rejects entries during an outage
         if identity != self._identity or self.outbox.has_refused:
             self.outbox.has_refused = False
             if identity != self._identity:
-                again = ": all that is known is put again" if self._watches else ""
+                again = "; queueing all cached objects again" if self._watches else ""
                 logger.warning("The shared queue was restarted, restored or emptied%s.", again)
-                # Before another worker begins, those whose holds are lost have to see it: each looks as often as this.
+                # Wait one maintenance round, so that every worker notices its lost claims first.
                 self._clock.call_at(self._clock.now() + _LOOKS + _PAUSE, self._listener.put_again)
             else:
                 self._listener.put_again()
             self._identity = identity
 
     async def _count(self) -> None:
-        """See how much there is. The more that is, the longer it takes, and the less often it is done."""
+        """Count the entries for metrics. The longer that takes, the less often it is repeated."""
         begun = self._clock.now()
-        with contextlib.suppress(BacklogUnavailable):  # others find out, and say so
+        with contextlib.suppress(BacklogUnavailable):  # the other loops log the outage
             counts = await self._backlog.counts()
             self._stats.counts = {place: (one.due, one.scheduled, one.held) for place, one in counts.items()}
         await self._clock.sleep(max(_COUNTS, 100 * (self._clock.now() - begun)))
@@ -325,7 +319,7 @@ class QueueClient:
         self._sure_since(sent)
 
     def _sure_since(self, sent: float) -> None:
-        """All that is held is so since that moment at least, which counts, and not when the answer came."""
+        """Set the deadlines of all claims, counting from when their request was sent."""
         self._forget_timer()
         if self._holds:
             self._lead.limit(sent + _SURE * self._hold)
@@ -344,12 +338,12 @@ class QueueClient:
             self._timer = None
 
     def _doubt(self, last: float) -> None:
-        """What runs here could not be extended for so long that others may soon begin, and do so after `last`."""
+        """Cancel the active runs, because their claims could not be extended. They must have ended by `last`."""
         if self._holds:
-            # A process that stood still for longer is late: what it cancels now still needs a moment to end.
+            # A process that was suspended is late, but its runs still need a moment to end.
             self._timer = self._clock.call_at(max(last, self._clock.now() + _MOMENT), self._call_last)
             self._is_paused = True
-            logger.warning("The shared queue does not answer, and others may take what runs here: it is cancelled.")
+            logger.warning("Failed to extend the claims in the shared queue; cancelling the active runs.")
             self._listener.pause()
 
     def _call_last(self) -> None:
@@ -363,10 +357,10 @@ class QueueClient:
         self._stats.expired += 1
         where = f"{entry.namespace}/{entry.name}" if entry.namespace else entry.name
         if entry.returns < PATIENCE:
-            logger.info("The worker of %s %s did not come back: another one takes it.", entry.resource, where)
+            logger.info("The claim on %s %s expired; requeued it for another worker.", entry.resource, where)
         else:
             logger.warning(
-                "%d workers in a row did not come back from %s %s: it waits %.0f s. Its handler may end its process.",
+                "%d claims in a row on %s %s expired; retrying in %.0f s. Its handler may be crashing the workers.",
                 entry.returns,
                 entry.resource,
                 where,

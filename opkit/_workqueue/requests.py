@@ -1,9 +1,4 @@
-"""
-Requests: what waits in a queue for its object's next run.
-
-Takes nothing from other rooms; gives `Request` and the one rule by which two of them become one (`merge`).
-Never knows why an object wants a run beyond the names of the triggers.
-"""
+"""Define the `Request` for an object's next run, and the rule for merging two requests."""
 
 from __future__ import annotations
 
@@ -13,10 +8,10 @@ from opkit._core.api.body import Raw
 from opkit._core.reconcile.triggers import Trigger
 
 CHANGES = frozenset({Trigger.ADDED, Trigger.MODIFIED, Trigger.SECONDARY, Trigger.POLL, Trigger.FINALIZER})
-"""Triggers that come from outside events. They may overtake a backoff once; explicit wishes always do."""
+"""The triggers from external events. They can cut a backoff short once; explicit requests always can."""
 
 RESYNC_ONLY = frozenset({Trigger.RESYNC})
-"""The triggers of what waits for nothing but its resync: one of these for nearly every object, always this one set."""
+"""The triggers of a plain resync. Nearly every object has one queued, so they all share this set."""
 
 _RETRY = Trigger.RETRY
 
@@ -24,9 +19,15 @@ _RETRY = Trigger.RETRY
 @dataclasses.dataclass(eq=False, slots=True)
 class Request:
     """
-    One object's wish to be reconciled. At most one of them waits per object and controller.
+    Request a run of one object. At most one request is queued per object and controller.
 
-    Times are the clock's monotonic seconds.
+    Times are in seconds on the monotonic clock.
+
+    ```python
+    from opkit.queue import Request
+
+    request = Request("uid-1", due=0.0, triggers=frozenset({opkit.Trigger.MANUAL}))
+    ```
     """
 
     key: str
@@ -35,46 +36,56 @@ class Request:
     triggers: frozenset[Trigger]
     attempt: int = 1
     generation: int | None = None
-    """The newest `metadata.generation` that asked for this run; `None` for kinds that have none."""
+    """The newest `metadata.generation` behind this request; `None` for kinds without one."""
     body: Raw | None = None
-    """The newest body known when it was asked for. A run reads the store again; a durable queue may want it."""
+    """The newest body at the time of the request. Runs read the cache instead, but a durable queue may need it."""
     retry_due: float | None = None
-    """When the retry is due that an event has overtaken: a failure goes back to it, with the same attempt."""
+    """The due time of the retry that an event brought forward. If the early run fails, that retry is restored."""
     overtaken: bool = False
-    """The one early run of this backoff has been granted; further events wait for the retry."""
+    """Whether an event has already cut this backoff short. Further events wait for the retry."""
     conflicts: int = 0
-    """409 answers in a row that ended its runs."""
+    """The number of consecutive runs that failed with HTTP 409."""
     afresh: bool = False
-    """It waits for no backoff of what failed before, whatever its generation: the object's deletion has begun."""
+    """Whether to ignore any backoff regardless of the generation, as at the start of a deletion."""
     listed: bool = False
-    """Nothing says that the object has changed: it was listed, or its resync is due. Queues with priorities ask."""
+    """
+    Whether it comes from a list or a resync instead of a change, which gives it a lower priority in a shared queue.
+    """
     entry: object = None
-    """The queue's own mark: where it keeps this request."""
+    """A field for the queue's own bookkeeping."""
     started: float = 0.0
-    """When its run began."""
+    """The start time of its run."""
 
     @property
     def in_backoff(self) -> bool:
-        """Whether it waits because a run failed."""
+        """Return whether the request is a retry after a failed run."""
         return Trigger.RETRY in self.triggers
 
     @property
     def is_change(self) -> bool:
-        """Whether nothing but events from outside ask for it."""
+        """Return whether all its triggers are external events."""
         return CHANGES.issuperset(self.triggers)
 
 
 def merge(waiting: Request, arriving: Request) -> bool:
     """
-    Merge a request into the one that waits for the same key; whether it became due earlier.
+    Merge an arriving request into the queued one with the same key. Return whether that is now due earlier.
 
-    Field by field (semantics: 4.2): due the earlier one, triggers the union, body the newest, attempt kept unless a
-    change with a new generation arrived, then back to 1. During a backoff a change without a new generation
-    may run the object early, once; it keeps the attempt and the time of the retry (semantics: 6.4).
+    The result has the earlier due time, the union of the triggers and the newest body. It keeps the attempt, unless a
+    change with a new generation resets it to 1 (guarantee 4.2). During a backoff, one change without a new generation
+    may run the object early; the attempt and the time of the retry are kept (guarantee 6.4).
+
+    ```python
+    from opkit.queue import Request, merge
+
+    waiting = Request("uid-1", due=60.0, triggers=frozenset({opkit.Trigger.REQUEUE}))
+    assert merge(waiting, Request("uid-1", due=0.0, triggers=frozenset({opkit.Trigger.MODIFIED})))
+    assert waiting.due == 0.0
+    ```
     """
     before = waiting.due
     if waiting.attempt == 1 == arriving.attempt and not (_RETRY in waiting.triggers or _RETRY in arriving.triggers):
-        # Nobody has failed, so there is no backoff to weigh: the path of nearly every event.
+        # The fast path for nearly every event: neither request is in backoff.
         if arriving.due < before:
             waiting.due = arriving.due
     elif _starts_afresh(waiting, arriving):
@@ -89,14 +100,14 @@ def merge(waiting: Request, arriving: Request) -> bool:
     else:
         waiting.due = min(waiting.due, arriving.due)
         waiting.attempt = max(waiting.attempt, arriving.attempt)
-    # A finished run tells of the state that it saw; a change that came meanwhile is newer, whatever the numbers say:
-    # a database that was restored counts generations from a lower one on (semantics: 4.3).
+    # A change is always newer than the state that a finished run saw. Don't compare the numbers, because generations
+    # can decrease after an etcd restore (guarantee 4.3).
     generation = arriving.generation
     if generation not in (None, waiting.generation) and (
         waiting.generation is None or not arriving.triggers.isdisjoint(CHANGES)
     ):
         waiting.generation = generation
-    # A resync always waits somewhere: it is named as a reason only where it is the only one.
+    # A resync is always queued, so it is reported as a trigger only if it is the only one.
     if waiting.triggers == RESYNC_ONLY:
         waiting.triggers = arriving.triggers
     elif waiting.triggers != arriving.triggers:
@@ -109,7 +120,7 @@ def merge(waiting: Request, arriving: Request) -> bool:
 
 
 def _starts_afresh(one: Request, other: Request) -> bool:
-    """Whether one of them is a change that the other's failed runs have not seen: a new generation, or the deletion."""
+    """Return whether one request has a new generation or a deletion that the other's failed runs have not seen."""
     return _is_news(one, other) or _is_news(other, one)
 
 
@@ -123,9 +134,9 @@ def _is_news(change: Request, failed: Request) -> bool:
 
 def _revives(one: Request, other: Request) -> bool:
     """
-    Whether one of them gave up retrying (only the resync is left of it) and the other makes a new start.
+    Return whether one request is the resync left after giving up, and the other restarts the attempts.
 
-    A wish from outside does; so does a change of a kind without generations, where each may be the new state.
+    A manual trigger restarts them, and so does any change of a kind without generations.
     """
     for given_up, arriving in ((one, other), (other, one)):
         if given_up.triggers == RESYNC_ONLY:
@@ -134,7 +145,7 @@ def _revives(one: Request, other: Request) -> bool:
 
 
 def _overtake(waiting: Request, arriving: Request) -> None:
-    """Merge a request that waits out a backoff with one that does not, whichever of them came first."""
+    """Merge a request in backoff with one that is not, in either order of arrival."""
     backoff, other = (waiting, arriving) if waiting.in_backoff else (arriving, waiting)
     retry_due = backoff.retry_due if backoff.retry_due is not None else backoff.due
     explicit = not other.is_change

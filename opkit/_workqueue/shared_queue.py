@@ -1,8 +1,8 @@
 """
-The backed queue: a controller's queue, whose entries are in a backlog that other processes share.
+Implement a controller's queue on top of a shared queue.
 
-To the coordinator it is a queue like any other. What is added goes to the backlog; what is taken was fetched from there
-a little ahead, as much as the controller uses up in the time of a few answers: more would keep others from it.
+Added requests are sent to the backend. Taken requests come from a small prefetch buffer, which is sized to last a few
+round trips; a larger one would starve other workers.
 """
 
 from __future__ import annotations
@@ -17,30 +17,30 @@ from opkit._workqueue.queue import Added
 from opkit._workqueue.queue_client import QueueClient
 from opkit._workqueue.requests import Request, merge
 
-# Entries that are fetched at once, at most.
+# The maximum number of entries to prefetch.
 _MOST = 256
 
-# Seconds: a stock that is used up in less was too small, and one that lasts longer was too large.
+# Grow the prefetch if it is used up faster than the first number of seconds; shrink it if slower than the second.
 _QUICK, _SLOW = 0.05, 0.25
 
-# Seconds after which others get what has not begun here.
+# Seconds after which prefetched entries that have not started are released to other workers.
 _STALE = 0.5
 
 
 class SharedQueue:
-    """Implements `opkit.queue.Queue` on an exchange. It knows of the backlog what passes through this process."""
+    """Implement `opkit.queue.Queue` with a `QueueClient`. It sees only the entries that pass through this process."""
 
     def __init__(self, queue_client: QueueClient, clock: Clock, resource: str, controller: str, *, takes: bool) -> None:
-        """`takes` tells whether this process runs what is in it, or only adds to it."""
+        """Create the queue. Unless it `takes`, this process only adds requests and never runs them."""
         self._queue_client = queue_client
         self._clock = clock
         self._resource = resource
         self._controller = controller
         self._stock: dict[str, tuple[Hold, Entry]] = {}
-        """Fetched and not begun, by UID. The times of the entry are those of the loop's clock."""
+        """The prefetched entries by UID, with times on the event loop's clock."""
         self._running: dict[str, Hold] = {}
         self._again: dict[str, Request] = {}
-        """What waits for objects that run here: it goes back with the end of the run."""
+        """The follow-up requests of active runs, which are sent when the claim is released."""
         self._held: set[str] = set()
         self._wanted = asyncio.Event()
         self._ahead = 1
@@ -50,18 +50,16 @@ class SharedQueue:
         if takes:
             queue_client.serve(self._fill)
 
-    # What the coordinator asks for.
-
     def add(self, request: Request) -> Added:
         if request.key in self._running:
-            # It is safe with the hold itself: whoever gets the object after a crash here sees its newest state.
+            # The claim makes this durable: after a crash it expires, and the next worker reads the newest state.
             waiting = self._again.setdefault(request.key, request)
             if waiting is request:
                 return Added.SCHEDULED
             return Added.MERGED_EARLIER if merge(waiting, request) else Added.MERGED
         if self._is_closed or request.body is None:
             return Added.REFUSED
-        meta, request.body = metadata(request.body), None  # whoever runs it has a newer one
+        meta, request.body = metadata(request.body), None  # the worker reads a newer body
         return self._queue_client.outbox.put(self._entry(meta.get("namespace"), meta["name"], request))
 
     def _entry(self, namespace: str | None, name: str, request: Request) -> Entry:
@@ -88,7 +86,7 @@ class SharedQueue:
         return request
 
     def _next_free(self) -> str | None:
-        """The first that nothing holds back here. Those that were lost meanwhile are others' by now."""
+        """Return the first prefetched UID that is not held. Drop the entries whose claims were lost."""
         while (uid := next((uid for uid in self._stock if uid not in self._held), None)) is not None:
             if self._queue_client.has(self._stock[uid][0]):
                 return uid
@@ -117,7 +115,7 @@ class SharedQueue:
 
     def cancel(self, key: str) -> Request | None:
         again, stocked = self._again.pop(key, None), self._stock.pop(key, None)
-        # Who does not put it back when the object comes back must not take out what others have put.
+        # Remove the backend's entry only if this process would queue it again when the object reappears.
         unsent = self._queue_client.outbox.cancel(self._place(key), everywhere=self._queue_client.puts)
         if stocked is not None:
             self._queue_client.end(stocked[0], None)
@@ -128,11 +126,11 @@ class SharedQueue:
         return Place(self._resource, self._controller, key)
 
     def waiting(self) -> Iterator[Request]:
-        """What waits here. `opkit backlog` and the backlog itself tell what waits in the engine."""
+        """Return the requests in this process. `opkit backlog` shows those in the backend."""
         return iter([*self._again.values(), *(entry.request for _, entry in self._stock.values())])
 
     def clear(self) -> None:
-        """Another process works from now on: everything goes back, what is being cancelled here too."""
+        """Return all prefetched entries and active runs to the backend, because leadership is lost."""
         self._give_back()
         for key, hold in self._running.items():
             request = moved(hold.entry, self._clock.now()).request
@@ -141,7 +139,7 @@ class SharedQueue:
     def close(self) -> None:
         self._is_closed = True
         self._queue_client.leave()
-        self._wanted.set()  # who waits for that has to end
+        self._wanted.set()  # let the prefetch task exit
         self._give_back()
 
     def open(self) -> None:
@@ -153,10 +151,8 @@ class SharedQueue:
     def __len__(self) -> int:
         return len(self._again) + len(self._stock)
 
-    # Fetching ahead.
-
     def _want(self, now: float) -> None:
-        """Have more fetched: twice as much if the last was used up quickly, half as much if it lay here for long."""
+        """Request a prefetch. Double its size if the last one was used up quickly, and halve it if slowly."""
         if not self._wanted.is_set():
             took = now - self._filled
             if took < _QUICK:
@@ -186,7 +182,7 @@ class SharedQueue:
         self._wake()
 
     def _give_back_since(self, filled: float) -> None:
-        """What has not begun by now would keep others from it."""
+        """Release the prefetched entries that have not started, so that other workers can run them."""
         if self._stock and self._filled == filled:
             self._ahead = 1
             self._give_back()

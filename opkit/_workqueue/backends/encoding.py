@@ -1,8 +1,8 @@
 """
-Texts: entries as engines store them.
+Encode shared queue entries for storage.
 
-One JSON object in few letters. Its times are those of the engine's clock. Fields that are unknown are ignored and
-missing ones have their usual value, so that two versions of opkit can share an engine while one replaces the other.
+An entry is a JSON object with short keys, and its times are on the backend's clock. Unknown fields are ignored and
+missing ones have defaults, so that two versions of opkit can share a backend during an upgrade.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ def _triggers_to_text(triggers: frozenset[Trigger]) -> str:
 
 @functools.lru_cache(256)
 def _triggers_from_names(names: tuple[str, ...]) -> frozenset[Trigger]:
-    """The triggers of these names; those of a newer opkit count as a wish."""
+    """Parse trigger names. An unknown name from a newer opkit counts as a manual trigger."""
     return frozenset(_TRIGGERS.get(name, Trigger.MANUAL) for name in names)
 
 
 def to_text(entry: Entry, now: float) -> str:
-    """What an engine stores of an entry beside its place and its due time; `now` is the time of its clock."""
-    # Written by hand: each run needs two of them, and an encoder takes three times as long.
+    """Encode an entry, except for its key and due time. `now` is the time on the backend's clock."""
+    # Formatted directly, because each run encodes two entries and a JSON encoder takes three times as long.
     request = entry.request
     text = f'{{"n":{quoted(entry.name)},"t":{_triggers_to_text(request.triggers)}'
     if entry.namespace is not None:
@@ -57,7 +57,7 @@ def to_text(entry: Entry, now: float) -> str:
 
 
 def from_text(text: str, place: Place, due: float, now: float) -> Entry:
-    """The entry that such a text was made of. `due` and `now` are times of the engine's clock."""
+    """Decode an entry. `due` and `now` are times on the backend's clock."""
     fields, _ = _read(text)
     get, retry_due = fields.get, fields.get("r")
     request = Request(

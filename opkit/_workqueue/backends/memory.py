@@ -1,8 +1,7 @@
 """
-A backlog in this process, for tests, and as the shortest example of an engine.
+Keep a shared queue in memory, for tests and as the simplest example of a backend.
 
-Takes and gives what `Backlog` says. What it holds can be given to further clients in the same loop, those of other
-operators too. Its clock is that of the loop, so that time may be virtual.
+Several clients in one event loop can share the data. It uses the loop's clock, so it works in virtual time.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from opkit.errors import BacklogUnavailable
 
 @dataclasses.dataclass(slots=True)
 class _Held:
-    """An object that somebody runs."""
+    """Represent a worker's claim on an object."""
 
     entry: Entry
     token: int
@@ -31,34 +30,34 @@ class _Held:
 
 @dataclasses.dataclass(eq=False)
 class Data:
-    """What the clients share. The times in it are those of the loop's clock."""
+    """Hold the state that clients share. Times are on the event loop's clock."""
 
     waiting: dict[Place, Entry] = dataclasses.field(default_factory=dict)
     held: dict[tuple[str, str], _Held] = dataclasses.field(default_factory=dict)
     tokens: Iterator[int] = dataclasses.field(default_factory=lambda: itertools.count(1))
     identity: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)
     news: dict[MemoryBacklog, defaultdict[tuple[str, str], asyncio.Event]] = dataclasses.field(default_factory=dict)
-    """What each client has not looked at yet, by resource and controller."""
+    """Each client's wake-up events, by resource and controller."""
 
     def empty(self) -> None:
-        """Lose everything, as an engine does that was restarted without its files."""
+        """Drop all data, like a backend that restarts without persistence."""
         self.waiting.clear()
         self.held.clear()
         self.identity = uuid.uuid4().hex
 
 
 class MemoryBacklog:
-    """A client of such data: of new ones, unless those of another client are given."""
+    """Implement `Backlog` in memory. Pass another client's `data` to share its queue."""
 
     def __init__(self, data: Data | None = None) -> None:
         self.data = data if data is not None else Data()
         self.is_cut = False
-        """It can't reach the data, until this is false again."""
+        """Whether to simulate an outage for this client."""
 
     def _now(self) -> float:
-        """The engine's time; raises `BacklogUnavailable` while it can't be reached."""
+        """Return the backend's time. Raises `BacklogUnavailable` during a simulated outage."""
         if self.is_cut:
-            raise BacklogUnavailable("the queue in memory is away")
+            raise BacklogUnavailable("the in-memory queue is unavailable")
         return asyncio.get_running_loop().time()
 
     async def open(self) -> None:
@@ -78,7 +77,7 @@ class MemoryBacklog:
             self._put(entry, now)
 
     def _put(self, entry: Entry, now: float) -> None:
-        """Merge an entry into what waits, by the one rule for that."""
+        """Store an entry, merging it with the queued one if there is one."""
         arriving = moved(entry, now)
         waiting = self.data.waiting.get(entry.place)
         self.data.waiting[entry.place] = arriving if waiting is None else merge_entries(waiting, arriving)
@@ -139,7 +138,7 @@ class MemoryBacklog:
         return lost
 
     def _release(self, entry: Entry) -> None:
-        """Let others have the object, for whatever controller."""
+        """Release the claim on an object, and wake the clients of all its controllers."""
         del self.data.held[entry.resource, entry.request.key]
         for place in self.data.waiting:
             if (place.resource, place.uid) == (entry.resource, entry.request.key):

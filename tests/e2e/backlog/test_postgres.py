@@ -143,7 +143,7 @@ class TestFailures(PostgresSuite):
         with patch.object(postgres_connections, "PATIENCE", 0.3), patch.object(statements, "SILENCE", 0.1):
             with self.server.frozen():
                 for call in (one.put([entry("a")]), one.identity(), one.wait(KIND, WEB, HOUR), take(other)):
-                    with pytest.raises(BacklogUnavailable, match=r"does not answer for 0\.3 s"):
+                    with pytest.raises(BacklogUnavailable, match=r"did not respond within 0\.3 s"):
                         async with asyncio.timeout(10):
                             await call
         await patiently(one.put, [entry("a")])
@@ -263,7 +263,7 @@ class TestOpening(PostgresSuite):
             ({"password": "wrong"}, "opkit", 'password authentication failed for user "opkit"; correct user and pass'),
             ({"database": "none"}, "opkit", 'database "none" does not exist; create it, or correct the queue'),
             ({"user": "guest"}, "opkit", "permission denied for database postgres; grant the queue's user CREATE"),
-            ({"password": "wrong/1@"}, "opkit", "the queue's URL can't be read: it is postgresql://user:password@"),
+            ({"password": "wrong/1@"}, "opkit", "the queue's URL can't be read: use postgresql://user:password@"),
             ({}, "newer", "the queue 'newer' at PostgreSQL at 127.0.0.1:"),
             ({}, "pg_opkit", 'unacceptable schema name "pg_opkit"'),
         ],
@@ -299,7 +299,7 @@ class TestOpening(PostgresSuite):
 
     def test_names_that_no_schema_can_have(self):
         for name in ("", "x" * 64):
-            with pytest.raises(BacklogError, match="has a name of 1 to 63 letters"):
+            with pytest.raises(BacklogError, match="must have 1 to 63 bytes"):
                 postgres(self.server.url(), name=name)
 
 

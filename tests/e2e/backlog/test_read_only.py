@@ -91,10 +91,10 @@ def test_readiness_fails_until_writes_work(tmp_path, engine, from_start):
             for _ in range(20):
                 assert (status("readyz"), status("healthz")) == (503, 200)
                 time.sleep(0.1)
-            assert log.read_text().count(cause) == 1 and "works again" not in log.read_text()
+            assert log.read_text().count(cause) == 1 and "has recovered" not in log.read_text()
             reject(False)
             eventually(lambda: status("readyz") == 200 and "reconciled default" in log.read_text())
-            assert log.read_text().count("works again") == 1
+            assert log.read_text().count("has recovered") == 1
         finally:
             process.kill()
             process.wait()

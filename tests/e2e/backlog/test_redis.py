@@ -133,7 +133,7 @@ def test_a_frozen_server_is_away(server, monkeypatch):
             assert await take(backlog) == []
             with server.frozen():
                 started = time.monotonic()
-                with pytest.raises(BacklogUnavailable, match=r"does not answer for 0\.5 s"):
+                with pytest.raises(BacklogUnavailable, match=r"did not respond within 0\.5 s"):
                     await backlog.counts()
                 with pytest.raises(BacklogUnavailable):
                     while True:
@@ -239,11 +239,11 @@ def test_who_may_do_little(server):
 def test_refusals_say_what_to_do(tmp_path):
     """In one line, and never with the password."""
     refusals = {
-        "redis://:secret@127.0.0.1:{port}": r"refuses the queue: .* as in redis://user:password@host$",
-        "valkey://127.0.0.1:{port}": r"refuses the queue: .* as in redis://user:password@host$",
-        "redis://secret@127.0.0.1:{port}": r"refuses the queue: .* as in redis://user:password@host$",
+        "redis://:secret@127.0.0.1:{port}": r"returned an error: .* as in redis://user:password@host$",
+        "valkey://127.0.0.1:{port}": r"returned an error: .* as in redis://user:password@host$",
+        "redis://secret@127.0.0.1:{port}": r"returned an error: .* as in redis://user:password@host$",
         "redis://:sec@/ret@127.0.0.1:{port}": r"^the queue's URL can't be read: .* %40 for an @ in the password, ",
-        "redis://:right@127.0.0.1:{port}/99": r"refuses the queue: DB index is out of range$",
+        "redis://:right@127.0.0.1:{port}/99": r"returned an error: DB index is out of range$",
     }
 
     async def check(url):
@@ -362,7 +362,7 @@ def test_settings_that_lose_entries_are_told(server, caplog):
         server.ask("CONFIG", "SET", *setting)
     assert asyncio.run(check()) == [
         "drops entries of the queue when it is full: set maxmemory-policy to noeviction, not allkeys-lru",
-        "forgets the queue when it ends: set appendonly to yes",
+        "loses the queue when it restarts: set appendonly to yes",
     ]
 
 

@@ -1,8 +1,8 @@
 """
-A backlog in PostgreSQL.
+Implement `Backlog` on PostgreSQL.
 
-Takes and gives what `Backlog` says. Entries are merged here, and never in SQL: the statements write a merged entry only
-where still the row waits that it was merged with, and otherwise give the one that waits now.
+Entries are merged in Python, with optimistic concurrency: a statement writes a merged entry only if the row is
+unchanged, and otherwise returns the current row.
 """
 
 from __future__ import annotations
@@ -23,33 +23,32 @@ from opkit.errors import BacklogError
 
 T = TypeVar("T")
 
-# One text, and not an array for each column: the driver would look at each value several times.
+# Pass one JSON string, not an array per column, whose values the driver would inspect several times each.
 _encode = json.JSONEncoder(separators=(",", ":")).encode
 
 BATCH = 1000
-"""Entries that are written at once. More of them would keep others waiting."""
+"""The maximum number of entries per statement. Larger batches would block other clients."""
 
 
 _Key = tuple[str, int]
-"""An object's UID, and the token of its hold, if it has one."""
+"""An object's UID and its claim token, which is 0 without a claim."""
 
 
 class _Draft(NamedTuple):
-    """What is to be written for an object."""
+    """Hold the entry to write for an object."""
 
     entry: Entry | None
     version: str | None = None
-    """Of the row that it was merged with."""
+    """The version of the row that the entry was merged with."""
 
 
 class PostgresBacklog:
     """
-    A client of the backlog in the schema `name`.
+    Access the shared queue in the schema `name`. Raises `BacklogError` if the driver is not installed.
 
-    Its role needs the right to make that schema, or all rights on it if it is there. PgBouncer in transaction mode
-    won't do: LISTEN and settings need a connection of their own. A standby that takes over without the last second has
-    lost holds, too, and may give their objects to others, unless replication is synchronous. Raises `BacklogError` if
-    the driver is not installed.
+    The role needs permission to create that schema, or all privileges on it if it exists. PgBouncer's transaction mode
+    is unsupported, because LISTEN and settings need a session. With asynchronous replication, a failover can lose
+    claims, and the same object can then run on two workers.
     """
 
     def __init__(self, url: str, *, name: str = "opkit") -> None:
@@ -58,7 +57,7 @@ class PostgresBacklog:
         except ModuleNotFoundError:
             raise BacklogError("a queue in PostgreSQL needs asyncpg: pip install asyncpg") from None
         if not 0 < len(name.encode()) < 64:
-            raise BacklogError(f"a queue in PostgreSQL has a name of 1 to 63 letters, not {name!r}")
+            raise BacklogError(f"the name of a queue in PostgreSQL must have 1 to 63 bytes, not {name!r}")
         self._connections = Connections(url, name, self._hear)
         self._news: defaultdict[tuple[str, str], _News] = defaultdict(_News)
 
@@ -97,11 +96,11 @@ class PostgresBacklog:
                     await news.is_there.wait()
 
     def _hear(self, message: str | None) -> None:
-        """Note what a client has done, this one or another; `None`: nobody knows."""
+        """Process a notification from any client. `None` means that notifications may have been missed."""
         try:
             resource, controller, due, is_over = json.loads(message or "")
         except (ValueError, TypeError):
-            # Another program, or another opkit, may use the same channel.
+            # Another program or opkit version may use the same channel.
             for news in self._news.values():
                 news.is_there.set()
             return
@@ -119,7 +118,11 @@ class PostgresBacklog:
         return await self._end(ends, is_overdue=False)
 
     async def _end(self, ends: Sequence[End], *, is_overdue: bool) -> list[Hold]:
-        """Let go of these; gives those that are lost, or of which the time is not over, if only such are meant."""
+        """
+        Release claims, and return those that were already lost.
+
+        With `is_overdue`, unexpired claims are not released, and are returned too.
+        """
         lost = []
         for queue, batch in _batches(ends, lambda end: (end.hold.entry.resource, end.hold.entry.controller)):
             holds = {(end.hold.entry.request.key, end.hold.token): end for end in batch}
@@ -130,13 +133,13 @@ class PostgresBacklog:
     async def _write(
         self, statement: str, queue: tuple[str, str], entries: Mapping[_Key, Entry | None], *more: object
     ) -> list[_Key]:
-        """Write entries, each merged with the one that waits; gives those that the statement says nothing about."""
+        """Merge and write entries, retrying on conflicts. Return the keys for which the statement returned no row."""
         drafts = {key: _Draft(entry) for key, entry in entries.items()}
         silent: list[_Key] = []
         moment = None
         while drafts:
             news = json.dumps([*queue, min(_due(draft) for draft in drafts.values()), statement is sql.END])
-            # All write in one order, and so never wait for each other in a circle.
+            # A common order prevents deadlocks.
             given = _encode([_row(key, drafts[key]) for key in sorted(drafts)])
             rows = await self._connections.fetch(statement, *queue, news, moment, given, *more)
             silent += drafts.keys() - {(row["uid"], row["token"]) for row in rows}
@@ -150,7 +153,7 @@ class PostgresBacklog:
         for row in await self._connections.fetch(sql.OVERDUE):
             entry = _entry(row, row["resource"], row["controller"])
             ends.append(End(Hold(entry, row["token"]), returned(entry, delay)))
-        # Others who ask at the same time find the same, and only one of them puts it back.
+        # Concurrent clients find the same rows, and only one of them requeues each.
         lost = {id(hold) for hold in await self._end(ends, is_overdue=True)}
         return [end.hold.entry for end in ends if id(end.hold) not in lost]
 
@@ -170,7 +173,7 @@ class PostgresBacklog:
 
 
 class _News:
-    """What a controller of this client has not looked at yet."""
+    """Track whether one controller may have new work since its last `take`."""
 
     def __init__(self) -> None:
         self.is_there = asyncio.Event()
@@ -178,26 +181,26 @@ class _News:
         self.begin()
 
     def begin(self) -> int:
-        """A look begins, which has this number: whatever is heard from now on is new."""
+        """Start a `take`, and return its number. Notifications from now on count as new."""
         self.is_there.clear()
         self._next, self._is_stuck = math.inf, True
         self._looks += 1
         return self._looks
 
     def end(self, look: int, next_in: float | None, is_stuck: bool) -> None:
-        """It has found when the next entry is due, and whether some wait only for others to let go of their objects."""
+        """Record when the next entry is due, and whether due entries are blocked by claims."""
         if look == self._looks:
             self._next = math.inf if next_in is None else time.monotonic() + next_in
             self._is_stuck = is_stuck
 
     def hear(self, due: float, is_over: bool) -> None:
-        """Something is due in so many seconds; or an object is free, for any controller."""
+        """Process a notification that an entry is due in `due` seconds, or that a claim was released."""
         if time.monotonic() + due < self._next or (is_over and self._is_stuck):
             self.is_there.set()
 
 
 def _batches(items: Iterable[T], queue_of: Callable[[T], tuple[str, str]]) -> Iterator[tuple[tuple[str, str], list[T]]]:
-    """Items by resource and controller, not too many at once."""
+    """Yield the items in batches, grouped by resource and controller."""
     queues: defaultdict[tuple[str, str], list[T]] = defaultdict(list)
     for item in items:
         queues[queue_of(item)].append(item)
@@ -211,7 +214,7 @@ def _due(draft: _Draft) -> float:
 
 
 def _row(key: _Key, draft: _Draft) -> dict[str, object]:
-    """What the statements take of a draft. The times in its text count from when it is due."""
+    """Return a draft as a statement parameter. The times in the encoded entry are relative to its due time."""
     uid, token = key
     if (entry := draft.entry) is None:
         return {"uid": uid, "token": token}
@@ -231,7 +234,7 @@ def _entry(row: Any, resource: str, controller: str) -> Entry:
 
 
 def _draft(row: Any, queue: tuple[str, str], entries: Mapping[_Key, Entry | None]) -> _Draft:
-    """The next try for an entry, after what waits at its place has changed."""
+    """Return the next attempt at an entry, merged with the row that conflicted."""
     arriving = entries[row["uid"], row["token"]]
     if arriving is None or row["entry"] is None:
         return _Draft(arriving)

@@ -1,7 +1,7 @@
 """
-Connections to PostgreSQL: a few for statements, and one that hears what other clients have changed.
+Manage a small pool of PostgreSQL connections, and one connection that listens for notifications.
 
-Takes statements and gives their rows. Whatever goes wrong becomes a `BacklogError` of one line, without the password.
+Every failure becomes a one-line `BacklogError` without the password.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from opkit._workqueue.backlog import WritesRejectedError
 from opkit.errors import BacklogError, BacklogUnavailable
 
 PATIENCE = 10.0
-"""Seconds after which a server that does not answer is away."""
+"""The seconds after which a server that does not respond counts as unavailable."""
 
 MOST = 4
-"""Statements that run at the same time. Further ones wait: a server has a hundred connections for all its clients."""
+"""The maximum number of concurrent statements. It is low because a server allows 100 connections by default."""
 
 _AWAY = (
     asyncpg.PostgresConnectionError,
@@ -37,13 +37,13 @@ _AWAY = (
     asyncpg.InternalClientError,
     OSError,
 )
-"""Errors that pass by themselves."""
+"""The transient errors."""
 
 _ADVICE = {
     asyncpg.InvalidAuthorizationSpecificationError: "correct user and password in the queue's URL",
     asyncpg.InvalidCatalogNameError: "create it, or correct the queue's URL",
-    asyncpg.InsufficientPrivilegeError: "grant the queue's user CREATE on the database, or all rights on the schema",
-    ssl.SSLCertVerificationError: "name the authority in the queue's URL: sslrootcert=FILE",
+    asyncpg.InsufficientPrivilegeError: "grant the queue's user CREATE on the database, or ALL on the schema",
+    ssl.SSLCertVerificationError: "add the CA certificate to the queue's URL: sslrootcert=FILE",
     asyncpg.UndefinedObjectError: "correct the parameters in the queue's URL",
 }
 # PgBouncer reports all its errors as protocol violations, including temporary ones.
@@ -57,13 +57,13 @@ _POOLER_ADVICE = {
 
 
 class Connections:
-    """Those of one client to the schema of one backlog."""
+    """Manage one client's connections to the schema of one queue."""
 
     def __init__(self, url: str, name: str, hear: Callable[[str | None], None]) -> None:
         self._target, self._name = postgres_url.parse(url), name
         self._where = self._target.name
         self._hear = hear
-        """Told what other clients say; `None`: something may have been missed."""
+        """The callback for notifications. It receives `None` if some may have been missed."""
         self._idle: list[Any] = []
         self._is_closed = False
         self._slots = asyncio.Semaphore(MOST)
@@ -72,7 +72,7 @@ class Connections:
         self._heard = 0.0
 
     async def open(self) -> None:
-        """Connect, and make the tables if they are missing."""
+        """Connect, and create the tables if they are missing."""
         async with self._told():
             await session.check_pooler(self._target, PATIENCE)
         async with self._use() as connection:
@@ -82,15 +82,15 @@ class Connections:
                 version = await self._make(connection)
         if version > sql.LAYOUT:
             raise BacklogError(
-                f"the queue {self._name!r} at {self._where} was made by a newer opkit: update this one, or give the "
-                "queue another name"
+                f"the queue {self._name!r} at {self._where} was created by a newer opkit: upgrade opkit, "
+                "or use another queue name"
             )
         await self.listen()
 
     async def _make(self, connection: Any) -> int:
-        """Make what is missing; the version of the tables."""
+        """Create the missing schema and tables, and return the schema version."""
         async with connection.transaction():
-            # Several clients may find no tables at the same moment.
+            # Several clients may try to create the tables at once.
             await connection.execute(sql.LOCK_LAYOUT, self._name)
             if not await connection.fetchval("SELECT to_regnamespace($1) IS NOT NULL", _quoted(self._name)):
                 await connection.execute(f"CREATE SCHEMA {_quoted(self._name)}")
@@ -105,7 +105,7 @@ class Connections:
         await asyncio.gather(*(connection.close(timeout=1) for connection in idle), return_exceptions=True)
 
     async def fetch(self, statement: str, *arguments: object) -> Sequence[Any]:
-        """Run a statement, again if it was in the way of another one; its rows."""
+        """Run a statement and return its rows. Retry after a deadlock or a serialization failure."""
         while True:
             async with self._use() as connection:
                 try:
@@ -114,11 +114,11 @@ class Connections:
                 except (asyncpg.DeadlockDetectedError, asyncpg.SerializationError):
                     pass
                 except asyncpg.UndefinedTableError:
-                    # Somebody has dropped it.
+                    # The table was dropped.
                     await self._make(connection)
 
     async def listen(self) -> None:
-        """See that the listening connection works, or make another one."""
+        """Check the listening connection, and reconnect if it is closed."""
         async with self._told(), self._listening:
             if self._listener is not None and not self._listener.is_closed():
                 if time.monotonic() - self._heard < sql.SILENCE:
@@ -139,7 +139,7 @@ class Connections:
 
     @contextlib.asynccontextmanager
     async def _use(self) -> AsyncIterator[Any]:
-        """A connection that nobody else uses."""
+        """Lend a connection from the pool."""
         async with self._told(), self._slots:
             connection = None
             while self._idle and (connection is None or connection.is_closed()):
@@ -155,7 +155,7 @@ class Connections:
 
     @contextlib.asynccontextmanager
     async def _closed_by_errors(self, connection: Any) -> AsyncIterator[None]:
-        """Nobody knows what a connection does after an error, or when its caller has gone."""
+        """Close a connection after an error or a cancellation, which leaves it in an unknown state."""
         try:
             yield
         except BaseException:
@@ -168,13 +168,13 @@ class Connections:
 
     @contextlib.asynccontextmanager
     async def _told(self) -> AsyncIterator[None]:
-        """Make errors of opkit out of all others."""
+        """Apply the timeout, and convert driver errors to `BacklogError`."""
         try:
             async with asyncio.timeout(PATIENCE):
                 yield
         except TimeoutError:
             self._drop_idle()
-            raise BacklogUnavailable(f"{self._where} does not answer for {PATIENCE:g} s") from None
+            raise BacklogUnavailable(f"{self._where} did not respond within {PATIENCE:g} s") from None
         except (asyncpg.ReadOnlySQLTransactionError, asyncpg.TargetServerAttributeNotMatched) as error:
             # New connections may reach another server.
             self._drop_idle()
@@ -186,11 +186,11 @@ class Connections:
             if advice is None and isinstance(error, _AWAY):
                 self._drop_idle()
                 raise BacklogUnavailable(f"{self._where} can't be reached: {_line(error)}") from error
-            told = f"{self._where} refuses the queue: {_line(error)}"
+            told = f"{self._where} returned an error: {_line(error)}"
             raise BacklogError(told if advice is None else f"{told}; {advice}") from error
 
     def _drop_idle(self) -> None:
-        """What has broken one connection has broken others, too, and not all of them know it."""
+        """Close the idle connections, because a failure of one has probably broken the others too."""
         while self._idle:
             self._idle.pop().terminate()
 
@@ -209,7 +209,7 @@ def _advice(error: BaseException) -> str | None:
 
 def _line(error: BaseException) -> str:
     if isinstance(error, asyncpg.InternalClientError):
-        return "the connection was lost"  # which the driver tells in terms of its own
+        return "the connection was lost"  # the driver's own message describes its internals
     return (str(error) or type(error).__name__).splitlines()[0]
 
 

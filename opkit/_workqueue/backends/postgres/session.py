@@ -63,7 +63,7 @@ async def check_pooler(target: Target, timeout: float) -> None:
 
 
 async def _first_host(target: Target, timeout: float, **options: object) -> Any:
-    """Connect to the first host that accepts. If none does, raise the most telling error."""
+    """Connect to the first host that accepts. If none does, raise the most informative error."""
     addresses = random.sample(target.addresses, len(target.addresses)) if target.shuffle else target.addresses
     each = min(target.connect_timeout or timeout, timeout / len(addresses))
     errors: list[Exception] = []
@@ -73,7 +73,7 @@ async def _first_host(target: Target, timeout: float, **options: object) -> Any:
                 target.dsn, host=host, port=port, timeout=each, server_settings=target.startup, **options
             )
         except TimeoutError:
-            errors.append(ConnectionError(f"it does not answer for {each:g} s"))
+            errors.append(ConnectionError(f"no response within {each:g} s"))
         except _NEXT_HOST as error:
             if isinstance(error, FileNotFoundError) and host and not host.startswith("/"):
                 raise BacklogError(

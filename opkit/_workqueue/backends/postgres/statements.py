@@ -1,20 +1,20 @@
 """
-Statements: what `PostgresBacklog` asks of PostgreSQL.
+Define the SQL statements of `PostgresBacklog`.
 
-Their plans have to be good without statistics, which a new table does not have, and for any size, since a plan is kept
-while a table grows. So each has one way only to a row: by its key, by its place on the disk, or along the index of due
-times, which no condition on single columns can use. `OFFSET 0` keeps a subquery from becoming a join.
+Their plans must be good without statistics, which a new table lacks, and at any table size, because plans are cached.
+Each statement therefore has only one access path: the primary key, the ctid, or the index of due times, which no
+single-column condition can use. `OFFSET 0` keeps a subquery from becoming a join.
 
-Each is a transaction of its own: a client that stands still never has a lock.
+Each statement is its own transaction, so a stalled client never holds a lock.
 """
 
 from __future__ import annotations
 
 LAYOUT = 1
-"""Of the tables. One of a higher number is another opkit's."""
+"""The schema version. A higher one was created by a newer opkit."""
 
 SILENCE = 5.0
-"""Seconds without a word after which the listening connection may be broken, which no one would tell."""
+"""The seconds of silence after which the listening connection is checked, because it can break unnoticed."""
 
 SETTINGS = {
     "default_transaction_isolation": "read committed",
@@ -28,9 +28,8 @@ READ_LAYOUT = "SELECT version FROM layout"
 
 LOCK_LAYOUT = "SELECT pg_advisory_xact_lock(hashtext('opkit'), hashtext($1))"
 
-# Text is compared by its bytes: it is quicker, and an index survives another version of the system's locales. The rows
-# come and go all the time, which the usual settings of autovacuum are too slow for. Tables that are not logged are
-# empty after a crash, on a standby that was promoted, and in a copy: what such a server has lost, nobody knows.
+# The "C" collation is faster, and its indexes survive locale upgrades. Rows churn too fast for the default autovacuum
+# settings. The unlogged table is empty after a crash, a promotion or a restore, which reveals possible data loss.
 MAKE = f"""
 CREATE TABLE IF NOT EXISTS entries (
     uid text COLLATE "C", resource text COLLATE "C", controller text COLLATE "C",
@@ -55,7 +54,7 @@ CREATE TABLE IF NOT EXISTS layout AS SELECT {LAYOUT} AS version;
 # Changes nothing, but fails on a read-only server.
 CHECK_WRITABLE = "DELETE FROM entries WHERE false"
 
-# A marker lies in each table, so that whoever empties one of them removes it.
+# Each table has a marker row, so that emptying any of them changes the identity.
 IDENTITY = """
 SELECT concat_ws(' ', extract(epoch FROM pg_postmaster_start_time()), starts.marker, entries.entry, holds.entry)
 FROM starts, entries, holds
@@ -71,8 +70,8 @@ WITH start AS (
 INSERT INTO holds VALUES ('', '', '', 0, '', 'infinity', 'infinity', gen_random_uuid()) ON CONFLICT DO NOTHING
 """
 
-# What `put` and `done` have in common: `arriving` is written where nothing waits, or where still the row waits that it
-# was merged with. Such a row is known by its place on the disk and the transaction that wrote it.
+# Shared by `put` and `done`: write `arriving` if there is no row, or if the row that it was merged with is unchanged.
+# That row is identified by its ctid and xmin.
 _WRITE = """
 added AS (
     INSERT INTO entries
@@ -101,15 +100,15 @@ LEFT JOIN LATERAL (
 ) AS waiting ON true
 """
 
-# Gives what could not be written, with what waits there.
+# Returns the entries that could not be written, with the conflicting rows.
 PUT = f"""
 WITH arriving AS MATERIALIZED ({_ARRIVING}), {_WRITE}
 SELECT uid, token, is_over, now() AS moment, waiting.*
 FROM (SELECT uid, token, false AS is_over FROM arriving WHERE uid NOT IN (SELECT uid FROM written)) AS one {_WAITING}
 """
 
-# Gives the holds that are there, and whether they are over: not if something waits that was not merged yet. It need not
-# be on the disk: if it is lost, so is the end of the hold, and the object is run once more.
+# Returns the existing claims, and whether each was released; an unmerged row prevents that. The commit can be
+# asynchronous: if it is lost, the claim expires and the object runs once more.
 END = f"""
 WITH ours AS MATERIALIZED (
     SELECT given.* FROM ({_ARRIVING}) AS given CROSS JOIN LATERAL (
@@ -125,12 +124,12 @@ SELECT uid, token, is_over, now() AS moment, waiting.*, set_config('synchronous_
 FROM (SELECT uid, token, uid IN (SELECT uid FROM over) AS is_over FROM ours OFFSET 0) AS one {_WAITING}
 """
 
-# The length tells where the first name ends.
+# The length prefix makes the concatenation unambiguous.
 _QUEUE = "length({0})::text || {0} || {1}"
 _OF_QUEUE = f"{_QUEUE.format('resource', 'controller')} = {_QUEUE.format('$1', '$2')} AND priority = kind.priority"
 _IS_FREE = "NOT EXISTS (SELECT FROM holds WHERE (uid, resource) = (entries.uid, entries.resource) OFFSET 0)"
 
-# The last row tells of what was not taken: when the next entry is due, and whether some are due that others hold.
+# The last row describes the remaining entries: when the next is due, and whether due ones are blocked by claims.
 TAKE = f"""
 WITH due AS MATERIALIZED (
     SELECT found.* FROM generate_series(0, 2) AS kind (priority) CROSS JOIN LATERAL (

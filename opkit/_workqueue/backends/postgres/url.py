@@ -131,8 +131,8 @@ def parse(url: str) -> Target:
 def unreadable() -> BacklogError:
     """Return the error for a malformed URL."""
     return BacklogError(
-        "the queue's URL can't be read: it is postgresql://user:password@host:5432/database, with %40 for an @ and "
-        "%2F for a / in the password"
+        "the queue's URL can't be read: use postgresql://user:password@host:5432/database, with %40 for "
+        "an @ and %2F for a / in the password"
     )
 
 

@@ -1,8 +1,7 @@
 """
-A backlog in Redis 6.2 and newer, or in Valkey.
+Implement `Backlog` on Redis 6.2 or newer, or on Valkey.
 
-Takes and gives what `Backlog` says. Redis orders and holds the entries; what arrives where another one waits is merged
-here, and stored unless that has changed meanwhile.
+Redis orders and claims the entries. They are merged in Python, and stored only if the queued entry is unchanged.
 """
 
 from __future__ import annotations
@@ -20,25 +19,25 @@ from opkit._workqueue.backlog import Counts, End, Entry, Hold, Place, Taken, Wai
 from opkit.errors import BacklogError
 
 _BATCH = 500
-"""Changes in one request: Redis serves nobody else meanwhile."""
+"""The maximum number of changes per request. A script blocks all other Redis clients."""
 
 _FURTHEST = 1e9
-"""Seconds beyond which no time has a meaning."""
+"""The limit in seconds to which times are clamped."""
 
 
 @dataclasses.dataclass(slots=True)
 class _Change:
-    """An object to let go of, an entry to store, or both at once."""
+    """Describe a claim to release, an entry to store, or both."""
 
     hold: Hold | None
     entry: Entry | None
     waiting: str = ""
-    """What waits at the entry's place, as far as is known."""
+    """The last known stored entry with the same key."""
     since: int = 0
-    """From when the entry's times count; 0: from when it is stored."""
+    """The backend time that the entry's times are relative to; 0 for the time of storing."""
 
     def row(self) -> list[object]:
-        """The change as the script takes it."""
+        """Return the change as an argument for the script."""
         held = None if self.hold is None else _held(self.hold)
         entry = self.entry
         if entry is None:
@@ -51,11 +50,11 @@ class _Change:
 
 @dataclasses.dataclass(slots=True)
 class _News:
-    """Whether there may be something new for one controller of this client."""
+    """Track whether one controller may have new work since its last `take`."""
 
     event: asyncio.Event = dataclasses.field(default_factory=asyncio.Event)
     next_due: float = math.inf
-    """When the client looks again in any case, by the engine's clock: what is due later is nothing new to it."""
+    """The backend time of the client's next `take`. Entries that are due later need no wake-up."""
 
 
 def _microseconds(seconds: float) -> int:
@@ -67,13 +66,13 @@ def _held(hold: Hold) -> list[object]:
 
 
 def _read(place: Place, stored: str, now: int) -> Entry:
-    """An entry as it is stored, with its times counted from `now`."""
+    """Decode a stored entry, with its times relative to `now`."""
     _, since, due, text = stored.split(" ", 3)
     return from_text(text, place, (int(due) - int(since)) / 1e6, (now - int(since)) / 1e6)
 
 
 def _read_hold(resource: str, uid: str, stored: str, now: int) -> Waiting:
-    """Who holds an object, as it is stored."""
+    """Decode a stored claim."""
     _, until, names, entry = stored.split("\n", 3)
     controller, holder = json.loads(names)
     left = max(0.0, (int(until) - now) / 1e6)
@@ -81,7 +80,7 @@ def _read_hold(resource: str, uid: str, stored: str, now: int) -> Waiting:
 
 
 class RedisBacklog:
-    """A client of the queue that goes by this name. Raises `BacklogError` if the driver is not installed."""
+    """Access the shared queue called `name`. Raises `BacklogError` if the driver is not installed."""
 
     def __init__(self, url: str, *, name: str = "opkit") -> None:
         try:
@@ -89,7 +88,7 @@ class RedisBacklog:
         except ImportError:
             raise BacklogError("a queue in Redis needs redis-py: pip install redis") from None
         if not name or "}" in name:
-            raise BacklogError(f"a queue in Redis has a name without braces, not {name!r}")
+            raise BacklogError(f"the name of a queue in Redis must be non-empty and without braces, not {name!r}")
         self._connections = Connections(url, name, self._hear)
         self._news: defaultdict[tuple[str, str], _News] = defaultdict(_News)
 
@@ -110,7 +109,7 @@ class RedisBacklog:
         return [change.hold for change in lost if change.hold is not None]
 
     async def _change(self, changes: Sequence[_Change]) -> list[_Change]:
-        """Carry them out, each as a whole. Gives those whose hold was lost."""
+        """Apply each change atomically, and return those whose claim was lost."""
         lost = []
         for start in range(0, len(changes), _BATCH):
             left = changes[start : start + _BATCH]
@@ -139,7 +138,7 @@ class RedisBacklog:
         return Taken(holds, (int(next_due) - now) / 1e6)
 
     def _hear(self, message: str | None) -> None:
-        """Wake those for whom there may be something new; all of them, if nobody knows."""
+        """Wake the controller that a notification is for. `None` wakes all, because some may have been missed."""
         if message is None:
             for news in self._news.values():
                 news.event.set()
@@ -166,7 +165,7 @@ class RedisBacklog:
         for resource, uid, stored in found:
             entry = _read_hold(resource, uid, stored, now).entry
             changes.append(_Change(Hold(entry, int(stored.partition("\n")[0])), returned(entry, delay)))
-        # Another client may have been quicker.
+        # Another client may have reclaimed some first.
         lost = {id(change) for change in await self._change(changes)}
         return [change.hold.entry for change in changes if change.hold is not None and id(change) not in lost]
 

@@ -1,8 +1,7 @@
 """
-Connections to Redis: requests, and one that hears of news.
+Manage the Redis connections for commands and for notifications, and convert their errors to `BacklogError`.
 
-Takes an address; gives answers of the script in `redis_scripts`, and failures in the words of the protocol. The one
-module that knows the driver.
+This is the only module that imports the driver.
 """
 
 from __future__ import annotations
@@ -39,10 +38,10 @@ from opkit.errors import BacklogError, BacklogUnavailable
 logger = logging.getLogger("opkit.backlog")
 
 TIMEOUT = 10.0
-"""Seconds after which a silent server counts as away."""
+"""The seconds after which a server that does not respond counts as unavailable."""
 
 _PAUSE = 0.2
-"""Seconds between two tries to hear of news again."""
+"""The seconds between attempts to resubscribe."""
 
 # Older servers wrap the code of an error in a script in their own text.
 _NO_WRITES: dict[tuple[type[Exception] | tuple[()], str], str] = {
@@ -71,7 +70,7 @@ def _text(error: Exception) -> str:
 
 @contextlib.contextmanager
 def _cancellable() -> Iterator[None]:
-    """Let a cancellation through that the driver takes for a timeout of its own, and goes on."""
+    """Re-raise a cancellation that the driver mistook for its own timeout and swallowed."""
     task = asyncio.current_task()
     assert task is not None
     before = task.cancelling()
@@ -83,16 +82,16 @@ def _cancellable() -> Iterator[None]:
 
 
 class Connections:
-    """All that one client needs. `tell` gets the news, and `None` where some may have been missed."""
+    """Manage one client's connections. A callback gets each notification, or `None` if some may have been missed."""
 
     def __init__(self, url: str, name: str, tell: Callable[[str | None], None]) -> None:
         self._name, self._tell = f"{{{name}}}", tell
         try:
             self._clients = [_client(reading) for reading in redis_url.readings(url)]
-        except (TypeError, ValueError):  # its text may have a part of the password
+        except (TypeError, ValueError):  # the message may contain part of the password
             raise BacklogError(
-                "the queue's URL can't be read: it is redis://user:password@host:6379/0, with %40 for an @ in the "
-                "password, rediss:// for TLS, and only redis-py's options in the query"
+                "the queue's URL can't be read: use redis://user:password@host:6379/0, with %40 for an @ "
+                "in the password, rediss:// for TLS, and only redis-py's options in the query"
             ) from None
         self._client = self._clients[0]
         options = self._client.connection_pool.connection_kwargs
@@ -105,7 +104,7 @@ class Connections:
         self._listener: asyncio.Task[None] | None = None
 
     async def open(self) -> None:
-        """Connect, and hear of news from now on."""
+        """Connect, and subscribe to notifications."""
         try:
             async with self._told():
                 await self._authenticate()
@@ -116,10 +115,10 @@ class Connections:
             await self._client.aclose()
             raise
         self._hears.set()
-        self._listener = asyncio.create_task(self._listen(channel), name="opkit backlog news")
+        self._listener = asyncio.create_task(self._listen(channel), name="opkit queue notifications")
 
     async def _authenticate(self) -> None:
-        """Choose the reading of the URL whose credentials the server accepts. The last one needs no test."""
+        """Choose the interpretation of the URL whose credentials the server accepts. The last one needs no test."""
         for client in self._clients:
             self._client, self._script = client, client.register_script(SCRIPT)
             if client is self._clients[-1]:
@@ -134,14 +133,14 @@ class Connections:
     async def close(self) -> None:
         """Disconnect."""
         if self._listener is not None:
-            while not self._listener.done():  # the driver may take a cancellation for a timeout of its own
+            while not self._listener.done():  # the driver may mistake a cancellation for its own timeout
                 self._listener.cancel()
                 await asyncio.wait([self._listener], timeout=0.1)
             self._listener = None
         await self._client.aclose()
 
     async def run(self, command: str, *request: object) -> list[Any]:
-        """What the script answers to a command: its time in microseconds, and results."""
+        """Run a command of the script, and return the server's time in microseconds followed by the results."""
         text = json.dumps(request, ensure_ascii=False, separators=(",", ":"))
         async with self._told():
             answer = await self._script(keys=[self._name], args=[command, text])
@@ -149,7 +148,7 @@ class Connections:
         return [int(now), *results]
 
     async def identity(self) -> str:
-        """A mark that is lost with the data, and what changes when the server starts."""
+        """Return a string that changes when the data is lost or the server restarts."""
         async with self._told():
             pipeline = self._client.pipeline(transaction=False)
             pipeline.set(f"{self._name}:identity", uuid.uuid4().hex, nx=True)
@@ -159,16 +158,14 @@ class Connections:
             for answer in (mark, made):
                 if isinstance(answer, Exception):
                     raise answer
-        # Where nobody may ask for it, each break of a connection may have been a start.
+        # Without permission for INFO, assume that every broken connection was a restart.
         started = server.get("run_id", self._breaks) if isinstance(server, dict) else self._breaks
         return f"{mark.decode()}-{started}"
 
     async def hears(self) -> None:
-        """Return at once if news are heard of, or as soon as they are again."""
+        """Wait until the subscription is active."""
         async with self._told():
             await self._hears.wait()
-
-    # What is heard.
 
     async def _subscribe(self) -> PubSub:
         channel = self._client.pubsub()
@@ -185,10 +182,10 @@ class Connections:
         while True:
             try:
                 await self._hear(channel)
-            except Exception:  # whatever it is: nobody may wait for news that are not heard of
+            except Exception:  # any error: clients must not keep waiting on a dead subscription
                 self._hears.clear()
                 self._breaks += 1
-                self._tell(None)  # whoever waits finds out by itself that the server is away
+                self._tell(None)  # woken clients detect the outage themselves
             finally:
                 await channel.aclose()
             channel = await self._subscribe_again()
@@ -196,7 +193,7 @@ class Connections:
             self._tell(None)
 
     async def _hear(self, channel: PubSub) -> None:
-        """Pass on the news until the connection breaks, or is silent though it was asked to say something."""
+        """Pass on notifications until the connection breaks or a ping gets no response."""
         is_asked = False
         while True:
             message = await channel.get_message(timeout=TIMEOUT / 2)
@@ -215,21 +212,19 @@ class Connections:
                 async with asyncio.timeout(TIMEOUT):
                     return await self._subscribe()
 
-    # What can go wrong.
-
     @contextlib.asynccontextmanager
     async def _told(self) -> AsyncIterator[None]:
-        """Raise failures in the words of the protocol. Whoever is silent has failed, too."""
+        """Apply the timeout, and convert driver errors to `BacklogError`."""
         try:
             async with asyncio.timeout(TIMEOUT):
                 with _cancellable():
                     yield
         except TimeoutError:
-            raise BacklogUnavailable(f"{self._where} does not answer for {TIMEOUT:g} s") from None
+            raise BacklogUnavailable(f"{self._where} did not respond within {TIMEOUT:g} s") from None
         except (AuthenticationError, NoPermissionError) as error:
             raise BacklogError(
-                f"{self._where} refuses the queue: {_text(error)}; give a user who may use it in the URL, as in "
-                "redis://user:password@host"
+                f"{self._where} returned an error: {_text(error)}; put an authorized user in the URL, as "
+                "in redis://user:password@host"
             ) from error
         except (RedisError, OSError) as error:
             text = _text(error)
@@ -242,7 +237,7 @@ class Connections:
             fix = next((fix for (kind, code), fix in _NO_WRITES.items() if isinstance(error, kind) or code in text), "")
             is_temporary = fix or isinstance(error, (ClusterDownError, TryAgainError)) or "BUSY" in text
             if isinstance(error, ResponseError) and not is_temporary:
-                raise BacklogError(f"{self._where} refuses the queue: {text}") from None
+                raise BacklogError(f"{self._where} returned an error: {text}") from None
             # After a failover, the name may lead to another server. A full server would only briefly gain memory.
             if "maxmemory" not in text:
                 await self._client.connection_pool.disconnect(inuse_connections=False)
@@ -251,7 +246,7 @@ class Connections:
             raise BacklogUnavailable(f"{self._where} can't be used now: {text}") from error
 
     async def _check_server(self) -> None:
-        """Refuse a server that is too old, and warn of one that loses entries by its settings."""
+        """Reject a server that is too old, and warn if its settings can lose entries."""
         try:
             facts = await self._client.info()
         except ResponseError:
@@ -269,4 +264,4 @@ class Connections:
         if not facts.get("aof_enabled"):
             with contextlib.suppress(ResponseError):
                 if not (await self._client.config_get("save")).get("save"):
-                    logger.warning("%s forgets the queue when it ends: set appendonly to yes", self._where)
+                    logger.warning("%s loses the queue when it restarts: set appendonly to yes", self._where)

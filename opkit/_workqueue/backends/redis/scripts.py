@@ -1,19 +1,18 @@
 """
-What Redis does by itself for `redis_engine`: all that has to happen at once, as one script in Lua.
+Define the Lua script that performs the Redis backend's atomic operations.
 
-It stores, compares, orders and holds entries, and never reads what they say: two of them are merged by Python alone.
-
-Its keys begin with the backlog's name in braces, so that a cluster keeps them together:
+The script stores, compares, orders and claims entries, but never parses or merges them. Its keys begin with the queue's
+name in braces, so that Redis Cluster keeps them on one node:
 
     format                      the format version, written with the first entry; without it, the version is 1
     queues                      `[resource, controller]` of each queue
-    entries:QUEUE               by UID what waits, as "PRIORITY STORED DUE TEXT", with times in microseconds
+    entries:QUEUE               the queued entries by UID, as "PRIORITY STORED DUE TEXT", with times in microseconds
     0:QUEUE 1:QUEUE 2:QUEUE     the UIDs of each priority, by due time
-    blocked:QUEUE               those whose object is held, so that nobody who looks for work walks over them
-    held:RESOURCE               by UID four lines: token, time when it counts as lost, `[controller, holder]`, entry
-    token                       the last one that was given
-    identity                    made by the first client
-    news                        the channel: "DUE QUEUE" of the first entry that a call has made free
+    blocked:QUEUE               the UIDs whose objects are claimed, kept apart so that `take` need not skip them
+    held:RESOURCE               the claims by UID, as four lines: token, expiry, `[controller, holder]`, entry
+    token                       the last issued token
+    identity                    a random value, set by the first client
+    news                        the channel: "DUE QUEUE" of the earliest entry that a call has made available
 """
 
 from __future__ import annotations

@@ -261,8 +261,8 @@ def test_successful_reads_do_not_end_an_outage_of_writes(group, runs, caplog):
     for _ in range(300):
         group.advance(0.3)
         assert group.operator._internals.queue_client.error == "the disk is full"
-    assert caplog.text.count("the disk is full") == 1 and "works again" not in caplog.text
+    assert caplog.text.count("the disk is full") == 1 and "has recovered" not in caplog.text
     del group.watcher.put
     group.advance(3)
     assert not group.operator._internals.queue_client.error and runs.names == ["s000"]
-    assert caplog.text.count("works again") == 1
+    assert caplog.text.count("has recovered") == 1
