@@ -54,7 +54,7 @@ def postgres(url: str, *, name: str = "opkit") -> Backlog:
     mode. Raises `BacklogError` if the driver is missing, or if the URL is invalid or can't be honored.
 
     ```python
-    @opkit.on.startup()
+    @opkit.startup()
     def configure(settings: opkit.Settings):
         settings.queue.strategy = opkit.backlog.postgres("postgresql://opkit@db/opkit")
     ```
@@ -73,7 +73,7 @@ def redis(url: str, *, name: str = "opkit") -> Backlog:
     URL is invalid.
 
     ```python
-    @opkit.on.startup()
+    @opkit.startup()
     def configure(settings: opkit.Settings):
         settings.queue.strategy = opkit.backlog.redis("redis://redis:6379/0")
     ```
@@ -106,7 +106,7 @@ def from_url(url: str, *, name: str = "opkit") -> Backlog:
     ```python
     import os
 
-    @opkit.on.startup()
+    @opkit.startup()
     def configure(settings: opkit.Settings):
         settings.queue.strategy = opkit.backlog.from_url(os.environ["QUEUE_URL"])
     ```

@@ -35,7 +35,7 @@ class Shards:
     different values never work at the same time: the new ones wait until the old ones have stopped.
 
     ```python
-    @opkit.on.startup()
+    @opkit.startup()
     def configure(settings: opkit.Settings):
         settings.leader_election.mode = "scoped"
         settings.leader_election.scope = opkit.Shards(by="namespace", slots=64)

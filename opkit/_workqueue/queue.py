@@ -60,7 +60,7 @@ class QueueStatistics:
 
 class Queue(Protocol):
     """
-    Queue the requests of a controller. To use your own implementation, set `settings.queue.strategy`.
+    Queue the requests of a controller. An operator with one controller can set its own as `settings.queue.strategy`.
 
     opkit calls `add` any number of times, and `take` to get the next due request. It holds the request's key during the
     run, and releases it afterwards.
@@ -77,7 +77,7 @@ class Queue(Protocol):
             print("queued", request.key)
             return super().add(request)
 
-    @opkit.on.startup()
+    @opkit.startup()
     def configure(settings: opkit.Settings):
         settings.queue.strategy = LoggingQueue()
     ```
