@@ -190,6 +190,7 @@ class Controller:
         self._now = runtime.clock.now
         self._coordinator = shared.kind.coordinator
         self._observer = shared.kind.observer
+        self._decision_log = shared.kind.decision_log
         settings = runtime.settings
         self.stats = runtime.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
         # Include the resource: controllers of different resources may share a name, but are different write origins.
@@ -288,6 +289,10 @@ class Controller:
         self._observer.on_event(change.uid, change.type, self.name, verdict.accepted, verdict.by or "every filter")
         if verdict.by == "default" and change.old is not None:
             self._observer.on_ignored(change.uid, change.body, change.old)
+        if change.type is ChangeType.UPDATED and change.old is not None:
+            before, after = change.old["metadata"].get("generation"), change.body["metadata"].get("generation")
+            if before != after and before is not None and after is not None:
+                self._decision_log.note_generations(change.uid, before, after)
         if change.type is ChangeType.DELETED:
             # Clean up first and regardless of the filters, so that no state outlives the object.
             self._end(change)
@@ -392,7 +397,7 @@ class Controller:
 
     def take(self, uid: str) -> None:
         """Take over an object from another replica, and reconcile it as if it were new."""
-        self._shared.kind.decision_log.open(uid)
+        self._decision_log.open(uid)
         if self.schedule(uid, 0.0, Trigger.ADDED):
             self._welcome(uid)
 
@@ -525,7 +530,7 @@ class Controller:
     def schedule_for_secondary(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
         """Queue a run because a secondary object changed, and record that object for `explain`."""
         if self.schedule(uid, 0.0, Trigger.SECONDARY):
-            self._shared.kind.decision_log.note_source(uid, resource, namespace, name)
+            self._decision_log.note_source(uid, resource, namespace, name)
 
     def schedule_named(self, name: str, namespace: str | None, after: float, trigger: Trigger) -> bool:
         """Queue a run of the cached object with this name, and return whether it was accepted."""

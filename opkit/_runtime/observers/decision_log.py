@@ -63,6 +63,11 @@ class DecisionLog(Observer):
         if decisions := self._decisions.get(uid):
             decisions[-1] = (*decisions[-1][:-1], ignored_parts(new, old))
 
+    def note_generations(self, uid: str, old: int, new: int) -> None:
+        """Add a generation change to the event that was just recorded. Call this after `on_ignored`."""
+        if (decisions := self._decisions.get(uid)) and decisions[-1][1] == "event":
+            decisions[-1] += (old, new)
+
     def on_request(
         self, uid: str, controller: str, triggers: frozenset[Trigger], added: str, due_in: float, attempt: int
     ) -> None:
@@ -176,6 +181,9 @@ def _render(decision: Decision) -> dict[str, Any]:
     if kind == "request" and len(details) > len(_FIELDS[kind]):
         *details, resource, namespace, source = details
         record["source"] = f"{resource} {namespace}/{source}" if namespace else f"{resource} {source}"
+    elif kind == "event" and len(details) > len(_FIELDS[kind]):
+        *details, old, new = details
+        record["generations"] = [old, new]
     for name, value in zip(_FIELDS[kind], details, strict=True):
         record[name] = sorted(str(item) for item in value) if isinstance(value, frozenset) else _plain(value)
     if kind == "run":

@@ -28,6 +28,28 @@ def test_accepted_and_refused_events_say_by_whom(webapps):
     assert refused["accepted"] is False and refused["by"] not in ("", "every filter")
 
 
+@pytest.mark.rule("15.1")
+def test_an_update_records_its_generation_change(webapps):
+    """Only updates that change the generation have the field, whether or not a filter accepts them."""
+    op = webapps(on_update=opkit.filter.update(lambda new, old: new.spec["n"] != 3))
+    web = op.add("webapps", "shop", spec={"n": 1})
+    op.settle()
+    for n in (2, 3):
+        op.modify(web, {"spec": {"n": n}})
+        op.settle()
+    op.modify_status(web, {"n": 1})
+    op.settle()
+    op.delete(web)
+    op.settle()
+    assert [(one["type"], one["accepted"], one.get("generations", "absent")) for one in told(op, web, "event")] == [
+        ("ADDED", True, "absent"),
+        ("UPDATED", True, [1, 2]),
+        ("UPDATED", False, [2, 3]),
+        ("UPDATED", False, "absent"),
+        ("DELETED", True, "absent"),
+    ]
+
+
 def test_an_object_without_a_namespace_is_explained_by_its_name(event_injector, registry):
     """Whatever namespace is asked for, while it is there and when it is gone."""
 
