@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection
 from typing import Protocol
 
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.elector import NEVER, Standing
+from opkit._leaderelection.elector import NEVER, ElectionStatus
 from opkit._leaderelection.shard_ownership import Scope
 from opkit._leaderelection.state import ElectionState
 from opkit.errors import describe
@@ -66,10 +66,10 @@ class CustomLead:
     ```
     """
 
-    def __init__(self, clock: Clock, announce: Callable[[Standing], None]) -> None:
+    def __init__(self, clock: Clock, announce: Callable[[ElectionStatus], None]) -> None:
         self._clock = clock
         self._announce = announce
-        self._turn = self._number = 0
+        self._epoch = self._number = 0
         self._is_held = False
         self._timer: asyncio.TimerHandle | None = None
 
@@ -85,19 +85,19 @@ class CustomLead:
         the elector is stuck.
         """
         if not self._is_held:
-            self._turn, self._is_held = self._turn + 1, True
+            self._epoch, self._is_held = self._epoch + 1, True
         end = math.inf if until is None else until
         self._end_timer()
         if until is not None:
             self._timer = self._clock.call_at(until, self.lose)
         self._number += 1  # a custom scope may now own other objects
-        self._announce(Standing(ElectionState.LEADING, end, end, self._turn, map=str(self._number)))
+        self._announce(ElectionStatus(ElectionState.LEADING, end, end, self._epoch, map=str(self._number)))
 
     def lose(self) -> None:
         """Give up leadership. Repeated calls have no effect."""
         self._end_timer()
         self._is_held = False
-        self._announce(Standing(ElectionState.STANDBY, NEVER, NEVER, self._turn))
+        self._announce(ElectionStatus(ElectionState.STANDBY, NEVER, NEVER, self._epoch))
 
     def _end_timer(self) -> None:
         if self._timer is not None:
@@ -123,7 +123,7 @@ class CustomElection:
     """Run a custom elector, and restart it if it ends."""
 
     def __init__(
-        self, elector: Elector, clock: Clock, announce: Callable[[Standing], None], last_call: Callable[[], None]
+        self, elector: Elector, clock: Clock, announce: Callable[[ElectionStatus], None], last_call: Callable[[], None]
     ) -> None:
         self._elector = elector
         self._clock = clock
@@ -131,15 +131,15 @@ class CustomElection:
         self._announced = announce
         self._call: asyncio.TimerHandle | None = None
         self._is_leaving = False
-        self._turn = 0
+        self._epoch = 0
         self._lead = CustomLead(clock, self._announce)
         self.running = asyncio.get_running_loop().create_task(self._run(), name="elector")
 
-    def _announce(self, standing: Standing) -> None:
+    def _announce(self, standing: ElectionStatus) -> None:
         if standing.state is ElectionState.LEADING:
-            if self._is_leaving and standing.turn != self._turn:
+            if self._is_leaving and standing.epoch != self._epoch:
                 return  # during shutdown, keep leadership but don't acquire it
-            self._turn = standing.turn
+            self._epoch = standing.epoch
         if self._call is not None:
             self._call.cancel()
             self._call = None

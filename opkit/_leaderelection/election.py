@@ -20,11 +20,11 @@ from opkit._core.api.protocol import ClusterApi
 from opkit._core.config.settings import LeaderElectionSettings
 from opkit._core.counters import LeaseCounters
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.election_loop import Announce, ElectionLoop, Office
-from opkit._leaderelection.elector import Elector, Request, Times
+from opkit._leaderelection.election_loop import Announce, ElectionLoop, LeaseClient
+from opkit._leaderelection.elector import LeaseElector, Request, Times
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.lease_metadata import selector
-from opkit._leaderelection.loops import Place
+from opkit._leaderelection.loops import ElectionHost
 from opkit._leaderelection.permissions import NEEDED, NEEDED_TO_SHARE, review
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._leaderelection.ring import Ring
@@ -36,7 +36,7 @@ logger = logging.getLogger("opkit.lease")
 # Seconds to release the Lease: three attempts of one second each, and one read.
 _RELEASE = 4.0
 
-Action = Callable[[Elector, float], None]
+Action = Callable[[LeaseElector, float], None]
 """A call to make on the elector, with the current time."""
 
 Connect = Callable[[], contextlib.AbstractAsyncContextManager[tuple[ClusterApi, str | None]]]
@@ -81,12 +81,14 @@ class Election(Protocol):
 class LeaseElection:
     """Run a Lease-based election. Create it in the operator's event loop."""
 
-    def __init__(self, candidate: Candidate, place: Place, connect: Connect, make_clock: Callable[[], Clock]) -> None:
+    def __init__(
+        self, candidate: Candidate, place: ElectionHost, connect: Connect, make_clock: Callable[[], Clock]
+    ) -> None:
         self._candidate = candidate
         self._place = place
         self._connect = connect
         self._make_clock = make_clock
-        self._campaign: ElectionLoop | None = None
+        self._election_loop: ElectionLoop | None = None
         self._actions: list[Action] = []
         """The actions that arrived before the elector existed."""
         self.running = place.submit(self._run())
@@ -102,25 +104,25 @@ class LeaseElection:
                     "the leader election needs a namespace for its Lease: set settings.leader_election.lease_namespace"
                 )
             await self._review(cluster, namespace, clock)
-            self._campaign = ElectionLoop(
+            self._election_loop = ElectionLoop(
                 self._elector(namespace),
-                self._office(cluster, namespace),
+                self._lease_client(cluster, namespace),
                 times=self._times,
                 clock=clock,
                 random=self._candidate.random,
                 announce=self._candidate.announce,
                 last_call=self._candidate.last_call,
                 count=self._count,
-                is_alive=lambda: self._place.is_heard(settings.stall),
+                is_alive=lambda: self._place.is_responsive(settings.stall),
             )
             for action in self._actions:
-                self._campaign.act(action)
-            await self._campaign.run()
+                self._election_loop.act(action)
+            await self._election_loop.run()
 
-    def _office(self, cluster: ClusterApi, namespace: str) -> Office:
+    def _lease_client(self, cluster: ClusterApi, namespace: str) -> LeaseClient:
         if self._candidate.shards is not None:
-            return Office(cluster, namespace, label_selector=selector(self._candidate.lease))
-        return Office(cluster, namespace, field_selector=f"metadata.name={self._candidate.lease}")
+            return LeaseClient(cluster, namespace, label_selector=selector(self._candidate.lease))
+        return LeaseClient(cluster, namespace, field_selector=f"metadata.name={self._candidate.lease}")
 
     def _count(self, request: Request, seconds: float) -> None:
         if request.verb == "get":
@@ -133,7 +135,7 @@ class LeaseElection:
         settings = self._candidate.settings
         return Times(settings.lease_duration, settings.renew_deadline, settings.retry_period)
 
-    def _elector(self, namespace: str) -> Elector:
+    def _elector(self, namespace: str) -> LeaseElector:
         candidate = self._candidate
         lease, place, name = candidate.lease, candidate.pod_identity.place, candidate.settings.identity
         identify = functools.partial(candidate.pod_identity.identity, candidate.random, name)
@@ -165,28 +167,28 @@ class LeaseElection:
     # These methods are called from the operator's event loop.
 
     def serve(self, kinds: Collection[str]) -> None:
-        self._tell(lambda elector, now: elector.serve(kinds, now))
+        self._submit(lambda elector, now: elector.serve(kinds, now))
 
     def gave_up(self, map: str | None, keeps: Collection[int]) -> None:
-        self._tell(lambda elector, now: elector.gave_up(map, keeps, now))
+        self._submit(lambda elector, now: elector.gave_up(map, keeps, now))
 
     def leave(self) -> None:
-        self._tell(lambda elector, now: elector.leave())
+        self._submit(lambda elector, now: elector.leave())
 
     async def end(self, *, is_at_rest: bool) -> None:
-        if is_at_rest and self._campaign is not None:
-            self._tell(lambda elector, now: elector.release())
+        if is_at_rest and self._election_loop is not None:
+            self._submit(lambda elector, now: elector.release())
             await asyncio.wait({self.running}, timeout=_RELEASE)
         self.running.cancel()
         with contextlib.suppress(asyncio.CancelledError, Exception):  # the manager has already reported it
             await self.running
         self._place.close()
 
-    def _tell(self, action: Action) -> None:
+    def _submit(self, action: Action) -> None:
         self._place.call(self._act, action)
 
     def _act(self, action: Action) -> None:
-        if self._campaign is None:
+        if self._election_loop is None:
             self._actions.append(action)
         else:
-            self._campaign.act(action)
+            self._election_loop.act(action)

@@ -18,7 +18,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.protocol import ClusterApi, EventType, Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.elector import Elector, Request, Standing, Times
+from opkit._leaderelection.elector import ElectionStatus, LeaseElector, Request, Times
 from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError, Unreachable
 
@@ -27,7 +27,7 @@ logger = logging.getLogger("opkit.lease")
 LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")
 
 # The server is asked to end each watch sooner, so a watch that is silent for this long is dead.
-_PATIENCE = 90.0
+_WATCH_TIMEOUT = 90.0
 
 # All runs must end this many seconds before the Lease expires, or fewer if the renew deadline is close to the expiry.
 _MARGIN = 1.0
@@ -41,12 +41,12 @@ _REVIEW = 300.0
 # An invalid name, a missing permission, a quota, or a terminating namespace.
 _REJECTED = (400, 403, 422)
 
-Announce = Callable[[Standing], None]
+Announce = Callable[[ElectionStatus], None]
 """A callback for each change of the election status. It runs in the election's loop, and must not block or raise."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Office:
+class LeaseClient:
     """Locate the Leases of an election, and send requests for them."""
 
     cluster: ClusterApi
@@ -58,7 +58,7 @@ class Office:
     def scope(self) -> WatchScope:
         return WatchScope(LEASES, self.namespace, self.label_selector, self.field_selector)
 
-    async def carry_out(self, request: Request) -> Raw:
+    async def send(self, request: Request) -> Raw:
         """Send a request and return the response. Raises `ApiError`."""
         match request.verb:
             case "get":
@@ -76,8 +76,8 @@ class ElectionLoop:
 
     def __init__(
         self,
-        elector: Elector,
-        office: Office,
+        elector: LeaseElector,
+        client: LeaseClient,
         *,
         times: Times,
         clock: Clock,
@@ -94,7 +94,7 @@ class ElectionLoop:
         returns false, the operator is stalled and the Lease is not renewed.
         """
         self.elector = elector
-        self._office = office
+        self._client = client
         self._times = times
         self._clock = clock
         self._random = random
@@ -102,7 +102,7 @@ class ElectionLoop:
         self._last_call = last_call
         self._count = count
         self._is_alive = is_alive
-        self._announced: Standing | None = None
+        self._announced: ElectionStatus | None = None
         self._ends_at = math.inf
         self._wake = asyncio.Event()
         self._answered = asyncio.Event()
@@ -113,7 +113,7 @@ class ElectionLoop:
         self._rejections: dict[str, tuple[str, float]] = {}
         """By Lease name: why the server rejected the last write, and until when that is reported."""
 
-    def act(self, action: Callable[[Elector, float], None]) -> None:
+    def act(self, action: Callable[[LeaseElector, float], None]) -> None:
         """Apply an action from the operator to the elector. Call it in the election's event loop."""
         action(self.elector, self._clock.now())
         self._wake.set()
@@ -132,7 +132,7 @@ class ElectionLoop:
         if not watching.cancelled() and (error := watching.exception()) is not None:
             raise error
 
-    def _step(self) -> Standing:
+    def _step(self) -> ElectionStatus:
         """Send the requests that are due, and announce the status if it has changed."""
         self._wake.clear()
         now = self._clock.now()
@@ -163,7 +163,7 @@ class ElectionLoop:
         elif problem is None and before is not None:
             logger.info("Leader election is unblocked.")
 
-    def _set_end(self, standing: Standing, now: float) -> None:
+    def _set_end(self, standing: ElectionStatus, now: float) -> None:
         """Compute the time by which all runs must have ended."""
         if standing.state is ElectionState.LEADING:
             self._ends_at = math.inf
@@ -196,39 +196,39 @@ class ElectionLoop:
                 timer.cancel()
 
     async def _send(self, request: Request) -> None:
-        answer: Raw | ApiError
+        response: Raw | ApiError
         sent = self._clock.now()
         try:
             async with asyncio.timeout(request.timeout):
-                answer = await self._office.carry_out(request)
+                response = await self._client.send(request)
         except TimeoutError:
-            answer = Unreachable(f"no response from the API server within {request.timeout:g} s")
+            response = Unreachable(f"no response from the API server within {request.timeout:g} s")
         except ApiError as error:
-            answer = error
+            response = error
         self._count(request, self._clock.now() - sent)
         # The elector expects 404 and 409, and a rejection has its own log line.
-        expected = (404, 409, *_REJECTED) if self._note_rejection(request, answer) else (404, 409)
-        self._note(answer if isinstance(answer, ApiError) and answer.status not in expected else None)
-        self.elector.answered(request, answer, self._clock.now())
-        if isinstance(answer, ApiError) and _is_ill(answer):
+        expected = (404, 409, *_REJECTED) if self._note_rejection(request, response) else (404, 409)
+        self._note(response if isinstance(response, ApiError) and response.status not in expected else None)
+        self.elector.answered(request, response, self._clock.now())
+        if isinstance(response, ApiError) and _is_unavailable(response):
             self._lose_sight()
         else:
             self._is_reached = True
             self._answered.set()
         self._wake.set()
 
-    def _note_rejection(self, request: Request, answer: Raw | ApiError) -> bool:
+    def _note_rejection(self, request: Request, response: Raw | ApiError) -> bool:
         """Record whether the server rejected a write for a reason that a retry does not fix."""
         if request.verb not in ("create", "update"):
             return False
-        if not isinstance(answer, ApiError):
+        if not isinstance(response, ApiError):
             self._rejections.pop(request.name, None)
             return False
-        namespace = self._office.namespace
-        if answer.status == 404 and request.verb == "create":
+        namespace = self._client.namespace
+        if response.status == 404 and request.verb == "create":
             problem = f"the namespace {namespace} of the Lease does not exist; create it, or set --lease-namespace"
-        elif answer.status in _REJECTED:
-            problem = f"the API server rejects writes of the Lease {namespace}/{request.name}: {answer}"
+        elif response.status in _REJECTED:
+            problem = f"the API server rejects writes of the Lease {namespace}/{request.name}: {response}"
         else:
             return False
         # A replica that sees another one take the Lease stops writing, so the rejection has to expire.
@@ -244,19 +244,19 @@ class ElectionLoop:
         """
         if self._is_reached and not self._holds_one():
             self._is_reached = False
-            self.elector.look(self._clock.now())
+            self.elector.request_read(self._clock.now())
 
     def _note(self, error: ApiError | None) -> None:
         """Log the start and the end of an outage."""
         if error is not None and self._trouble is None:
             logger.warning(
                 "Failed to access the Leases in %s; retrying every %g s: %s",
-                self._office.namespace,
+                self._client.namespace,
                 self._times.period,
                 error,
             )
         elif error is None and self._trouble is not None:
-            logger.info("Access to the Leases in %s has recovered.", self._office.namespace)
+            logger.info("Access to the Leases in %s has recovered.", self._client.namespace)
         self._trouble = str(error) if error is not None else None
 
     async def _watch(self) -> None:
@@ -272,14 +272,14 @@ class ElectionLoop:
                 self._lose_sight()
                 self._wake.set()
             if error is not None and error.status == 403:
-                await self._look(error)
+                await self._poll(error)
             elif error is not None or self._clock.now() - began < self._times.period:
                 await self._rest(error)
 
     async def _follow(self, since: str | None) -> str | None:
         """Run one watch, and return the resource version to resume from. Raises `ApiError`."""
         listed: list[Raw] = []
-        watch = self._office.cluster.watch(self._office.scope, since=since, patience=_PATIENCE)
+        watch = self._client.cluster.watch(self._client.scope, since=since, patience=_WATCH_TIMEOUT)
         async with contextlib.aclosing(watch) as batches:
             async for batch in batches:
                 if batch is Mark.END_LIST:
@@ -316,18 +316,18 @@ class ElectionLoop:
     def _holds_one(self) -> bool:
         return self.elector.standing(self._clock.now()).state in (ElectionState.LEADING, ElectionState.SUSPECT)
 
-    async def _look(self, error: ApiError) -> None:
+    async def _poll(self, error: ApiError) -> None:
         """Poll the Leases for a while, because watching them is forbidden. The permission may be granted later."""
         if self._may_watch:
             self._may_watch = False
-            logger.warning("Failed to watch the Leases in %s; polling them instead: %s", self._office.namespace, error)
+            logger.warning("Failed to watch the Leases in %s; polling them instead: %s", self._client.namespace, error)
         until = self._clock.now() + _REVIEW
         while self._clock.now() < until:
             if not self._holds_one():  # a leader's renewals already detect changes
-                self.act(lambda elector, now: elector.look(now))
+                self.act(lambda elector, now: elector.request_read(now))
             await self._clock.sleep(self._times.next_try(self._random))
 
 
-def _is_ill(error: ApiError) -> bool:
+def _is_unavailable(error: ApiError) -> bool:
     """Return whether an error comes from the server or the network, as opposed to the request."""
     return error.status in (0, 429) or error.status >= 500

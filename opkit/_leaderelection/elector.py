@@ -44,9 +44,9 @@ class Times:
         """Return the timeout of a renewal request."""
         return self.deadline / 2
 
-    def next_try(self, chance: random.Random) -> float:
+    def next_try(self, rng: random.Random) -> float:
         """Return the seconds until the next attempt, with jitter."""
-        return self.period * (1 + _JITTER * chance.random())
+        return self.period * (1 + _JITTER * rng.random())
 
     @property
     def longest_renewal(self) -> float:
@@ -55,7 +55,7 @@ class Times:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Standing:
+class ElectionStatus:
     """Hold a snapshot of this process's election status. Times are on the elector's clock."""
 
     state: ElectionState = ElectionState.STANDBY
@@ -63,7 +63,7 @@ class Standing:
     """The time until which it may start runs and send writes, even if its connection fails."""
     lease_end: float = NEVER
     """The time by which all its runs must have ended, because another replica may take over."""
-    turn: int = 0
+    epoch: int = 0
     """The local number of the leadership epoch. Another replica may have been the leader between two epochs."""
     term: int | None = None
     """The fencing token: the resource version of the write that began this epoch, greater than all earlier ones."""
@@ -74,7 +74,7 @@ class Standing:
     shares: Shares | None = None
     """The shards that this process owns, by resource; `None` without sharding."""
     map: str | None = None
-    """The version of the shard map that `shares` comes from, to pass to `Elector.gave_up`."""
+    """The version of the shard map that `shares` comes from, to pass to `LeaseElector.gave_up`."""
     ring: ShardMap | None = None
     """The shard map."""
     problem: str | None = None
@@ -100,7 +100,7 @@ class Request:
     """The seconds after which the response counts as lost. The server may still execute the request, even later."""
 
 
-class Elector(Protocol):
+class LeaseElector(Protocol):
     """Decide an election without doing I/O. All times are in seconds on one monotonic clock."""
 
     def tick(self, now: float, wall: datetime.datetime) -> Sequence[Request]:
@@ -109,7 +109,7 @@ class Elector(Protocol):
     def due(self) -> float:
         """Return when `tick` next has work if no input arrives, or `math.inf` for never."""
 
-    def answered(self, request: Request, answer: Raw | ApiError, now: float) -> None:
+    def answered(self, request: Request, response: Raw | ApiError, now: float) -> None:
         """Process the result of a request. An error with status 0 means that there was no response."""
 
     def listed(self, bodies: Sequence[Raw], now: float) -> None:
@@ -121,10 +121,10 @@ class Elector(Protocol):
     def lost_sight(self, now: float) -> None:
         """Record a watch failure. Until the next list, holders may renew their Leases unobserved."""
 
-    def look(self, now: float) -> None:
+    def request_read(self, now: float) -> None:
         """Schedule a read of the Lease, because there is no working watch."""
 
-    def standing(self, now: float) -> Standing:
+    def standing(self, now: float) -> ElectionStatus:
         """Return the current election status."""
 
     def serve(self, resources: Collection[str], now: float) -> None:

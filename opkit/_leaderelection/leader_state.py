@@ -46,7 +46,7 @@ class LeaderState:
         self.is_leaving = False
         """Whether shutdown has begun: active runs may finish and write, but none starts. It is set from any thread."""
         self.now = now
-        self.turn = 0
+        self.epoch = 0
         """The local number of the leadership epoch. Another replica may have been the leader between two epochs."""
         self._limit = _ALWAYS
         # One tuple, so that no thread sees one epoch's number with another epoch's expiry.
@@ -58,20 +58,20 @@ class LeaderState:
     @property
     def is_held(self) -> bool:
         """Return whether a run may start and a write may be sent right now."""
-        turn, until = self._valid
-        if not self.is_open or turn != self.turn:
+        epoch, until = self._valid
+        if not self.is_open or epoch != self.epoch:
             return False
         return (until == _ALWAYS or self.now() < until) and (self._limit == _ALWAYS or self.now() < self._limit)
 
-    def is_held_since(self, turn: int) -> bool:
+    def is_held_since(self, epoch: int) -> bool:
         """Return whether leadership is held in the given epoch. A handler thread can outlive its epoch."""
-        return turn == self.turn and self.is_held
+        return epoch == self.epoch and self.is_held
 
-    def check(self, turn: int | None = None) -> None:
+    def check(self, epoch: int | None = None) -> None:
         """Raise `ApiError` if writes are not allowed now, or if the given epoch has ended."""
-        if not (self.is_held if turn is None else self.is_held_since(turn)):
+        if not (self.is_held if epoch is None else self.is_held_since(epoch)):
             self._stats.fenced += 1
-            raise not_leading(in_doubt=self.is_open and turn in (None, self.turn))
+            raise not_leading(in_doubt=self.is_open and epoch in (None, self.epoch))
 
     async def wait(self) -> None:
         """Wait until leadership is held."""
@@ -81,13 +81,13 @@ class LeaderState:
             await asyncio.sleep(_MOMENT)
             await self._works.wait()
 
-    def extend(self, turn: int, until: float) -> None:
+    def extend(self, epoch: int, until: float) -> None:
         """
         Set the expiry time of an epoch. This is thread-safe.
 
         Passing another epoch than the current one ends the current one immediately.
         """
-        self._valid = (turn, until)
+        self._valid = (epoch, until)
 
     def limit(self, until: float) -> None:
         """
@@ -100,9 +100,9 @@ class LeaderState:
         self.is_open = False
         self._works.clear()
 
-    def gain(self, turn: int = 0, term: int | None = None) -> None:
+    def gain(self, epoch: int = 0, term: int | None = None) -> None:
         """Record the start of a leadership epoch."""
-        self.is_open, self.turn, self.term = True, turn, term
+        self.is_open, self.epoch, self.term = True, epoch, term
         self._stats.transitions += 1
         self._works.set()
 

@@ -10,7 +10,7 @@ from opkit._core.config.settings import LeaderElectionMode
 from opkit._leaderelection.state import ElectionState
 
 if TYPE_CHECKING:
-    from opkit._leaderelection.elector import Standing
+    from opkit._leaderelection.elector import ElectionStatus
 
 
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
@@ -52,7 +52,7 @@ class Leadership:
     """The reason why this replica can't take part in the election, such as a missing Lease namespace."""
 
     @classmethod
-    def of(cls, mode: LeaderElectionMode, standing: Standing | None, now: float, since: float) -> Leadership:
+    def of(cls, mode: LeaderElectionMode, standing: ElectionStatus | None, now: float, since: float) -> Leadership:
         """Build a snapshot from an election status at the time `now`."""
         if standing is None:
             return cls(mode, ElectionState.STANDBY if mode is not LeaderElectionMode.NONE else ElectionState.LEADING)
@@ -72,7 +72,7 @@ class Leadership:
         )
 
 
-def _ring(standing: Standing) -> dict[str, Any]:
+def _ring(standing: ElectionStatus) -> dict[str, Any]:
     """Return the fields that apply only to sharding."""
     map, shares = standing.ring, standing.shares
     if map is None or shares is None:

@@ -23,7 +23,7 @@ import random
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from opkit._core.api.body import Raw, metadata
-from opkit._leaderelection.elector import NEVER, Request, Standing, Times
+from opkit._leaderelection.elector import NEVER, ElectionStatus, Request, Times
 from opkit._leaderelection.lease_metadata import noted
 from opkit._leaderelection.observed_lease import ObservedLease
 from opkit._leaderelection.record import PLACE, LeaseRecord, empty_lease, stamp, version_of
@@ -34,7 +34,7 @@ from opkit.errors import ApiError
 _UNANSWERED = 32
 
 
-class Claim:
+class LeaseClaim:
     """Track this process's writes to one Lease, and how long they allow it to work."""
 
     def __init__(self, times: Times) -> None:
@@ -46,7 +46,7 @@ class Claim:
         """The time from which another replica may work."""
         self.vouched_until = NEVER
         """The time until which we may recreate a deleted Lease. No other replica does so earlier."""
-        self.turn = 0
+        self.epoch = 0
         self._times = times
         self._unanswered: dict[LeaseRecord, float] = {}
         """The unconfirmed writes that may still take effect, with their send times."""
@@ -69,7 +69,7 @@ class Claim:
         sent = self._unanswered[record]
         self._unanswered = {other: when for other, when in self._unanswered.items() if when > sent}
         if self.record is None:
-            self.turn += 1
+            self.epoch += 1
         self.record, self.vouched_until = record, NEVER
         self.valid_until = max(self.valid_until, sent + self._times.deadline)
         self.lease_end = max(self.lease_end, sent + self._times.duration)
@@ -131,13 +131,13 @@ class LeaseLock:
         self._labels = labels or {}
         self._notes = notes
         self._seen = ObservedLease(times, random, place)
-        self._claim = Claim(times)
+        self._claim = LeaseClaim(times)
         self._term: int | None = None
         self._sending: tuple[Request, float, int | None] | None = None
         """The request in flight, its send time, and the resource version that was known then."""
         self._next = NEVER
         """The earliest time for the next request."""
-        self._must_look = self._must_tell = False
+        self._must_read = self._must_renew = False
         self._refusals = 0
         self._is_releasing = self._is_over = False
         self._releases = _RELEASES
@@ -151,7 +151,7 @@ class LeaseLock:
             if self._claim.record is None:
                 self._seen.miss(now)  # it may have existed between two watches
         else:
-            self.look(now)  # the list is stale, or the server was rolled back; a read decides
+            self.request_read(now)  # the list is stale, or the server was rolled back; a read decides
 
     def saw(self, type: str, body: Raw, now: float) -> None:
         if metadata(body).get("name") == self.name and not self._seen.is_older(body):
@@ -160,26 +160,26 @@ class LeaseLock:
     def lost_sight(self, now: float) -> None:
         self._seen.lose_sight()
 
-    def answered(self, request: Request, answer: Raw | ApiError, now: float) -> None:
+    def answered(self, request: Request, response: Raw | ApiError, now: float) -> None:
         if self._sending is None or self._sending[0] is not request:
             return  # we had stopped waiting for it
         _, sent, known = self._sending
         self._sending = None
         self._next = now if self._is_releasing else sent + self._times.next_try(self._random)
-        if isinstance(answer, ApiError):
-            self._fail(request, answer, now)
+        if isinstance(response, ApiError):
+            self._fail(request, response, now)
             return
         self._seen.regain_sight(now)
         if request.verb == "get":
-            self._must_look, self._next = False, NEVER
+            self._must_read, self._next = False, NEVER
         else:
             self._refusals = 0
-        if self._must_tell:
+        if self._must_renew:
             self._next = NEVER
         # A response that is older than what we knew at send time means a rollback of the server, so believe it.
-        was_set_back = known is not None and (version_of(answer) or known) < known
-        if was_set_back or not self._seen.is_older(answer):
-            self._see(answer, now)
+        was_set_back = known is not None and (version_of(response) or known) < known
+        if was_set_back or not self._seen.is_older(response):
+            self._see(response, now)
 
     def _fail(self, request: Request, error: ApiError, now: float) -> None:
         if error.status == 0 or error.status >= 500:
@@ -189,13 +189,13 @@ class LeaseLock:
         if error.status == 409:
             # Another client changed it, or an earlier write of ours took effect. Read it to find out.
             self._refusals += 1
-            self._must_look = True
+            self._must_read = True
             if request.verb == "create" and self._claim.record is None:
                 self._seen.miss(now)  # it exists, but may be deleted again before we read it
             if self._refusals <= _RACES:
                 self._next = NEVER
         elif error.status == 404 and request.verb != "create":
-            self._must_look = False
+            self._must_read = False
             self._see(None, now, self._seen.version)
 
     def _see(self, body: Raw | None, now: float, version: int | None = None) -> None:
@@ -232,7 +232,7 @@ class LeaseLock:
         if self._sending is not None:
             # A release has no time to wait for a lost renewal.
             return self._sending[1] + _RELEASE_TIMEOUT if self._is_releasing else math.inf
-        if self._must_look or self._claim.record is not None or self._is_releasing:
+        if self._must_read or self._claim.record is not None or self._is_releasing:
             return self._next
         return max(self._next, self._seen.free_at) if self.may_take else math.inf
 
@@ -249,25 +249,25 @@ class LeaseLock:
             self._claim.lose()  # others may acquire it before we can recreate it
             self._next = NEVER
             return ()
-        if self._must_look:
+        if self._must_read:
             return self._send(Request("get", self.name, timeout=self._times.timeout), now)
         if not is_ours and is_absent and now - due > _LATE:
             self._seen.miss(now)  # the process was suspended, and may have missed events
             return ()
         return self._write(self._freed(wall) if self._is_releasing else self._renewed(wall, now), now)
 
-    def look(self, now: float) -> None:
+    def request_read(self, now: float) -> None:
         """Read the Lease on the next tick."""
-        self._must_look, self._next = True, min(self._next, now)
+        self._must_read, self._next = True, min(self._next, now)
 
     def trust_absence(self, now: float) -> None:
         """Create a missing Lease at once, because it is known to have had no holder."""
         if self._claim.record is None and self._seen.body is None:
             self._seen.trust_absence(now)
 
-    def tell(self) -> None:
+    def renew_soon(self) -> None:
         """Renew as soon as possible, to publish changed annotations."""
-        self._must_tell, self._next = True, NEVER
+        self._must_renew, self._next = True, NEVER
 
     def _renewed(self, wall: datetime.datetime, now: float) -> LeaseRecord:
         """Return our record with a new renew time, or the first record of a new epoch."""
@@ -290,7 +290,7 @@ class LeaseLock:
         return stamp(wall)
 
     def _write(self, record: LeaseRecord, now: float) -> Sequence[Request]:
-        self._must_tell = False
+        self._must_renew = False
         known = self._seen.body or empty_lease(self.name, self._namespace)
         body = record.put_into(noted(known, {PLACE: self._place, **self._notes()}, self._labels))
         return self._send(Request("update" if self._seen.body else "create", self.name, body, self._times.timeout), now)
@@ -323,9 +323,9 @@ class LeaseLock:
             return ElectionState.STANDBY
         return ElectionState.LEADING if now < self._claim.valid_until else ElectionState.SUSPECT
 
-    def standing(self, now: float) -> Standing:
+    def standing(self, now: float) -> ElectionStatus:
         claim, seen = self._claim, self._seen
         holder = "a ring of replicas" if seen.is_shared else seen.record.holder
-        return Standing(
-            self.state(now), claim.valid_until, claim.lease_end, claim.turn, self._term, self.identity, holder
+        return ElectionStatus(
+            self.state(now), claim.valid_until, claim.lease_end, claim.epoch, self._term, self.identity, holder
         )

@@ -17,10 +17,10 @@ from opkit._core.timing.clock import moment
 T = TypeVar("T")
 
 # Seconds for the election thread to finish its tasks.
-_GOODBYE = 1.0
+_JOIN_TIMEOUT = 1.0
 
 
-class Place(Protocol):
+class ElectionHost(Protocol):
     """Give the operator's event loop access to the election's event loop."""
 
     def submit(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
@@ -29,7 +29,7 @@ class Place(Protocol):
     def call(self, function: Callable[..., object], *args: object) -> None:
         """Schedule a call in the election's loop, from any thread."""
 
-    def is_heard(self, patience: float) -> bool:
+    def is_responsive(self, timeout: float) -> bool:
         """
         Return whether the operator's loop has responded within a timeout. Call it repeatedly in the election's loop.
         """
@@ -50,7 +50,7 @@ class SameLoop:
     def call(self, function: Callable[..., object], *args: object) -> None:
         self._loop.call_soon_threadsafe(function, *args)
 
-    def is_heard(self, patience: float) -> bool:
+    def is_responsive(self, timeout: float) -> bool:
         return True
 
     def close(self) -> None:
@@ -79,7 +79,7 @@ class OwnThread:
     def call(self, function: Callable[..., object], *args: object) -> None:
         self._loop.call_soon_threadsafe(function, *args)
 
-    def is_heard(self, patience: float) -> bool:
+    def is_responsive(self, timeout: float) -> bool:
         now = moment()
         asked, self._asked = self._asked, self._asked or now
         if asked is None:
@@ -88,11 +88,11 @@ class OwnThread:
             except RuntimeError:  # the loop is closed
                 return False
             return True
-        return now - asked < patience
+        return now - asked < timeout
 
     def _hear(self) -> None:
         self._asked = None
 
     def close(self) -> None:
         self._loop.call_soon_threadsafe(self._closed.set)
-        self._thread.join(_GOODBYE)
+        self._thread.join(_JOIN_TIMEOUT)

@@ -41,6 +41,6 @@ class PodIdentity:
             address=f"{host}:{port}" if host and port else None,
         )
 
-    def identity(self, chance: random.Random, name: str | None = None) -> str:
+    def identity(self, rng: random.Random, name: str | None = None) -> str:
         """Return a unique holder identity: the pod name or `name`, with a random suffix."""
-        return f"{name or self.pod}_{chance.getrandbits(_SUFFIX_BITS):010x}"
+        return f"{name or self.pod}_{rng.getrandbits(_SUFFIX_BITS):010x}"

@@ -39,7 +39,7 @@ from opkit._core.sharding import (
     written,
 )
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.elector import NEVER, Request, Shares, Standing, Times
+from opkit._leaderelection.elector import NEVER, ElectionStatus, Request, Shares, Times
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.observed_lease import ObservedLease
 from opkit._leaderelection.record import MAP, LeaseRecord, empty_lease, note_of, stamp
@@ -71,14 +71,14 @@ class Membership:
     def listed(self, bodies: Collection[Raw], now: float) -> None:
         """Process a complete list of the ring's Leases."""
         found = {metadata(body)["name"]: body for body in bodies}
-        for witness in (self.lease, *self.members.values()):
-            witness.regain_sight(now)
+        for observed in (self.lease, *self.members.values()):
+            observed.regain_sight(now)
         for name in (*sorted((found.keys() | self.members.keys()) - {self.name}), self.name):
             self.see(name, found.get(name), now)
 
     def lose_sight(self) -> None:
-        for witness in (self.lease, *self.members.values()):
-            witness.lose_sight()
+        for observed in (self.lease, *self.members.values()):
+            observed.lose_sight()
 
     def see(self, name: str, body: Raw | None, now: float) -> bool:
         """Record the current state of a Lease, and return whether it changed in a way that matters."""
@@ -186,13 +186,19 @@ class ShardMapWriter:
     """Write the next shard map when the current one no longer matches the members."""
 
     def __init__(
-        self, member: str, namespace: str, roster: Membership, layout: ShardLayout, times: Times, random: random.Random
+        self,
+        member: str,
+        namespace: str,
+        membership: Membership,
+        layout: ShardLayout,
+        times: Times,
+        random: random.Random,
     ) -> None:
         self.due = math.inf
         """The time of the next request."""
         self._member = member
         self._namespace = namespace
-        self._roster = roster
+        self._membership = membership
         self._layout = layout
         self._times = times
         self._random = random
@@ -200,86 +206,86 @@ class ShardMapWriter:
         self._misfit_since = 0.0
         # A Lease without a map lacks the ring's label, so the watch misses it. Read it, to wait only if it has a
         # holder.
-        self._must_look, self._is_foreign = True, False
+        self._must_read, self._is_foreign = True, False
 
-    def judge(self, now: float) -> None:
+    def evaluate(self, now: float) -> None:
         """Check whether the map matches the members, and schedule this member's write if it does not."""
-        wanted, leaving = self._roster.wanted()
+        wanted, leaving = self._membership.wanted()
         if self._fits(wanted, leaving):
             self._misfit, self.due = None, math.inf
             return
-        misfit = (self._roster.version, frozenset(wanted.items()), frozenset(leaving))
+        misfit = (self._membership.version, frozenset(wanted.items()), frozenset(leaving))
         if misfit == self._misfit:
             return
         if self._misfit is None:
             self._misfit_since = now
         self._misfit = misfit
-        at = now if self._loses_somebody(wanted, leaving) else min(now + _JOINS, self._misfit_since + _ALL_JOINS)
-        self.due = at + RANK * self._roster.rank(self._member)
+        at = now if self._loses_member(wanted, leaving) else min(now + _JOINS, self._misfit_since + _ALL_JOINS)
+        self.due = at + RANK * self._membership.rank(self._member)
 
     def _fits(self, wanted: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
         if not wanted:
             return True
-        map = self._roster.map
-        if not self._roster.is_usable or map is None or map.layout != self._layout:
+        map = self._membership.map
+        if not self._membership.is_usable or map is None or map.layout != self._layout:
             return False
         return wanted == map.members and not any(wanted[name].slots for name in leaving)
 
-    def _loses_somebody(self, wanted: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
+    def _loses_member(self, wanted: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
         """Return whether some shards have no working owner until the next map."""
-        map = self._roster.map
-        before = map.members if map is not None and self._roster.is_usable else {}
+        map = self._membership.map
+        before = map.members if map is not None and self._membership.is_usable else {}
         gone = any(name not in wanted or wanted[name].process != member.process for name, member in before.items())
         return gone or any(name in before and before[name].slots for name in leaving)
 
     def write(self, now: float, *, may_write: bool) -> Request | None:
         """Return the request that is due: a write of the next map, or a read of its Lease."""
         self.due = now + self._times.next_try(self._random)
-        lease = self._roster.lease
-        if (self._must_look and lease.body is None) or (self._is_foreign and now < lease.free_at):
-            return Request("get", self._roster.name, timeout=self._times.timeout)
+        lease = self._membership.lease
+        if (self._must_read and lease.body is None) or (self._is_foreign and now < lease.free_at):
+            return Request("get", self._membership.name, timeout=self._times.timeout)
         if not may_write or not self._is_ours(now):
             return None
-        wanted, leaving = self._roster.wanted()
-        epoch = self._roster.map.epoch + 1 if self._roster.map is not None else 1
+        wanted, leaving = self._membership.wanted()
+        epoch = self._membership.map.epoch + 1 if self._membership.map is not None else 1
         return self._put(written(balanced(wanted, self._layout, leaving, epoch)))
 
     def _is_ours(self, now: float) -> bool:
-        lease = self._roster.lease
+        lease = self._membership.lease
         if note_of(lease.body, MAP) is None:
             # Members that know the last map may recreate it at once. The others wait for the expiry.
-            return (lease.body is None and self._roster.map is not None) or now >= lease.free_at
-        return not self._roster.is_for_others()
+            return (lease.body is None and self._membership.map is not None) or now >= lease.free_at
+        return not self._membership.is_for_others()
 
     def erase(self) -> Request | None:
         """Return a request that removes the map, if there is one, so that a single leader can use the Lease."""
-        return self._put(None) if note_of(self._roster.lease.body, MAP) is not None else None
+        return self._put(None) if note_of(self._membership.lease.body, MAP) is not None else None
 
     def _put(self, text: str | None) -> Request:
-        known = self._roster.lease.body
+        known = self._membership.lease.body
         body = lease_metadata.noted(
-            known or empty_lease(self._roster.name, self._namespace),
+            known or empty_lease(self._membership.name, self._namespace),
             {MAP: text},
-            lease_metadata.labels(self._roster.name),
+            lease_metadata.labels(self._membership.name),
         )
-        return Request("update" if known else "create", self._roster.name, body, self._times.timeout)
+        return Request("update" if known else "create", self._membership.name, body, self._times.timeout)
 
-    def answered(self, request: Request, answer: Raw | ApiError, now: float) -> bool:
+    def answered(self, request: Request, response: Raw | ApiError, now: float) -> bool:
         """Process a response about the map's Lease, and return whether the ring must be reevaluated."""
-        if request.verb == "get" and (not isinstance(answer, ApiError) or answer.status == 404):
+        if request.verb == "get" and (not isinstance(response, ApiError) or response.status == 404):
             self.due = min(self.due, now)  # the write can follow now
-        if isinstance(answer, ApiError):
-            is_gone = answer.status == 404 and self._is_foreign
-            self._must_look = answer.status == 409 and (request.verb == "create" or self._is_foreign)
+        if isinstance(response, ApiError):
+            is_gone = response.status == 404 and self._is_foreign
+            self._must_read = response.status == 409 and (request.verb == "create" or self._is_foreign)
             if is_gone:
                 self._is_foreign = False
-                self._roster.lease.see(None, now)
+                self._membership.lease.see(None, now)
             return is_gone
         if request.verb != "get":
             return False  # wait for the watch event, so that all changes are seen in order
-        self._must_look, self._is_foreign = False, note_of(answer, MAP) is None
+        self._must_read, self._is_foreign = False, note_of(response, MAP) is None
         if self._is_foreign:
-            self._roster.lease.see(answer, now)
+            self._membership.lease.see(response, now)
         return self._is_foreign
 
 
@@ -290,12 +296,14 @@ _TOMBSTONE = 3600.0
 class LeaseReaper:
     """Clear the expired Leases of other members, and later delete them."""
 
-    def __init__(self, member: str, namespace: str, roster: Membership, times: Times, random: random.Random) -> None:
+    def __init__(
+        self, member: str, namespace: str, membership: Membership, times: Times, random: random.Random
+    ) -> None:
         self.due = math.inf
         """The time of the next check. Renewals only postpone the work, so this is never too late."""
         self._member = member
         self._namespace = namespace
-        self._roster = roster
+        self._membership = membership
         self._times = times
         self._random = random
         self._next: dict[str, float] = {}
@@ -306,15 +314,15 @@ class LeaseReaper:
         self.due = min((at for _, at in self._dues()), default=math.inf)
 
     def _dues(self) -> Iterator[tuple[str, float]]:
-        turn = RANK * self._roster.rank(self._member)
-        known = self._roster.map.members if self._roster.map is not None else {}
-        for name, seen in self._roster.members.items():
+        stagger = RANK * self._membership.rank(self._member)
+        known = self._membership.map.members if self._membership.map is not None else {}
+        for name, seen in self._membership.members.items():
             if name == self._member:
                 continue
             if seen.record.holder or (seen.body is None and name in known):
-                yield name, max(seen.free_at + turn, self._next.get(name, NEVER))
+                yield name, max(seen.free_at + stagger, self._next.get(name, NEVER))
             elif seen.body is not None:
-                yield name, max(seen.free_at + _TOMBSTONE + turn, self._next.get(name, NEVER))
+                yield name, max(seen.free_at + _TOMBSTONE + stagger, self._next.get(name, NEVER))
 
     def hold(self, now: float, wall: datetime.datetime) -> list[Request]:
         """Return the requests for all Leases that are due."""
@@ -322,21 +330,21 @@ class LeaseReaper:
         for name in found:
             self._next[name] = math.inf
         self.plan()
-        return [self._bury(name, wall) for name in found]
+        return [self._reap(name, wall) for name in found]
 
     def answered(self, name: str, now: float) -> None:
         """Schedule a retry after a request has ended. The watch reports its outcome."""
         self._next[name] = now + self._times.next_try(self._random)
         self.plan()
 
-    def _bury(self, name: str, wall: datetime.datetime) -> Request:
-        seen = self._roster.members[name]
+    def _reap(self, name: str, wall: datetime.datetime) -> Request:
+        seen = self._membership.members[name]
         if seen.body is not None and not seen.record.holder:
             return Request("delete", name, timeout=self._times.timeout)
         # Recreate a deleted Lease without a holder, so that its former holder notices the loss.
         empty = LeaseRecord("", stamp(wall), stamp(wall), seen.record.transitions, duration=1.0)
         body = lease_metadata.noted(
-            seen.body or empty_lease(name, self._namespace), {}, lease_metadata.labels(self._roster.name)
+            seen.body or empty_lease(name, self._namespace), {}, lease_metadata.labels(self._membership.name)
         )
         return Request("update" if seen.body else "create", name, empty.put_into(body), self._times.timeout)
 
@@ -369,7 +377,7 @@ class Ring:
         self._layout = layout
         self._serves = frozenset(serves)
         self._address = address
-        self._keeper = LeaseLock(
+        self._lock = LeaseLock(
             self.member,
             namespace,
             identify(),
@@ -377,12 +385,12 @@ class Ring:
             random=random,
             place=place,
             labels=lease_metadata.labels(name),
-            notes=self._told,
+            notes=self._annotations,
         )
-        self._keeper.may_take = False
-        self._roster = Membership(name, layout, times, random)
-        self._scribe = ShardMapWriter(self.member, namespace, self._roster, layout, times, random)
-        self._burials = LeaseReaper(self.member, namespace, self._roster, times, random)
+        self._lock.may_take = False
+        self._membership = Membership(name, layout, times, random)
+        self._map_writer = ShardMapWriter(self.member, namespace, self._membership, layout, times, random)
+        self._reaper = LeaseReaper(self.member, namespace, self._membership, times, random)
         self._version: str | None = None
         """The version of the map that `_given` comes from."""
         self._given: Shares = {}
@@ -393,109 +401,109 @@ class Ring:
         """The version of the map that the operator has acknowledged."""
         self._keeps: frozenset[int] = frozenset()
         self._state = ElectionState.STANDBY
-        self._known_as = self._keeper.identity
+        self._known_as = self._lock.identity
         self._is_leaving = self._is_ready = self._is_sighted = False
         self._stops_at: float | None = None
         """The time until which we wait for other members after releasing our Lease."""
         self._is_over = False
-        self._is_news = True
+        self._is_dirty = True
         """Whether an input has arrived that requires a reevaluation."""
         self._sending: set[Request] = set()
         """The requests in flight for Leases other than our own."""
 
     def listed(self, bodies: Sequence[Raw], now: float) -> None:
-        self._keeper.listed(bodies, now)
-        self._roster.listed(bodies, now)
-        self._is_news = self._is_sighted = True
+        self._lock.listed(bodies, now)
+        self._membership.listed(bodies, now)
+        self._is_dirty = self._is_sighted = True
         self._join(now)
         self._follow(now)
 
     def saw(self, type: str, body: Raw, now: float) -> None:
-        self._keeper.saw(type, body, now)
-        self._is_news |= self._roster.see(metadata(body)["name"], None if type == "DELETED" else body, now)
+        self._lock.saw(type, body, now)
+        self._is_dirty |= self._membership.see(metadata(body)["name"], None if type == "DELETED" else body, now)
         self._follow(now)
 
     def lost_sight(self, now: float) -> None:
         self._is_sighted = False
-        self._keeper.lost_sight(now)
-        self._roster.lose_sight()
+        self._lock.lost_sight(now)
+        self._membership.lose_sight()
 
-    def answered(self, request: Request, answer: Raw | ApiError, now: float) -> None:
+    def answered(self, request: Request, response: Raw | ApiError, now: float) -> None:
         if request not in self._sending:
-            self._keeper.answered(request, answer, now)
+            self._lock.answered(request, response, now)
         else:
             self._sending.remove(request)
             if self._stops_at is not None:
                 self._is_over = True
             elif request.name == self.name:
-                self._is_news |= self._scribe.answered(request, answer, now)
+                self._is_dirty |= self._map_writer.answered(request, response, now)
             else:
-                self._burials.answered(request.name, now)
+                self._reaper.answered(request.name, now)
         self._follow(now)
 
     def _follow(self, now: float) -> None:
         """Update our shards and scheduled writes from the observed state."""
-        state, identity = self._keeper.state(now), self._keeper.identity
+        state, identity = self._lock.state(now), self._lock.identity
         if identity != self._known_as or (state is ElectionState.STANDBY and self._state is not ElectionState.STANDBY):
             # Our previous identity has lost its shards, even if the map still lists it.
             self._known_as, self._held, self._acted_on = identity, {}, None
-            self._version, self._is_news = None, True
-        if self._is_news or state is not self._state:
-            self._is_news, self._state = False, state
-            if self._roster.version != self._version:
+            self._version, self._is_dirty = None, True
+        if self._is_dirty or state is not self._state:
+            self._is_dirty, self._state = False, state
+            if self._membership.version != self._version:
                 self._give_up()
             if self._may_take():
                 self._take()
-            self._scribe.judge(now)
-            self._burials.plan()
+            self._map_writer.evaluate(now)
+            self._reaper.plan()
 
     def _give_up(self) -> None:
         """Apply a new map, and release the shards that it assigns to other members."""
-        self._version, self._acted_on = self._roster.version, None
-        map = self._roster.map
-        if not self._roster.is_usable or map is None:
+        self._version, self._acted_on = self._membership.version, None
+        map = self._membership.map
+        if not self._membership.is_usable or map is None:
             return  # without a valid map, no shard changes owner
         mine = map.members.get(self.member)
-        is_in = mine is not None and mine.process == self._keeper.identity and map.layout == self._layout
+        is_in = mine is not None and mine.process == self._lock.identity and map.layout == self._layout
         self._given = {name: map.share(self.member, name) for name in self._serves} if is_in else {}
         self._held = {name: slots & self._given.get(name, frozenset()) for name, slots in self._held.items()}
 
     def _may_take(self) -> bool:
         """Return whether every member has acknowledged the current map."""
-        map = self._roster.map
-        if not self._roster.is_usable or map is None or self._acted_on != self._version:
+        map = self._membership.map
+        if not self._membership.is_usable or map is None or self._acted_on != self._version:
             return False
         if self._is_leaving or self._state is not ElectionState.LEADING:
             return False
         others = ((name, member) for name, member in map.members.items() if name != self.member)
-        return all(self._roster.has_acknowledged(name, member) for name, member in others)
+        return all(self._membership.has_acknowledged(name, member) for name, member in others)
 
     def _take(self) -> None:
-        kept = self._keeps | self._roster.kept(besides=self.member)
+        kept = self._keeps | self._membership.kept(besides=self.member)
         self._held = {name: self._held.get(name, frozenset()) | (slots - kept) for name, slots in self._given.items()}
 
     def due(self) -> float:
         if self._stops_at is not None:
             return math.inf if self._is_over or self._sending else self._stops_at
-        others = min(self._scribe.due, self._burials.due) if self._may_judge() else math.inf
-        return min(self._keeper.due(), others)
+        others = min(self._map_writer.due, self._reaper.due) if self._has_current_view() else math.inf
+        return min(self._lock.due(), others)
 
-    def _may_judge(self) -> bool:
+    def _has_current_view(self) -> bool:
         """Return whether our view of the others is current, which requires a renewed Lease and a working watch."""
         return self._state is ElectionState.LEADING and self._is_sighted
 
     def tick(self, now: float, wall: datetime.datetime) -> Sequence[Request]:
-        if self._state is ElectionState.STANDBY and self._keeper.due() <= now:
+        if self._state is ElectionState.STANDBY and self._lock.due() <= now:
             # Use a new identity, because others may have added the previous one to the map and then cleared its Lease.
-            self._keeper.identity = self._identify()
-        requests = [*self._keeper.tick(now, wall)]
+            self._lock.identity = self._identify()
+        requests = [*self._lock.tick(now, wall)]
         self._follow(now)
         if self._state is ElectionState.STOPPED:
             return self._end(now)
-        if self._may_judge():
-            others = self._burials.hold(now, wall) if self._burials.due <= now else []
-            if self._scribe.due <= now:
-                others += filter(None, [self._scribe.write(now, may_write=not self._is_leaving)])
+        if self._has_current_view():
+            others = self._reaper.hold(now, wall) if self._reaper.due <= now else []
+            if self._map_writer.due <= now:
+                others += filter(None, [self._map_writer.write(now, may_write=not self._is_leaving)])
             self._sending.update(others)
             requests += others
         return requests
@@ -511,80 +519,80 @@ class Ring:
             self._sending.clear()
         if self._is_over or self._sending:
             return ()
-        others = self._roster.others(besides=self.member)
+        others = self._membership.others(besides=self.member)
         if others:
             self._is_over = now >= self._stops_at or not all(lease_metadata.is_leaving(seen.body) for seen in others)
             return ()
-        request = self._scribe.erase()
+        request = self._map_writer.erase()
         if request is None:
             self._is_over = True
             return ()
         self._sending.add(request)
         return (request,)
 
-    def look(self, now: float) -> None:
-        self._keeper.look(now)
+    def request_read(self, now: float) -> None:
+        self._lock.request_read(now)
 
     def serve(self, resources: Collection[str], now: float) -> None:
         """Join the ring once these resources are synced, or publish a change of them."""
         if self._serves != frozenset(resources):
             self._serves = frozenset(resources)
-            self._keeper.tell()
+            self._lock.renew_soon()
         self._is_ready = True
         self._join(now)
 
     def _join(self, now: float) -> None:
         """Join the ring as soon as the caches are synced and the other members are listed."""
-        if self._keeper.may_take or self._is_leaving or not (self._is_ready and self._is_sighted):
+        if self._lock.may_take or self._is_leaving or not (self._is_ready and self._is_sighted):
             return
-        self._keeper.may_take = True
-        if self._roster.map is None or self.member not in self._roster.map.members:
-            self._keeper.trust_absence(now)  # a previous holder would be in the map
+        self._lock.may_take = True
+        if self._membership.map is None or self.member not in self._membership.map.members:
+            self._lock.trust_absence(now)  # a previous holder would be in the map
 
     def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
         """Acknowledge a shard map. `keeps` are the lost shards that still have active runs."""
         if map != self._version or (map == self._acted_on and self._keeps == frozenset(keeps)):
             return
-        self._acted_on, self._keeps, self._is_news = map, frozenset(keeps), True
-        self._keeper.tell()
+        self._acted_on, self._keeps, self._is_dirty = map, frozenset(keeps), True
+        self._lock.renew_soon()
         self._follow(now)
 
-    def _told(self) -> Mapping[str, str | None]:
+    def _annotations(self) -> Mapping[str, str | None]:
         return lease_metadata.of_member(
             self._layout, self._serves, self._acted_on, self._keeps, is_leaving=self._is_leaving, address=self._address
         )
 
     def leave(self) -> None:
         self._is_leaving = True
-        self._keeper.leave()
-        self._keeper.tell()
+        self._lock.leave()
+        self._lock.renew_soon()
 
     def release(self) -> None:
         self._is_leaving, self._held = True, {}
-        self._keeper.release()
+        self._lock.release()
 
-    def standing(self, now: float) -> Standing:
-        mine, is_usable = self._keeper.standing(now), self._roster.is_usable
+    def standing(self, now: float) -> ElectionStatus:
+        mine, is_usable = self._lock.standing(now), self._membership.is_usable
         is_ending = mine.state is ElectionState.STOPPED and not self._is_over
         # Avoid `dataclasses.replace`, which would cost more than the rest of a renewal.
-        return Standing(
+        return ElectionStatus(
             ElectionState.SUSPECT if is_ending else mine.state,
             mine.valid_until,
             mine.lease_end,
-            mine.turn,
+            mine.epoch,
             mine.term,
             mine.identity,
             mine.holder,
             shares=self._held,
             map=self._version if is_usable else None,
-            ring=self._roster.map if is_usable else None,
+            ring=self._membership.map if is_usable else None,
             problem=self._problem(),
         )
 
     def _problem(self) -> str | None:
-        if self._roster.unknown_format is None or not self._roster.is_for_others():
+        if self._membership.unknown_format is None or not self._membership.is_for_others():
             return None
         return (
-            f"the shard map in the Lease {self.name} can't be read: {self._roster.unknown_format}; upgrade this "
+            f"the shard map in the Lease {self.name} can't be read: {self._membership.unknown_format}; upgrade this "
             "replica, or stop the replicas of the other version"
         )

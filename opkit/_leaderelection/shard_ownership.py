@@ -13,7 +13,7 @@ from typing import Protocol
 
 from opkit._core.api.body import Body, Raw, identity, metadata
 from opkit._core.sharding import MOST_SLOTS, ShardLayout, slot_of, slot_of_text
-from opkit._leaderelection.elector import Standing
+from opkit._leaderelection.elector import ElectionStatus
 from opkit._leaderelection.state import ElectionState
 
 Key = Callable[[str | None, str, str], str]
@@ -38,6 +38,7 @@ class Shards:
     @opkit.startup()
     def configure(settings: opkit.Settings):
         settings.leader_election.mode = "scoped"
+        settings.leader_election.lease_name = "widgets"
         settings.leader_election.scope = opkit.Shards(by="namespace", slots=64)
     ```
     """
@@ -93,7 +94,7 @@ class Scope(Protocol):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Change:
+class OwnershipChange:
     """Describe how the ownership of one kind's objects has changed."""
 
     has_lost: bool
@@ -114,7 +115,7 @@ class ShardOwnership(Protocol):
     def count(self, kind: str) -> int:
         """Return the number of shards of a kind that this replica owns."""
 
-    def follow(self, standing: Standing) -> Callable[[str], Change]:
+    def follow(self, standing: ElectionStatus) -> Callable[[str], OwnershipChange]:
         """Apply an election status, and return a function that gives the resulting change for each kind."""
 
 
@@ -141,22 +142,22 @@ class Slots:
     def count(self, kind: str) -> int:
         return len(self._held.get(kind, _NOTHING))
 
-    def follow(self, standing: Standing) -> Callable[[str], Change]:
+    def follow(self, standing: ElectionStatus) -> Callable[[str], OwnershipChange]:
         before, self._held = self._held, standing.shares or {}
         if self.known is not None:
             known, self.given = self.known, _given(standing) or self.given
             self._held = {kind: slots & known.get(kind, _NOTHING) for kind, slots in self._held.items()}
         after = self._held
 
-        def change(kind: str) -> Change:
+        def change(kind: str) -> OwnershipChange:
             old, new = before.get(kind, _NOTHING), after.get(kind, _NOTHING)
             gained = new - old
-            return Change(bool(old - new), (lambda raw: self.slot(raw) in gained) if gained else None)
+            return OwnershipChange(bool(old - new), (lambda raw: self.slot(raw) in gained) if gained else None)
 
         return change
 
 
-def _given(standing: Standing) -> Mapping[str, frozenset[int]] | None:
+def _given(standing: ElectionStatus) -> Mapping[str, frozenset[int]] | None:
     """
     Return the shards that the map assigns to this replica, whether or not their previous owners have released them.
 
@@ -171,7 +172,7 @@ def _given(standing: Standing) -> Mapping[str, frozenset[int]] | None:
     return {kind: ring.share(name, kind) for kind in ring.members[name].serves}
 
 
-class Agreed:
+class ScopeOwnership:
     """Determine ownership from a user's `Scope`."""
 
     def __init__(self, scope: Scope) -> None:
@@ -192,10 +193,12 @@ class Agreed:
     def count(self, kind: str) -> int:
         return int(self._is_held)
 
-    def follow(self, standing: Standing) -> Callable[[str], Change]:
+    def follow(self, standing: ElectionStatus) -> Callable[[str], OwnershipChange]:
         self._is_held = standing.state in (ElectionState.LEADING, ElectionState.SUSPECT)
         before, self._known = self._known, {}
-        return lambda kind: Change(True, lambda raw: self.has(kind, raw) and not before.get(identity(raw), False))
+        return lambda kind: OwnershipChange(
+            True, lambda raw: self.has(kind, raw) and not before.get(identity(raw), False)
+        )
 
 
 def _slotting(shards: Shards) -> Callable[[Raw], int]:

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Given:
+class Overrides:
     """Hold the caller's overrides for the cluster, clock, clients and pod identity."""
 
     cluster: ClusterApi | None = None
@@ -65,7 +65,9 @@ class Given:
 class Connections:
     """Open an operator's API connections and join its election."""
 
-    def __init__(self, plan: Plan, given: Given, random: random.Random, counters: Counters, on_write: OnWrite) -> None:
+    def __init__(
+        self, plan: Plan, given: Overrides, random: random.Random, counters: Counters, on_write: OnWrite
+    ) -> None:
         """Store the configuration. `on_write` receives the writes of injected clients."""
         self._on_write = on_write
         self._plan = plan
@@ -137,15 +139,15 @@ class Connections:
         if election.mode is LeaderElectionMode.SCOPED and not isinstance(election.scope, Shards | None):
             elector = ScopeElector(election.scope)
         if elector is not None:
-            return CustomElection(elector, self._clock(), leading.hear, leading.call_last)
+            return CustomElection(elector, self._clock(), leading.on_status, leading.handle_stuck_runs)
         candidate = Candidate(
             settings=election,
             lease=election.lease_name or lease_name(settings.name),
             pod_identity=self._given.pod_identity or PodIdentity.here(),
             random=self._random,
             shards=(election.scope or Shards()) if election.mode is LeaderElectionMode.SCOPED else None,
-            announce=leading.hear,
-            last_call=leading.call_last,
+            announce=leading.on_status,
+            last_call=leading.handle_stuck_runs,
             stats=self._counters.lease,
         )
         # An injected cluster may run in virtual time, which another thread can't share.
@@ -276,7 +278,7 @@ class Operator:
         self._make_invoker = make_invoker
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stop_called = False
-        given = Given(
+        given = Overrides(
             cluster=cluster,
             clock=clock,
             clients=clients,
@@ -421,12 +423,12 @@ class Operator:
             return []
         found, now = [], self._manager.clock.now()
         for served in self._kinds():
-            for lane, key in served.coordinator.running():
-                found.append(Pending(lane, key, served.name_of(key), 0.0, 0, frozenset(), running=True))
-            for lane, request in served.coordinator.waiting():
+            for queue, key in served.coordinator.running():
+                found.append(Pending(queue, key, served.name_of(key), 0.0, 0, frozenset(), running=True))
+            for queue, request in served.coordinator.waiting():
                 due = max(0.0, request.due - now)
                 name = served.name_of(request.key)
-                found.append(Pending(lane, request.key, name, due, request.attempt, request.triggers))
+                found.append(Pending(queue, request.key, name, due, request.attempt, request.triggers))
         return found
 
     @property

@@ -108,7 +108,7 @@ class Watchdog:
         if not frames:
             return _SOMETHING
         what, _ = _named(frames)
-        return f"{what}, at {_place(next((frame for frame in frames if _is_authors(frame)), frames[0]))}"
+        return f"{what}, at {_place(next((frame for frame in frames if _is_user_code(frame)), frames[0]))}"
 
     def _report(self) -> None:
         frames = self._frames()
@@ -119,16 +119,16 @@ class Watchdog:
         extra: dict[str, Any] = {}
         if run is not None:
             extra = {"k8s_ref": object_reference(run.raw), "controller": run.controller}
-        authors = next((frame for frame in frames if _is_authors(frame)), None)
+        user_frame = next((frame for frame in frames if _is_user_code(frame)), None)
         # Imports can take this long on a slow machine, which the user can't fix.
-        level = logging.DEBUG if authors is None and what == _SOMETHING else logging.WARNING
+        level = logging.DEBUG if user_frame is None and what == _SOMETHING else logging.WARNING
         logger.log(
             level,
             "The event loop has been blocked for more than %g s by %s, at %s. Nothing else can run: use "
             "await, or make it a synchronous function (`def`), which runs in a thread.",
             self._limit,
             what,
-            _place(authors or frames[0]),
+            _place(user_frame or frames[0]),
             extra=extra,
         )
 
@@ -166,7 +166,7 @@ def _running(frames: Sequence[FrameType]) -> tuple[Handler | None, Run | None]:
     return handler, None
 
 
-def _is_authors(frame: FrameType) -> bool:
+def _is_user_code(frame: FrameType) -> bool:
     return not frame.f_code.co_filename.startswith((_OURS, *_LIBRARIES, "<"))
 
 

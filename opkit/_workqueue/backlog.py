@@ -16,7 +16,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._workqueue.requests import RESYNC_ONLY, Request, merge
 from opkit.errors import BacklogUnavailable
 
-PATIENCE = 5
+MAX_EXPIRIES = 5
 """The number of consecutive expired claims after which an entry backs off, because it may be crashing its workers."""
 
 
@@ -131,7 +131,7 @@ def returned(entry: Entry, delay: Callable[[Entry], float]) -> Entry:
     entry.returns += 1
     request = entry.request
     request.due = 0.0
-    if entry.returns >= PATIENCE:
+    if entry.returns >= MAX_EXPIRIES:
         request.due = delay(entry)
         request.triggers = request.triggers - RESYNC_ONLY | {Trigger.RETRY}
         request.retry_due, request.overtaken = None, False

@@ -31,7 +31,7 @@ Serve = Callable[[Request], Awaitable[Request | None]]
 _AFTER_A_BUG = 30.0
 
 # Seconds for cancelled runs to end. One that swallows its cancellation must not block the exit.
-_LAST_WORDS = 3.0
+_CANCEL_TIMEOUT = 3.0
 
 _DELAYED = frozenset({Trigger.RETRY, Trigger.REQUEUE})
 
@@ -81,10 +81,10 @@ class Coordinator:
         self._lead = lead or LeaderState()
         self._on_bug = on_bug
         self._loop = asyncio.get_running_loop()
-        self._lanes: list[ControllerQueue] = []
+        self._queues: list[ControllerQueue] = []
         self._urgent: list[ControllerQueue] = []
         self._ordinary: list[ControllerQueue] = []
-        self._turn = 0
+        self._next_index = 0
         self._running: dict[str, tuple[ControllerQueue, asyncio.Task[None], Request]] = {}
         self._cancelled: set[str] = set()
         self._most_running = 0
@@ -98,16 +98,16 @@ class Coordinator:
         self._idle = asyncio.Event()
         self._idle.set()
 
-    def join(self, lane: ControllerQueue) -> None:
+    def join(self, controller_queue: ControllerQueue) -> None:
         """Register a controller queue."""
-        lane.queue.bind(self.wake)
+        controller_queue.queue.bind(self.wake)
         # A queue that joins later must respect the existing locks and gates.
         for key in (*self._running, *self._gated):
-            lane.queue.hold(key)
-        self._lanes.append(lane)
-        (self._urgent if lane.urgent else self._ordinary).append(lane)
+            controller_queue.queue.hold(key)
+        self._queues.append(controller_queue)
+        (self._urgent if controller_queue.urgent else self._ordinary).append(controller_queue)
 
-    def add(self, lane: ControllerQueue, request: Request) -> Added | None:
+    def add(self, controller_queue: ControllerQueue, request: Request) -> Added | None:
         """
         Queue a request and return the result, or `None` if `ConflictStrategy.DISCARD` dropped it.
 
@@ -116,23 +116,23 @@ class Coordinator:
         """
         if not self._lead.is_open:
             return Added.REFUSED  # the leader sees this change too
-        if self._conflict is not ConflictStrategy.WAIT and not lane.urgent and self._conflicts(request):
+        if self._conflict is not ConflictStrategy.WAIT and not controller_queue.urgent and self._conflicts(request):
             if self._conflict is ConflictStrategy.DISCARD:
                 self._discarded += 1
-                lane.stats.discarded += 1
+                controller_queue.stats.discarded += 1
                 return None
             request.due += self._requeue_delay
         if self._closed and request.body is not None:
             self._keep_back(request.key, metadata(request.body).get("namespace"))
-        added = _hand_over(lane, request)
+        added = _hand_over(controller_queue, request)
         self.wake()
         return added
 
     def _keep_back(self, key: str, namespace: str | None) -> None:
         if namespace in self._closed and key not in self._running:
             self._gated[key] = namespace
-            for lane in self._lanes:
-                lane.queue.hold(key)
+            for controller_queue in self._queues:
+                controller_queue.queue.hold(key)
 
     def _conflicts(self, request: Request) -> bool:
         return request.key in self._running and request.is_change and not request.afresh
@@ -159,22 +159,22 @@ class Coordinator:
 
     def _next(self, now: float) -> tuple[ControllerQueue, Request] | None:
         """Take the next due request: from urgent queues first, then round-robin from the others."""
-        for lane in self._urgent:
-            if (request := lane.queue.take(now)) is not None:
-                return lane, request
-        lanes = self._ordinary
-        for step in range(len(lanes)):
-            position = (self._turn + step) % len(lanes)
-            if (request := lanes[position].queue.take(now)) is not None:
-                self._turn = (position + 1) % len(lanes)
-                return lanes[position], request
+        for controller_queue in self._urgent:
+            if (request := controller_queue.queue.take(now)) is not None:
+                return controller_queue, request
+        queues = self._ordinary
+        for step in range(len(queues)):
+            position = (self._next_index + step) % len(queues)
+            if (request := queues[position].queue.take(now)) is not None:
+                self._next_index = (position + 1) % len(queues)
+                return queues[position], request
         return None
 
     def _set_timer(self) -> None:
         due = None
         if len(self._running) < self._limit:  # otherwise the end of a run wakes us
-            for lane in self._lanes:
-                first = lane.queue.next_due()
+            for controller_queue in self._queues:
+                first = controller_queue.queue.next_due()
                 if first is not None and (due is None or first < due):
                     due = first
         if due == self._timer_due:
@@ -189,33 +189,35 @@ class Coordinator:
         self._timer = self._timer_due = None
         self.wake()
 
-    def _start(self, lane: ControllerQueue, request: Request, now: float) -> None:
-        for other in self._lanes:
+    def _start(self, controller_queue: ControllerQueue, request: Request, now: float) -> None:
+        for other in self._queues:
             other.queue.hold(request.key)
         if not self._running:
             self._idle.clear()
         if request.triggers == RESYNC_ONLY:  # a resync counts as an add only when it runs
-            lane.stats.adds += 1
+            controller_queue.stats.adds += 1
         request.started = now
-        task = self._loop.create_task(self._run(lane, request), name=f"{lane.name} {request.key}")
-        self._running[request.key] = (lane, task, request)
+        task = self._loop.create_task(
+            self._run(controller_queue, request), name=f"{controller_queue.name} {request.key}"
+        )
+        self._running[request.key] = (controller_queue, task, request)
         if len(self._running) > self._most_running:
             self._most_running = len(self._running)
 
-    async def _run(self, lane: ControllerQueue, request: Request) -> None:
+    async def _run(self, controller_queue: ControllerQueue, request: Request) -> None:
         again: Request | None = request
         try:
             # Shutdown may have begun between the creation of the task and its first step.
             if not self._lead.is_leaving:
-                again = await lane.serve(request)
+                again = await controller_queue.serve(request)
         except asyncio.CancelledError:
             again = self._interrupted(request)
         except BaseException as error:
-            again = self._after_a_bug(lane, request, error)
+            again = self._after_a_bug(controller_queue, request, error)
             if not isinstance(error, Exception):
                 raise
         finally:
-            self._finish(lane, request.key, again)
+            self._finish(controller_queue, request.key, again)
 
     def _interrupted(self, request: Request) -> Request | None:
         """
@@ -229,24 +231,24 @@ class Coordinator:
         request.due = self._clock.now()
         return request
 
-    def _after_a_bug(self, lane: ControllerQueue, request: Request, error: BaseException) -> Request:
+    def _after_a_bug(self, controller_queue: ControllerQueue, request: Request, error: BaseException) -> Request:
         logger.error("opkit itself failed while processing %s; this is a bug in opkit", request.key, exc_info=error)
         self._on_bug(error)
-        lane.stats.count_panic(self._clock.now() - request.started)
+        controller_queue.stats.count_panic(self._clock.now() - request.started)
         request.due = self._clock.now() + _AFTER_A_BUG
         return request
 
-    def _finish(self, lane: ControllerQueue, key: str, again: Request | None) -> None:
+    def _finish(self, controller_queue: ControllerQueue, key: str, again: Request | None) -> None:
         """Queue the follow-up request of a finished run, and release its lock."""
         del self._running[key]
         self._cancelled.discard(key)
         # Requeue before releasing the lock, so that the object never appears idle in between.
         if again is not None and self._lead.is_open:
             if again.triggers == RESYNC_ONLY:  # the common case, which is not counted
-                lane.queue.add(again)
+                controller_queue.queue.add(again)
             else:
-                _hand_over(lane, again)
-        for other in self._lanes:
+                _hand_over(controller_queue, again)
+        for other in self._queues:
             other.queue.release(key)
         if not self._running:
             self._idle.set()
@@ -267,11 +269,11 @@ class Coordinator:
 
     def running(self) -> Iterable[tuple[str, str]]:
         """Return the queue name and key of each active run."""
-        return [(lane.name, key) for key, (lane, _, _) in self._running.items()]
+        return [(controller_queue.name, key) for key, (controller_queue, _, _) in self._running.items()]
 
     def running_requests(self) -> Iterable[tuple[ControllerQueue, Request]]:
         """Return the queue and request of each active run."""
-        return [(lane, request) for lane, _, request in self._running.values()]
+        return [(controller_queue, request) for controller_queue, _, request in self._running.values()]
 
     def running_tasks(self) -> Iterable[tuple[Request, asyncio.Task[None]]]:
         """Return the request and task of each active run."""
@@ -279,16 +281,25 @@ class Coordinator:
 
     def waiting(self) -> Iterable[tuple[str, Request]]:
         """Return each queued request with the name of its queue."""
-        return [(lane.name, request) for lane in self._lanes for request in lane.queue.waiting()]
+        return [
+            (controller_queue.name, request)
+            for controller_queue in self._queues
+            for request in controller_queue.queue.waiting()
+        ]
 
     def next_due(self, ignore: Callable[[Request], bool]) -> float | None:
         """Return the earliest due time of all requests that are not ignored, including held ones."""
-        dues = (request.due for lane in self._lanes for request in lane.queue.waiting() if not ignore(request))
+        dues = (
+            request.due
+            for controller_queue in self._queues
+            for request in controller_queue.queue.waiting()
+            if not ignore(request)
+        )
         return min(dues, default=None)
 
     def lanes(self) -> Iterable[ControllerQueue]:
         """Return all controller queues, in the order of their registration."""
-        return list(self._lanes)
+        return list(self._queues)
 
     def held(self) -> list[str]:
         """Return the keys that can't start even if due, because they are running or gated."""
@@ -303,8 +314,8 @@ class Coordinator:
         self._closed = closed
         for key in [key for key, namespace in self._gated.items() if namespace not in closed]:
             del self._gated[key]
-            for lane in self._lanes:
-                lane.queue.release(key)
+            for controller_queue in self._queues:
+                controller_queue.queue.release(key)
         self.wake()
 
     def interrupt(self) -> None:
@@ -318,15 +329,15 @@ class Coordinator:
         Runs in threads can't be cancelled, and keep their locks until they end. A custom queue may keep its requests:
         nothing is taken from it on a standby.
         """
-        for lane in self._lanes:
-            lane.queue.clear()
+        for controller_queue in self._queues:
+            controller_queue.queue.clear()
         self.cancel_runs(self._running)
 
     def close(self) -> None:
         """Reject new requests and stop starting runs. Active runs continue."""
         self._stopped = True
-        for lane in self._lanes:
-            lane.queue.close()
+        for controller_queue in self._queues:
+            controller_queue.queue.close()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -341,19 +352,19 @@ class Coordinator:
         self._cancelled.clear()  # a second cancellation abandons threads
         tasks = self.cancel_runs(self._running)
         if tasks:
-            await asyncio.wait(tasks, timeout=_LAST_WORDS)
+            await asyncio.wait(tasks, timeout=_CANCEL_TIMEOUT)
         return unfinished
 
     def cancel_runs(self, keys: Iterable[str]) -> list[asyncio.Task[None]]:
         """Cancel the runs of these keys, unless already cancelled, and return their tasks."""
         running = [(key, *self._running[key]) for key in keys if key not in self._cancelled]
         self._cancelled.update(key for key, *_ in running)
-        for key, lane, task, request in running:
+        for key, controller_queue, task, request in running:
             task.cancel()
             # A task that is cancelled before it starts never runs its `finally` block.
             coroutine = task.get_coro()
             if inspect.iscoroutine(coroutine) and inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
-                self._finish(lane, key, self._interrupted(request))
+                self._finish(controller_queue, key, self._interrupted(request))
         return [task for _, _, task, _ in running]
 
     def is_cancelling(self, key: str) -> bool:
@@ -365,15 +376,15 @@ class Coordinator:
             limit=self._limit,
             running=len(self._running),
             most_running=self._most_running,
-            waiting=sum(len(lane.queue) for lane in self._lanes),
+            waiting=sum(len(controller_queue.queue) for controller_queue in self._queues),
             discarded=self._discarded,
         )
 
 
-def _hand_over(lane: ControllerQueue, request: Request) -> Added:
+def _hand_over(controller_queue: ControllerQueue, request: Request) -> Added:
     """Add a request other than a plain resync to its queue, and count it."""
-    waiting, stats = lane.queue.get(request.key), lane.stats
-    added = lane.queue.add(request)
+    waiting, stats = controller_queue.queue.get(request.key), controller_queue.stats
+    added = controller_queue.queue.add(request)
     if added is Added.REFUSED:
         return added
     # Every object has a resync queued, which does not count as queued work.

@@ -53,7 +53,7 @@ class Outbox:
         """A future for the delivery of the buffered items, if a caller waits for it."""
         self._current: asyncio.Future[None] | None = None
         """A future for the delivery of the batch in flight."""
-        self.is_away = True
+        self.is_unavailable = True
         self.has_refused = False
         """Whether an entry was rejected, so that all cached objects must be queued again."""
 
@@ -71,7 +71,7 @@ class Outbox:
             before = waiting.request.due
             merge_entries(waiting, entry)
             return Added.MERGED_EARLIER if waiting.request.due < before else Added.MERGED
-        if self.is_away and len(self._entries) >= self._limit:
+        if self.is_unavailable and len(self._entries) >= self._limit:
             self.has_refused = True
             return Added.REFUSED
         self._entries[entry.place] = entry

@@ -17,7 +17,7 @@ from typing import Any, Protocol, TypeVar
 from opkit._core.counters import BacklogCounters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._workqueue.backlog import PATIENCE, Backlog, End, Entry, Hold, Taken, WritesRejectedError, moved
+from opkit._workqueue.backlog import MAX_EXPIRIES, Backlog, End, Entry, Hold, Taken, WritesRejectedError, moved
 from opkit._workqueue.outbox import Ends, Outbox
 from opkit.errors import BacklogError, BacklogUnavailable
 
@@ -30,13 +30,13 @@ _SURE, _LAST = 0.8, 0.95
 _MOMENT = 1.0
 
 # Seconds between maintenance rounds, which extend claims and check the backend.
-_LOOKS = 5.0
+_MAINTENANCE_INTERVAL = 5.0
 
 # Seconds between counts of the queue's entries.
 _COUNTS = 15.0
 
 # Minimum seconds between warnings about a flapping backend.
-_WORDS = 60.0
+_WARNING_INTERVAL = 60.0
 
 T = TypeVar("T")
 
@@ -44,22 +44,22 @@ Step = Callable[[], Awaitable[None]]
 """One iteration of a background loop. It may raise `BacklogError`."""
 
 # Seconds between retries during an outage, and for the final flush at shutdown.
-_PAUSE, _LAST_WORDS = 0.5, 5.0
+_PAUSE, _FLUSH_TIMEOUT = 0.5, 5.0
 
 
-class Listener(Protocol):
+class QueueClientListener(Protocol):
     """Define how the queue client controls the operator."""
 
-    def put_again(self) -> None:
+    def requeue_all(self) -> None:
         """Queue every cached object again, because entries may have been lost."""
 
     def pause(self) -> None:
         """Cancel the active runs and start no new ones, because their claims are about to expire."""
 
-    def go_on(self) -> None:
+    def unpause(self) -> None:
         """Resume after `pause`."""
 
-    def call_last(self) -> None:
+    def handle_stuck_runs(self) -> None:
         """Handle runs that are still active just before their claims expire."""
 
     def cancel(self, resource: str, uid: str) -> None:
@@ -79,7 +79,7 @@ class QueueClient:
         limit: int,
         holder: str,
         delay: Callable[[int], float],
-        listener: Listener,
+        listener: QueueClientListener,
         stats: BacklogCounters,
         watches: bool = True,
     ) -> None:
@@ -104,7 +104,7 @@ class QueueClient:
         self._holds: dict[tuple[str, str], Hold] = {}
         self._identity: str | None = None
         self._opened, self._begun, self._leaving = asyncio.Event(), asyncio.Event(), asyncio.Event()
-        self._look_now = asyncio.Event()
+        self._maintain_now = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
         self._is_paused = False
         self._takers: set[asyncio.Task[None]] = set()
@@ -122,7 +122,7 @@ class QueueClient:
         self._answered()
         self._opened.set()
         steps: list[Step] = [functools.partial(self._send, sender) for sender in (self.outbox.send, self._ends.send)]
-        await asyncio.gather(*map(self._repeat, [*steps, self._look] + [self._count] * self._watches))
+        await asyncio.gather(*map(self._repeat, [*steps, self._maintain] + [self._count] * self._watches))
 
     async def _when_available(self, call: Callable[[], Awaitable[T]]) -> T:
         while True:
@@ -140,7 +140,7 @@ class QueueClient:
             raise
         if sender in self._failed_senders:
             self._failed_senders.remove(sender)
-            self._look_now.set()
+            self._maintain_now.set()
 
     def serve(self, fill: Step) -> None:
         """Call a queue's prefetch function repeatedly, until `leave`."""
@@ -159,18 +159,18 @@ class QueueClient:
         self.leave()
         if self._opened.is_set():
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_LAST_WORDS):
-                    await self._say_last()
+                async with asyncio.timeout(_FLUSH_TIMEOUT):
+                    await self._flush()
         for task in self._takers:
             task.cancel()
         self._forget_timer()
         if not self._holds:
             self._lead.limit(math.inf)  # later writes don't depend on a claim
         with contextlib.suppress(TimeoutError, BacklogError):
-            async with asyncio.timeout(_LAST_WORDS):
+            async with asyncio.timeout(_FLUSH_TIMEOUT):
                 await self._backlog.close()
 
-    async def _say_last(self) -> None:
+    async def _flush(self) -> None:
         if self._takers:
             await asyncio.wait(self._takers)  # claims in flight must be received, so that they can be released
         await self._ends.sent()
@@ -198,15 +198,15 @@ class QueueClient:
         now, cause = self._clock.now(), isinstance(error, WritesRejectedError)
         if not self._logged & {cause, True} and now >= self._next_warning[cause]:
             self._logged.add(cause)
-            self._next_warning[cause] = now + _WORDS
+            self._next_warning[cause] = now + _WARNING_INTERVAL
             why = str(error).rstrip(".")
             logger.warning("The shared queue can't be used: %s. Retrying; no work is lost.", why, exc_info=unknown)
-        self.error, self.outbox.is_away = str(error), True
-        self._look_now.set()
+        self.error, self.outbox.is_unavailable = str(error), True
+        self._maintain_now.set()
         await self._clock.sleep(_PAUSE)
 
     def _answered(self) -> None:
-        self.error, self.outbox.is_away = "", False
+        self.error, self.outbox.is_unavailable = "", False
         if self._logged:
             self._logged.clear()
             logger.info("The shared queue has recovered.")
@@ -242,8 +242,10 @@ class QueueClient:
 
     async def news(self, resource: str, controller: str, taken: Taken) -> None:
         """Wait until there may be new work after the last `take`. Raises `BacklogError`."""
-        patience = _LOOKS if taken.next_in is None else min(max(0.0, taken.next_in), _LOOKS)
-        await self._or_leave(self._backlog.wait(resource, controller, patience))
+        timeout = (
+            _MAINTENANCE_INTERVAL if taken.next_in is None else min(max(0.0, taken.next_in), _MAINTENANCE_INTERVAL)
+        )
+        await self._or_leave(self._backlog.wait(resource, controller, timeout))
 
     async def _or_leave(self, waiting: Coroutine[Any, Any, Any]) -> None:
         """Await a coroutine, but return early at shutdown."""
@@ -276,14 +278,14 @@ class QueueClient:
         if end.again is not None:
             self.outbox.put(end.again)
 
-    async def _look(self) -> None:
+    async def _maintain(self) -> None:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(min(_LOOKS, self._hold / 5)):
-                await self._look_now.wait()
-        self._look_now.clear()
+            async with asyncio.timeout(min(_MAINTENANCE_INTERVAL, self._hold / 5)):
+                await self._maintain_now.wait()
+        self._maintain_now.clear()
         await self._extend()
         for entry in await self._backlog.reclaim(self._delay_of):
-            self._tell_return(entry)
+            self._log_expiry(entry)
         identity = await self._backlog.identity()
         if self._failed_senders:
             return
@@ -294,9 +296,9 @@ class QueueClient:
                 again = "; queueing all cached objects again" if self._watches else ""
                 logger.warning("The shared queue was restarted, restored or emptied%s.", again)
                 # Wait one maintenance round, so that every worker notices its lost claims first.
-                self._clock.call_at(self._clock.now() + _LOOKS + _PAUSE, self._listener.put_again)
+                self._clock.call_at(self._clock.now() + _MAINTENANCE_INTERVAL + _PAUSE, self._listener.requeue_all)
             else:
-                self._listener.put_again()
+                self._listener.requeue_all()
             self._identity = identity
 
     async def _count(self) -> None:
@@ -330,7 +332,7 @@ class QueueClient:
             self._lead.limit(math.inf)
         if self._is_paused:
             self._is_paused = False
-            self._listener.go_on()
+            self._listener.unpause()
 
     def _forget_timer(self) -> None:
         if self._timer is not None:
@@ -348,15 +350,15 @@ class QueueClient:
 
     def _call_last(self) -> None:
         if self._holds:
-            self._listener.call_last()
+            self._listener.handle_stuck_runs()
 
     def _delay_of(self, entry: Entry) -> float:
-        return self._delay(entry.returns - PATIENCE + 1)
+        return self._delay(entry.returns - MAX_EXPIRIES + 1)
 
-    def _tell_return(self, entry: Entry) -> None:
+    def _log_expiry(self, entry: Entry) -> None:
         self._stats.expired += 1
         where = f"{entry.namespace}/{entry.name}" if entry.namespace else entry.name
-        if entry.returns < PATIENCE:
+        if entry.returns < MAX_EXPIRIES:
             logger.info("The claim on %s %s expired; requeued it for another worker.", entry.resource, where)
         else:
             logger.warning(

@@ -36,7 +36,7 @@ class SharedQueue:
         self._clock = clock
         self._resource = resource
         self._controller = controller
-        self._stock: dict[str, tuple[Hold, Entry]] = {}
+        self._prefetched: dict[str, tuple[Hold, Entry]] = {}
         """The prefetched entries by UID, with times on the event loop's clock."""
         self._running: dict[str, Hold] = {}
         self._again: dict[str, Request] = {}
@@ -70,8 +70,8 @@ class SharedQueue:
         if uid is None:
             self._want(now)
             return None
-        hold, entry = self._stock.pop(uid)
-        if self._ahead > 1 and len(self._stock) <= self._ahead // 2:
+        hold, entry = self._prefetched.pop(uid)
+        if self._ahead > 1 and len(self._prefetched) <= self._ahead // 2:
             self._want(now)
         self._running[uid] = hold
         request = entry.request
@@ -87,14 +87,14 @@ class SharedQueue:
 
     def _next_free(self) -> str | None:
         """Return the first prefetched UID that is not held. Drop the entries whose claims were lost."""
-        while (uid := next((uid for uid in self._stock if uid not in self._held), None)) is not None:
-            if self._queue_client.has(self._stock[uid][0]):
+        while (uid := next((uid for uid in self._prefetched if uid not in self._held), None)) is not None:
+            if self._queue_client.has(self._prefetched[uid][0]):
                 return uid
-            del self._stock[uid]
+            del self._prefetched[uid]
         return None
 
     def next_due(self) -> float | None:
-        return next((entry.request.due for uid, (_, entry) in self._stock.items() if uid not in self._held), None)
+        return next((entry.request.due for uid, (_, entry) in self._prefetched.items() if uid not in self._held), None)
 
     def hold(self, key: str) -> None:
         self._held.add(key)
@@ -108,13 +108,13 @@ class SharedQueue:
     def get(self, key: str) -> Request | None:
         if (again := self._again.get(key)) is not None:
             return again
-        if key in self._stock:
-            return self._stock[key][1].request
+        if key in self._prefetched:
+            return self._prefetched[key][1].request
         unsent = self._queue_client.outbox.get(self._place(key))
         return unsent.request if unsent is not None else None
 
     def cancel(self, key: str) -> Request | None:
-        again, stocked = self._again.pop(key, None), self._stock.pop(key, None)
+        again, stocked = self._again.pop(key, None), self._prefetched.pop(key, None)
         # Remove the backend's entry only if this process would queue it again when the object reappears.
         unsent = self._queue_client.outbox.cancel(self._place(key), everywhere=self._queue_client.puts)
         if stocked is not None:
@@ -127,7 +127,7 @@ class SharedQueue:
 
     def waiting(self) -> Iterator[Request]:
         """Return the requests in this process. `opkit backlog` shows those in the backend."""
-        return iter([*self._again.values(), *(entry.request for _, entry in self._stock.values())])
+        return iter([*self._again.values(), *(entry.request for _, entry in self._prefetched.values())])
 
     def clear(self) -> None:
         """Return all prefetched entries and active runs to the backend, because leadership is lost."""
@@ -149,7 +149,7 @@ class SharedQueue:
         self._wake = wake
 
     def __len__(self) -> int:
-        return len(self._again) + len(self._stock)
+        return len(self._again) + len(self._prefetched)
 
     def _want(self, now: float) -> None:
         """Request a prefetch. Double its size if the last one was used up quickly, and halve it if slowly."""
@@ -174,7 +174,7 @@ class SharedQueue:
         now = self._filled = self._clock.now()
         self._wanted.clear()
         for hold in holds:
-            self._stock[hold.entry.request.key] = (hold, moved(hold.entry, now))
+            self._prefetched[hold.entry.request.key] = (hold, moved(hold.entry, now))
         if self._is_closed:
             self._give_back()
             return
@@ -183,11 +183,11 @@ class SharedQueue:
 
     def _give_back_since(self, filled: float) -> None:
         """Release the prefetched entries that have not started, so that other workers can run them."""
-        if self._stock and self._filled == filled:
+        if self._prefetched and self._filled == filled:
             self._ahead = 1
             self._give_back()
 
     def _give_back(self) -> None:
-        for hold, entry in self._stock.values():
+        for hold, entry in self._prefetched.values():
             self._queue_client.end(hold, entry)
-        self._stock.clear()
+        self._prefetched.clear()

@@ -82,44 +82,44 @@ class PredicateChain:
         self.behind: dict[str, _Behind] = {}
         """The objects whose changes have not triggered a run, by UID."""
 
-    def judge(self, change: Change) -> PredicateResult:
+    def evaluate(self, change: Change) -> PredicateResult:
         """Return whether a change needs a run."""
         # A controller ignores only its own writes to the object that it was reconciling.
         if change.origin is not None and change.origin in (EVERYONE, (self._controller, change.uid)):
             return _BY_ECHO
         if change.type is ChangeType.DELETED:
-            return self._ask(
+            return self._run_filters(
                 (self._filters.generic, (change.body,)),
                 (self._filters.delete, (change.body,)),
                 final_state_unknown=change.final_state_unknown,
             )
         behind = self.behind.get(change.uid) if self.behind else None
         if behind is None:
-            verdict = self._judge_difference(change.body, change.old)
+            result = self._evaluate_difference(change.body, change.old)
         else:
-            verdict = self._judge_all_since(change, behind)
+            result = self._evaluate_all_since(change, behind)
         # Remember the rejection, because the default filters could drop the later change that makes the user's filter
         # pass.
-        if self._default_filters and not verdict.accepted and verdict is not _BY_DEFAULT:
+        if self._default_filters and not result.accepted and result is not _BY_DEFAULT:
             self.behind[change.uid] = behind or _Behind(change.old, dropped=False)
-        return verdict
+        return result
 
-    def _judge_all_since(self, change: Change, behind: _Behind) -> PredicateResult:
+    def _evaluate_all_since(self, change: Change, behind: _Behind) -> PredicateResult:
         if behind.dropped:
             # Replay the whole difference, or filters that look for a specific transition would miss it.
-            return self._judge_difference(change.body, behind.accepted)
-        verdict = self._judge_difference(change.body, change.old)
-        if verdict is _BY_DEFAULT:
+            return self._evaluate_difference(change.body, behind.accepted)
+        result = self._evaluate_difference(change.body, change.old)
+        if result is _BY_DEFAULT:
             # This change may unblock an earlier rejected one, for example by removing a label that paused the object.
-            return self._judge_difference(change.body, behind.accepted)
-        return verdict
+            return self._evaluate_difference(change.body, behind.accepted)
+        return result
 
-    def _judge_difference(self, new: Raw, old: Raw | None) -> PredicateResult:
+    def _evaluate_difference(self, new: Raw, old: Raw | None) -> PredicateResult:
         filters = self._filters
         if old is None:
             if (filters.generic is None and filters.add is None) or self._is_for_finalizers(new):
                 return _ACCEPTED
-            return self._ask((filters.generic, (new,)), (filters.add, (new,)))
+            return self._run_filters((filters.generic, (new,)), (filters.add, (new,)))
         if self._default_filters:
             wanted = self._wanted_on(new) if self._conditional else self._always
             if not self._accepts(new, old, wanted) and not self._becomes_admitted(new, old):
@@ -128,7 +128,7 @@ class PredicateChain:
             return _ACCEPTED
         if self._is_for_finalizers(new) and moves_deletion(new, old):
             return _ACCEPTED
-        return self._ask((filters.generic, (new,)), (filters.update, (new, old)))
+        return self._run_filters((filters.generic, (new,)), (filters.update, (new, old)))
 
     def _is_for_finalizers(self, raw: Raw) -> bool:
         """Return whether an object waits for one of our finalizers, which bypasses user filters (guarantee 2.16)."""
@@ -146,11 +146,11 @@ class PredicateChain:
 
     def wants(self, finalizer: Finalizer, raw: Raw) -> bool:
         """Return whether a finalizer applies to an object. A condition that raises counts as true."""
-        return self._ask((finalizer.when, (raw,))).accepted
+        return self._run_filters((finalizer.when, (raw,))).accepted
 
     def admits(self, raw: Raw) -> PredicateResult:
         """Evaluate the controller's `when=` condition for an object (guarantee 2.17)."""
-        return self._ask((self._when, (raw,)))
+        return self._run_filters((self._when, (raw,)))
 
     def seen(self, uid: str) -> None:
         """Mark all changes of an object as handled, because a run is about to use its newest body."""
@@ -169,11 +169,11 @@ class PredicateChain:
         """Drop the state of a deleted object."""
         self.behind.pop(uid, None)
 
-    def _ask(
-        self, *questions: tuple[Filter | None, tuple[Raw, ...]], final_state_unknown: bool | None = None
+    def _run_filters(
+        self, *checks: tuple[Filter | None, tuple[Raw, ...]], final_state_unknown: bool | None = None
     ) -> PredicateResult:
         """Evaluate the filters in order, each with its own copies of the bodies, until one rejects."""
-        for filter_, bodies in questions:
+        for filter_, bodies in checks:
             if filter_ is None:
                 continue
             try:

@@ -18,7 +18,7 @@ def version_number(raw: Any) -> int | None:
         return None
 
 
-class Listener(Protocol):
+class ProgressListener(Protocol):
     """Receive the progress of watches."""
 
     def on_synced(self) -> None:
@@ -38,7 +38,7 @@ class WatchProgress:
         self.scopes: frozenset[Scope] = frozenset()
         self.synced: set[Scope] = set()
         self.versions: dict[Scope, int] = {}
-        self.listeners: list[Listener] = []
+        self.listeners: list[ProgressListener] = []
 
     def scope_of(self, namespace: str | None) -> Scope:
         """Return the scope whose watch would show an object in this namespace."""

@@ -97,7 +97,7 @@ class Reflector:
         self._has_list_failed = False
         self._nothing_seen = not goes_on
         self._last_sign = clock.now()
-        self._pacing = Backoff(settings.reconnect_backoff, random.random)
+        self._backoff = Backoff(settings.reconnect_backoff, random.random)
         self._empty = 0
         self._just_listed = False
         self._pausing = False
@@ -136,7 +136,7 @@ class Reflector:
             self._watches += 1
         # A stale list from the server's cache is safe only while our cache is empty. Try it only once, because the
         # server's cache may be the cause of a failure.
-        cached = self._settings.cached_first_list and self._nothing_seen and not self._pacing.failures
+        cached = self._settings.cached_first_list and self._nothing_seen and not self._backoff.failures
         async with contextlib.aclosing(
             self._cluster.watch(
                 self._next_scope(), since=since, cached=cached, patience=self._settings.inactivity_timeout
@@ -187,7 +187,7 @@ class Reflector:
 
     async def _end(self, lasted: float, shown: bool) -> None:
         """Handle a watch that the server ended cleanly. Relist if it keeps ending at once without events."""
-        pause = self._pacing.ended(lasted)
+        pause = self._backoff.ended(lasted)
         if lasted >= TOO_SHORT:
             self._report_recovery()  # an idle watch gives no other sign of health
         self._empty = 0 if shown or lasted >= TOO_SHORT else self._empty + 1
@@ -196,13 +196,13 @@ class Reflector:
         await self._pause(pause)
 
     async def _fail(self, error: ApiError, lasted: float) -> None:
-        pause = self._pacing.failed(lasted, at_least=error.retry_after)
+        pause = self._backoff.failed(lasted, at_least=error.retry_after)
         self._stats.failures[self._reason_of(error)] += 1
         if error.status == 410:
             self._version = None
-            if self._pacing.failures == 1:
+            if self._backoff.failures == 1:
                 return  # an expired version is normal: relist at once
-        elif self._pacing.failures >= _RELIST_AFTER or _is_of_the_future(error):
+        elif self._backoff.failures >= _RELIST_AFTER or _is_of_the_future(error):
             self._version = None
         self._has_list_failed = self._is_list_incomplete
         self._report(error)
@@ -223,7 +223,7 @@ class Reflector:
             self._problem = problem
             logger.debug("The watch of %s failed again: %s", self.scope, error)
             return
-        if self._pacing.failures < 2 and error.status not in _ADVICE and self._listed:
+        if self._backoff.failures < 2 and error.status not in _ADVICE and self._listed:
             logger.debug("The watch of %s was interrupted: %s", self.scope, error)
             return
         self._reported, self._problem = error.status, problem
@@ -241,7 +241,7 @@ class Reflector:
             scope=self.scope,
             listed=self._listed,
             last_sign=self._last_sign,
-            failures=self._pacing.failures,
+            failures=self._backoff.failures,
             problem=self._problem,
             pausing=self._pausing,
             lists=self._lists,

@@ -26,7 +26,7 @@ logger = logging.getLogger("opkit.stream")
 _NOTHING: frozenset[int] = frozenset()
 
 # A replica without shards lists at most one object, which still verifies its permission to list.
-_NOBODY = "metadata.name=nobody"
+_MATCH_NOTHING = "metadata.name=nobody"
 
 
 class ShardedReflector(Reflector):
@@ -36,7 +36,7 @@ class ShardedReflector(Reflector):
         self,
         scope: WatchScope,
         *,
-        portion: ShardFilter,
+        shard_filter: ShardFilter,
         store: Store,
         sink: Callable[[Batch], None],
         let_go: Callable[[Sequence[str]], None],
@@ -44,7 +44,7 @@ class ShardedReflector(Reflector):
     ) -> None:
         """Create the reflector. `let_go` receives the UIDs to evict after their last event was passed to `sink`."""
         super().__init__(scope, sink=self._sift, **options)
-        self.portion = portion
+        self.shard_filter = shard_filter
         self._store = store
         self._pass = sink
         self._let_go = let_go
@@ -71,7 +71,7 @@ class ShardedReflector(Reflector):
 
     def adjust(self) -> None:
         """Apply a change of the shard filter. If it has new shards, relist as soon as the current list ends."""
-        wanted = self.portion.wanted
+        wanted = self.shard_filter.wanted
         # A shard that is lost and regained must be listed again.
         self._asked &= wanted
         self._missed &= wanted
@@ -83,7 +83,7 @@ class ShardedReflector(Reflector):
 
     @property
     def _is_complete(self) -> bool:
-        return self._shown is not None and self.portion.wanted <= self._shown
+        return self._shown is not None and self.shard_filter.wanted <= self._shown
 
     async def _connect(self) -> bool:
         while True:
@@ -101,19 +101,19 @@ class ShardedReflector(Reflector):
                 self._interruption, self._is_listing = None, False
 
     def _next_scope(self) -> WatchScope:
-        portion, fields = self.portion, self.scope.field_selector
+        shard_filter, fields = self.shard_filter, self.scope.field_selector
         if self._version is None:
-            self._asked, self._is_listing = portion.wanted, True
-        self._sent = None if self._is_refused else portion.selector
-        if not portion.wanted:
-            fields = f"{fields},{_NOBODY}" if fields else _NOBODY
+            self._asked, self._is_listing = shard_filter.wanted, True
+        self._sent = None if self._is_refused else shard_filter.selector
+        if not shard_filter.wanted:
+            fields = f"{fields},{_MATCH_NOTHING}" if fields else _MATCH_NOTHING
         return dataclasses.replace(self.scope, field_selector=fields, shards=self._sent)
 
     def _take(self, batch: Batch) -> bool:
         if batch is Mark.END_LIST:
             self._shown, self._missed, self._is_listing = self._asked, _NOTHING, False
         elif self._just_listed and self._sent is not None and not isinstance(batch, Mark) and batch:
-            self._see_echo("shardInfo" in batch[-1][1]["metadata"])
+            self._note_shard_info("shardInfo" in batch[-1][1]["metadata"])
         shown = super()._take(batch)
         if not self._shown:
             self._nothing_seen = True  # the cache is empty, so a stale list is safe
@@ -123,14 +123,14 @@ class ShardedReflector(Reflector):
 
     def _sift(self, batch: Batch) -> None:
         """Pass on the events of selected or already cached objects."""
-        if isinstance(batch, Mark) or self.portion.is_whole:
+        if isinstance(batch, Mark) or self.shard_filter.is_whole:
             self._pass(batch)
             return
         kept: list[WatchEvent] = []
         last: list[str] = []
         for event in batch:
             type_, raw = event
-            if type_ != "BOOKMARK" and not self.portion.keeps(raw):
+            if type_ != "BOOKMARK" and not self.shard_filter.keeps(raw):
                 if (uid := identity(raw)) not in self._store:
                     continue
                 last.append(uid)
@@ -140,7 +140,7 @@ class ShardedReflector(Reflector):
         if last:
             self._let_go(last)
 
-    def _see_echo(self, is_there: bool) -> None:
+    def _note_shard_info(self, is_there: bool) -> None:
         """Record whether the server applied the shard selector."""
         before, self._shards = self._shards, "server" if is_there else "client"
         if before != self._shards:
@@ -159,6 +159,6 @@ class ShardedReflector(Reflector):
                 error,
             )
             self._is_refused, self._shards = True, "client"
-        if self._pacing.failures and error.status != 410:  # a single failure may be transient
-            self._missed = self.portion.wanted
+        if self._backoff.failures and error.status != 410:  # a single failure may be transient
+            self._missed = self.shard_filter.wanted
         await super()._fail(error, lasted)

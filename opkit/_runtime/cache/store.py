@@ -357,8 +357,8 @@ class Store:
         changes.append(Change(ChangeType.UPDATED, uid, raw, seen))
 
     def _add(self, scope: Scope, uid: str, name: _Name, raw: Raw, changes: list[Change]) -> None:
-        if (namesake := self._uids.get(name)) is not None:
-            changes.append(self._vanish(namesake))
+        if (replaced := self._uids.get(name)) is not None:
+            changes.append(self._vanish(replaced))
         self._seen.add(uid, raw)
         self._uids[name] = uid
         self._members.setdefault(scope, set()).add(uid)
@@ -407,7 +407,7 @@ class Store:
         self,
         name: str,
         namespace: str | None,
-        answer: Raw | None,
+        response: Raw | None,
         *,
         origin: Origin | None = EVERYONE,
         created: bool = False,
@@ -419,8 +419,8 @@ class Store:
         addition.
         """
         key = (namespace, name)
-        if answer is not None:
-            self._expect(answer, origin, created)
+        if response is not None:
+            self._expect(response, origin, created)
         self._writers[key] -= 1
         if self._writers[key]:
             return []
@@ -434,13 +434,13 @@ class Store:
                 self._put(scope, type_, identity(raw), key, raw, changes)
         return changes
 
-    def _expect(self, answer: Raw, origin: Origin | None, created: bool) -> None:
+    def _expect(self, response: Raw, origin: Origin | None, created: bool) -> None:
         """Store a response as the newest body, and expect an echo with its version."""
-        uid, version = identity(answer), metadata(answer).get("resourceVersion")
+        uid, version = identity(response), metadata(response).get("resourceVersion")
         if version is None:
             return
         if not self._keep_managed_fields:
-            answer["metadata"].pop("managedFields", None)
+            response["metadata"].pop("managedFields", None)
         seen = self._seen.get(uid)
         if seen is None:
             if created:  # otherwise it is already deleted, and a response must not revive it
@@ -450,7 +450,7 @@ class Store:
             return  # the write changed nothing, so no event will come
         own = self._own.setdefault(uid, _OwnWrites([]))
         if all(version != expected for expected, _, _ in own.expected):
-            own.expected.append((version, origin, answer))
+            own.expected.append((version, origin, response))
 
     def _remember_birth(self, uid: str, version: str, origin: Origin | None) -> None:
         self._born[uid] = (version, origin)

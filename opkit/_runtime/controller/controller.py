@@ -47,10 +47,10 @@ from opkit._workqueue.requests import RESYNC_ONLY, Request
 from opkit.errors import ApiError, is_not_leading
 
 # Seconds to wait for our watch to deliver an object that another process has already seen.
-_SIGHT = 1.0
+_WATCH_LAG = 1.0
 
 
-def make_lane(
+def make_controller_queue(
     controller: Controller, serve: Serve, resource: ServedAs, runtime: Runtime, kind: Kind
 ) -> ControllerQueue:
     """Create a controller's queue. `serve` runs a request for a cached object."""
@@ -61,7 +61,7 @@ def make_lane(
 
         takes = settings.role is not Role.WATCH
         queue = SharedQueue(queue_client, runtime.clock, resource.now.kind_name, controller.name, takes=takes)
-        reader = Reader(controller, serve, resource, runtime, kind)
+        reader = UncachedReader(controller, serve, resource, runtime, kind)
         serve = reader.serve if settings.role is Role.WORK else reader.serve_known
     elif isinstance(settings.strategy, QueueStrategy):
         queue = InMemoryQueue(keeps_bodies=False)
@@ -70,7 +70,7 @@ def make_lane(
     return ControllerQueue(controller.name, queue, serve, stats=controller.stats)
 
 
-class Reader:
+class UncachedReader:
     """Read the object of a shared queue request from the API server when it is not cached."""
 
     def __init__(self, controller: Controller, serve: Serve, resource: ServedAs, runtime: Runtime, kind: Kind) -> None:
@@ -86,7 +86,7 @@ class Reader:
             return await self._serve(request)
         raw = await self._read(request)
         if isinstance(raw, dict):
-            request.due = self._runtime.clock.now() + _SIGHT
+            request.due = self._runtime.clock.now() + _WATCH_LAG
             return request
         return raw
 
@@ -145,7 +145,7 @@ class Reader:
 
 
 # A change within this many seconds after a run is assumed to be caused by that run.
-_OWN_DOING = 1.0
+_SELF_TRIGGER_WINDOW = 1.0
 
 _ADDED = frozenset({Trigger.ADDED})
 _MODIFIED = frozenset({Trigger.MODIFIED})
@@ -213,12 +213,12 @@ class Controller:
         )
         self.results = self._make_results()
         self._reconciler = self._make_reconciler()
-        self._tells_refusals = runtime.observer.wants("on_refusal")
+        self._reports_refusals = runtime.observer.wants("on_refusal")
         self._shares = runtime.lead.shares
         self._loops = LoopDetector(self._now)
-        self.lane = make_lane(self, self._serve, shared.resource, runtime, shared.kind)
+        self.lane = make_controller_queue(self, self._serve, shared.resource, runtime, shared.kind)
         self._coordinator.join(self.lane)
-        self._deletions = self._make_delete_lane() if plan.delete is not None else None
+        self._deletions = self._make_delete_queue() if plan.delete is not None else None
 
     def _make_results(self) -> Results:
         plan, runtime = self.plan, self._runtime
@@ -262,7 +262,7 @@ class Controller:
             clock=self._runtime.clock,
         )
 
-    def _make_delete_lane(self) -> DeleteQueue:
+    def _make_delete_queue(self) -> DeleteQueue:
         return DeleteQueue(
             self,
             resource=self._shared.resource,
@@ -270,7 +270,7 @@ class Controller:
             coordinator=self._coordinator,
             reconciler=self._reconciler,
             results=self.results,
-            asks=self.view.may_leave_unseen,
+            checks_existence=self.view.may_leave_unseen,
         )
 
     def offer(self, change: Change) -> None:
@@ -283,11 +283,11 @@ class Controller:
                 return
             change = seen
         if change.type is ChangeType.ADDED and (self._deletions is not None or self._shared.polls):
-            self._welcome(change.uid)
-        verdict = self.predicates.judge(change)
-        self.stats.events[change.type, verdict.by] += 1
-        self._observer.on_event(change.uid, change.type, self.name, verdict.accepted, verdict.by or "every filter")
-        if verdict.by == "default" and change.old is not None:
+            self._on_added(change.uid)
+        result = self.predicates.evaluate(change)
+        self.stats.events[change.type, result.by] += 1
+        self._observer.on_event(change.uid, change.type, self.name, result.accepted, result.by or "every filter")
+        if result.by == "default" and change.old is not None:
             self._observer.on_ignored(change.uid, change.body, change.old)
         if change.type is ChangeType.UPDATED and change.old is not None:
             before, after = change.old["metadata"].get("generation"), change.body["metadata"].get("generation")
@@ -296,9 +296,9 @@ class Controller:
         if change.type is ChangeType.DELETED:
             # Clean up first and regardless of the filters, so that no state outlives the object.
             self._end(change)
-        if not verdict.accepted:
-            if self._tells_refusals:
-                self._tell_refusal(_WIRE[change.type], verdict.by, change.uid, change.body)
+        if not result.accepted:
+            if self._reports_refusals:
+                self._report_refusal(_WIRE[change.type], result.by, change.uid, change.body)
         elif change.type is not ChangeType.DELETED:
             self._accept(change)
         elif self._deletions is not None and not self._is_of_another(change):
@@ -316,7 +316,7 @@ class Controller:
     def _selects(self, raw: Raw) -> bool:
         return (self._fields is None or self._fields.matches(raw)) and self.view.selects(raw)
 
-    def _welcome(self, uid: str) -> None:
+    def _on_added(self, uid: str) -> None:
         """Cancel a pending delete handler call for an added object, and notify the polls."""
         if self._deletions is not None:
             self._deletions.cancel(uid)
@@ -329,7 +329,7 @@ class Controller:
             if (raw := self.store.get(uid)) is not None:
                 self.offer(Change(ChangeType.UPDATED, uid, raw, raw))
 
-    def _tell_refusal(self, type_: str, by: str, uid: str, body: Raw) -> None:
+    def _report_refusal(self, type_: str, by: str, uid: str, body: Raw) -> None:
         self.refuse(Refusal(type_, by, self.name, self._shared.resource.now, uid, body))
 
     def refuse(self, refusal: Refusal) -> None:
@@ -344,7 +344,7 @@ class Controller:
             # A new deletion does not wait for the backoff of earlier failures.
             begins_deletion = old is None or not is_deleting(old)
         if old is not None:
-            recent = (ended := self.results.last_run.get(change.uid)) is not None and now - ended < _OWN_DOING
+            recent = (ended := self.results.last_run.get(change.uid)) is not None and now - ended < _SELF_TRIGGER_WINDOW
             if recent or self._coordinator.is_running(change.uid):
                 if (paths := self._loops.note(change.uid, body, old)) is not None:
                     self._warn_of_loop(change, paths)
@@ -399,7 +399,7 @@ class Controller:
         """Take over an object from another replica, and reconcile it as if it were new."""
         self._decision_log.open(uid)
         if self.schedule(uid, 0.0, Trigger.ADDED):
-            self._welcome(uid)
+            self._on_added(uid)
 
     def _end(self, change: Change) -> None:
         """Drop the state of a deleted object, whether or not the filters accept its deletion."""
@@ -412,11 +412,11 @@ class Controller:
         self._loops.forget(uid)
         self.secondaries.forget(uid)
 
-    def owes_delete(self, uid: str) -> bool:
+    def has_pending_delete(self, uid: str) -> bool:
         """Return whether a delete handler call is pending for an object."""
         return self._deletions is not None and uid in self._deletions
 
-    def note_told(self, uid: str) -> None:
+    def note_delete_done(self, uid: str) -> None:
         """Release an object's memo after its delete handler call has finished or was dropped."""
         self._shared.kind.drop_memo(uid)
 
@@ -433,12 +433,12 @@ class Controller:
         if self.predicates.behind:
             self.predicates.seen(request.key)
         lead = self._runtime.lead
-        turn = lead.turn
+        epoch = lead.epoch
         try:
             report = await self._reconciler.run(request)
         except RecursionError:
             report = undecodable("it is nested too deeply")
-        if lead.is_elected and not lead.is_held_since(turn):
+        if lead.is_elected and not lead.is_held_since(epoch):
             raise asyncio.CancelledError  # its writes would be rejected, and its failures are due to that
         again = await self.results.settle(request, report)
         now = self._now()
@@ -449,7 +449,7 @@ class Controller:
             self.results.forget(request.key)
             return None
         if report.refused_by:
-            self._tell_refusal(_reason_of(request), report.refused_by, request.key, body)
+            self._report_refusal(_reason_of(request), report.refused_by, request.key, body)
         if report.outcome is not Outcome.SKIPPED:
             for poll in self._shared.polls:
                 poll.note_run(request.key)

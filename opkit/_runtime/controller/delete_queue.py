@@ -36,21 +36,21 @@ _RETRIES = 2
 
 # Attempts to check whether an object that vanished from a watch with a selector still exists. If all fail, the handler
 # gets `DeleteReason.UNKNOWN`.
-_DOUBTS = 5
+_MAX_CHECKS = 5
 
 # Deletions have no trigger of their own. The handler gets a `reason` instead.
 _MODIFIED = frozenset({Trigger.MODIFIED})
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class _Owed:
+class _PendingCall:
     """Represent a pending delete handler call."""
 
     reason: DeleteReason
-    doubts: int = 0
+    failed_checks: int = 0
 
 
-class Controller(Protocol):
+class DeleteQueueOwner(Protocol):
     """Define what the delete queue needs from its controller."""
 
     name: str
@@ -59,7 +59,7 @@ class Controller(Protocol):
     def note_run(self, request: Request, report: Report, again: Request | None, now: float) -> None:
         """Record a finished delete handler call. `again` is its retry, if any."""
 
-    def note_told(self, uid: str) -> None:
+    def note_delete_done(self, uid: str) -> None:
         """Record that the call for an object has finished or was dropped."""
 
 
@@ -68,29 +68,29 @@ class DeleteQueue:
 
     def __init__(
         self,
-        controller: Controller,
+        controller: DeleteQueueOwner,
         *,
         resource: ServedAs,
         runtime: Runtime,
         coordinator: Coordinator,
         reconciler: Reconciler,
         results: Results,
-        asks: bool,
+        checks_existence: bool,
     ) -> None:
-        """Create the queue. With `asks`, a DELETED event may only mean that the object left the selector."""
+        """Create the queue. With `checks_existence`, a DELETED event may mean that the object left the selector."""
         self._controller = controller
         self._resource = resource
         self._runtime = runtime
         self._coordinator = coordinator
         self._reconciler = reconciler
         self._results = results
-        self._asks = asks
-        self._pending: dict[str, _Owed] = {}
+        self._checks_existence = checks_existence
+        self._pending: dict[str, _PendingCall] = {}
         # A separate, urgent queue, so that the call precedes the runs of a recreated object with the same name.
-        self._lane = ControllerQueue(
+        self._queue = ControllerQueue(
             f"{controller.name} (delete)", InMemoryQueue(), self._serve, urgent=True, stats=controller.stats
         )
-        coordinator.join(self._lane)
+        coordinator.join(self._queue)
 
     def __contains__(self, uid: str) -> bool:
         return uid in self._pending
@@ -104,17 +104,17 @@ class DeleteQueue:
             if change.final_state_unknown
             else DeleteReason.DELETED
         )
-        self._pending[change.uid] = _Owed(reason)
+        self._pending[change.uid] = _PendingCall(reason)
         # Bypass the conflict strategy, which applies only to changes of a running object.
         request = Request(change.uid, self._runtime.clock.now(), _MODIFIED, body=change.body, afresh=True)
         # This replica is a standby or is stopping.
-        if self._coordinator.add(self._lane, request) is Added.REFUSED:
+        if self._coordinator.add(self._queue, request) is Added.REFUSED:
             self._drop(change.uid)
 
     def cancel(self, uid: str) -> None:
         """Cancel the call for an object that has reappeared."""
         if self._pending.pop(uid, None) is not None:
-            self._lane.queue.cancel(uid)
+            self._queue.queue.cancel(uid)
 
     def drop_all(self) -> None:
         """Drop all pending calls, because the new leader makes its own."""
@@ -123,45 +123,45 @@ class DeleteQueue:
 
     def let_go(self, is_ours: Callable[[Raw], bool]) -> None:
         """Drop the calls for objects that another replica now owns. Unlike finalizers, such calls can be lost."""
-        for request in list(self._lane.queue.waiting()):
+        for request in list(self._queue.queue.waiting()):
             if request.body is not None and not is_ours(request.body):
-                self._lane.queue.cancel(request.key)
+                self._queue.queue.cancel(request.key)
                 self._drop(request.key)
 
     def _drop(self, uid: str) -> None:
         self._pending.pop(uid, None)
-        self._controller.note_told(uid)
+        self._controller.note_delete_done(uid)
 
     async def _serve(self, request: Request) -> Request | None:
-        owed = self._pending.get(request.key)
-        if owed is None:
+        call = self._pending.get(request.key)
+        if call is None:
             return None
         again: Request | None = None
         is_kept = False
         try:
-            again = await self._tell(request, owed)
+            again = await self._call_handler(request, call)
         except asyncio.CancelledError:
             is_kept = self._runtime.lead.is_open  # leadership is uncertain: call it again once the Lease is renewed
             raise
         finally:
             # If the object reappeared meanwhile, this call is obsolete and is not retried.
-            is_current = self._pending.get(request.key) is owed
+            is_current = self._pending.get(request.key) is call
             if is_current and again is None and not is_kept:
                 self._drop(request.key)
         return again if is_current else None
 
-    async def _tell(self, request: Request, owed: _Owed) -> Request | None:
+    async def _call_handler(self, request: Request, call: _PendingCall) -> Request | None:
         """Call the delete handler, and return the retry request if there is one."""
-        if not await self._is_sure(request, owed):
-            return self._again(request, owed.doubts, request.attempt)
-        if self._pending.get(request.key) is not owed:
+        if not await self._is_sure(request, call):
+            return self._again(request, call.failed_checks, request.attempt)
+        if self._pending.get(request.key) is not call:
             return None
         # Use the reconciler, so that its timeout and observers apply.
-        turn = self._runtime.lead.turn
-        report = await self._reconciler.run_delete(request, owed.reason)
-        if not self._runtime.lead.is_held_since(turn):
+        epoch = self._runtime.lead.epoch
+        report = await self._reconciler.run_delete(request, call.reason)
+        if not self._runtime.lead.is_held_since(epoch):
             raise asyncio.CancelledError
-        await self._results.send_last_patch(report, lives=owed.reason is DeleteReason.LEFT_SELECTOR)
+        await self._results.send_last_patch(report, lives=call.reason is DeleteReason.LEFT_SELECTOR)
         again: Request | None = None
         if report.outcome is Outcome.FAILURE:
             if request.attempt <= _RETRIES:
@@ -175,7 +175,7 @@ class DeleteQueue:
         due = self._runtime.clock.now() + self._results.delay(failures)
         return dataclasses.replace(request, due=due, attempt=attempt, entry=None)
 
-    async def _is_sure(self, request: Request, owed: _Owed) -> bool:
+    async def _is_sure(self, request: Request, call: _PendingCall) -> bool:
         """
         Determine the reason for a deletion, and return whether the handler can be called now.
 
@@ -184,23 +184,23 @@ class DeleteQueue:
         """
         body = request.body
         assert body is not None
-        if owed.reason is DeleteReason.LEFT_SELECTOR or not self._asks:
+        if call.reason is DeleteReason.LEFT_SELECTOR or not self._checks_existence:
             return True
         try:
             await self._runtime.writer.fresh(self._resource.now, body)
         except ObjectGone:
             return True
         except ApiError as error:
-            return self._gives_up(body, owed, error)
-        owed.reason = DeleteReason.LEFT_SELECTOR
+            return self._gives_up(body, call, error)
+        call.reason = DeleteReason.LEFT_SELECTOR
         return True
 
-    def _gives_up(self, body: Raw, owed: _Owed, error: ApiError) -> bool:
+    def _gives_up(self, body: Raw, call: _PendingCall, error: ApiError) -> bool:
         """Count a failed check, and return whether to stop checking."""
-        owed.doubts += 1
-        if owed.doubts < _DOUBTS:
+        call.failed_checks += 1
+        if call.failed_checks < _MAX_CHECKS:
             return False
-        owed.reason = DeleteReason.UNKNOWN
+        call.reason = DeleteReason.UNKNOWN
         logger.warning(
             "Cannot determine whether %s was deleted or only left the selector of %s: %s",
             reference(body),

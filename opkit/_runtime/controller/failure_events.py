@@ -35,37 +35,37 @@ class Failures:
         self._events = events
         self._body_of = body_of
         # Store hashes, because messages can be long and objects numerous.
-        self._told: dict[str, tuple[int, ...]] = {}
+        self._posted: dict[str, tuple[int, ...]] = {}
 
-    def tell(self, uid: str, report: Report) -> None:
+    def post(self, uid: str, report: Report) -> None:
         """Post an Event for a failed run, unless the same failure was already posted."""
-        way, told = hash(way_of(report)), self._told.get(uid, ())
-        if way in told:
+        way, posted = hash(way_of(report)), self._posted.get(uid, ())
+        if way in posted:
             return
-        self._told[uid] = (*told, way)[-_REMEMBERED:]
+        self._posted[uid] = (*posted, way)[-_REMEMBERED:]
         raw = report.subject.body if report.subject is not None else self._body_of(uid)
         if raw is not None and not _is_event(raw):
-            who, why = report.handler, report.why
-            is_told = report.is_invalid or why.startswith((f"{who}:", f"{who} "))
-            message = why if is_told else f"{who} failed: {why}"
+            handler, why = report.handler, report.why
+            is_named = report.is_invalid or why.startswith((f"{handler}:", f"{handler} "))
+            message = why if is_named else f"{handler} failed: {why}"
             self._events.post(
                 raw,
                 REASON_INVALID if report.is_invalid else REASON,
                 message,
                 "Warning",
-                action=as_word(who),
+                action=as_word(handler),
                 is_ours=True,
                 on_loss=functools.partial(self._take_back, uid, way),
             )
 
     def forget(self, uid: str) -> None:
         """Forget the failures of an object that has recovered or was deleted."""
-        self._told.pop(uid, None)
+        self._posted.pop(uid, None)
 
     def _take_back(self, uid: str, way: int) -> None:
         """Forget a failure whose Event was lost, so that its next occurrence is posted."""
-        if uid in self._told:
-            self._told[uid] = tuple(one for one in self._told[uid] if one != way)
+        if uid in self._posted:
+            self._posted[uid] = tuple(one for one in self._posted[uid] if one != way)
 
 
 def _is_event(raw: Raw) -> bool:

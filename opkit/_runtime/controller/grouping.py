@@ -13,7 +13,7 @@ from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.observers.observer import Observer
-from opkit._runtime.writer.writer import Watched
+from opkit._runtime.writer.writer import WatchedResource
 
 Naming = tuple[str, str, str | None]
 """Group, plural, and the version if it was named."""
@@ -31,10 +31,10 @@ def means(selector: ResourceSelector, naming: Naming, resource: Resource) -> boo
     )
 
 
-class Together:
+class WatchedVersions:
     """Present several served versions of one kind to the writer as one, because a write affects all of them."""
 
-    def __init__(self, members: Sequence[Watched]) -> None:
+    def __init__(self, members: Sequence[WatchedResource]) -> None:
         self._members = members
 
     @property
@@ -49,11 +49,11 @@ class Together:
             member.begin_write(name, namespace)
 
     def end_write(
-        self, name: str, namespace: str | None, answer: Raw | None, *, origin: Origin | None, created: bool
+        self, name: str, namespace: str | None, response: Raw | None, *, origin: Origin | None, created: bool
     ) -> None:
         for member in self._members:
-            member.end_write(name, namespace, answer, origin=origin, created=created)
+            member.end_write(name, namespace, response, origin=origin, created=created)
 
-    def meet(self, found: Sequence[Raw], since: float) -> None:
+    def track(self, found: Sequence[Raw], since: float) -> None:
         for member in self._members:
-            member.meet(found, since)
+            member.track(found, since)

@@ -20,13 +20,13 @@ from opkit._runtime.observers.observer import Observers
 from opkit._workqueue.coordinator import Coordinator
 
 
-class Member(Protocol):
+class KindVersion(Protocol):
     """Represent one served version of a kind."""
 
     @property
     def stores(self) -> dict[tuple[str | None, str | None], Store]: ...
 
-    def owes_delete(self, uid: str) -> bool: ...
+    def has_pending_delete(self, uid: str) -> bool: ...
 
 
 class Kind:
@@ -48,9 +48,9 @@ class Kind:
         self.memos: dict[str, Memo] = {}
         self.cleanups = Cleanups()
         self.unknown_finalizers = UnknownFinalizers()
-        self._members: list[Member] = []
+        self._members: list[KindVersion] = []
 
-    def join(self, member: Member) -> None:
+    def join(self, member: KindVersion) -> None:
         """Register another served version of this kind."""
         self._members.append(member)
 
@@ -66,7 +66,7 @@ class Kind:
         """Drop an object's memo, unless the object is still cached or has a pending delete handler call."""
         if any(uid in store for store in self._stores()):
             return
-        if not any(member.owes_delete(uid) for member in self._members):
+        if not any(member.has_pending_delete(uid) for member in self._members):
             self.memos.pop(uid, None)
 
     def _stores(self) -> Iterable[Store]:

@@ -34,7 +34,7 @@ from opkit._workqueue.requests import Request
 from opkit.errors import ApiError, InvalidObject, describe
 
 
-class Secondaries(Protocol):
+class SecondariesPreparer(Protocol):
     """Prepare the `secondary` argument of handlers."""
 
     is_used: bool
@@ -42,13 +42,13 @@ class Secondaries(Protocol):
     def prepared(self, primary: Raw, *handlers: Handler | None) -> AbstractAsyncContextManager[None]: ...
 
 
-class Controller(Protocol):
+class ReconcilerOwner(Protocol):
     """Define what the reconciler needs from its controller."""
 
     finalizer_manager: str
 
     @property
-    def secondaries(self) -> Secondaries: ...
+    def secondaries(self) -> SecondariesPreparer: ...
 
     async def may_finalize(self, raw: Raw) -> bool:
         """Return whether the finalizers on an unselected object belong to this installation. Raises `ApiError`."""
@@ -88,7 +88,7 @@ class Reconciler:
 
     def __init__(
         self,
-        controller: Controller,
+        controller: ReconcilerOwner,
         *,
         steps: Steps,
         store: Store,
@@ -135,8 +135,8 @@ class Reconciler:
                 refused.finalizing = True
                 return refused
             return await self.finalize(raw, request)
-        if self._steps.has_condition and not (verdict := self._predicates.admits(raw)).accepted:
-            return Report(Outcome.SKIPPED, why=f"filtered out by {verdict.by}", refused_by=verdict.by)
+        if self._steps.has_condition and not (result := self._predicates.admits(raw)).accepted:
+            return Report(Outcome.SKIPPED, why=f"filtered out by {result.by}", refused_by=result.by)
         if self._attaches:
             attached = await self._attach(raw)
             if isinstance(attached, Report):

@@ -53,7 +53,7 @@ class Results:
         """The error message of each object whose last run failed, by UID."""
         self.invalid: set[str] = set()
         """The UIDs of the failing objects that fail validation against the handler's models."""
-        self._has_told_loss = False
+        self._has_warned_of_drop = False
 
     async def settle(self, request: Request, report: Report) -> Request | None:
         """Send a run's patch, record its outcome, and return the next request, if any."""
@@ -73,7 +73,7 @@ class Results:
         if report.outcome is Outcome.FAILURE and self._failures is not None:
             was_race = again is not None and again.conflicts > 0
             if not (was_race or is_throttled(report)):
-                self._failures.tell(request.key, report)
+                self._failures.post(request.key, report)
         return again
 
     def _recovered(self, uid: str) -> None:
@@ -113,8 +113,8 @@ class Results:
         if conditions is not None:
             _check_status(patch)
         lost = await self._send(subject, patch, conditions)
-        if lost and not self._has_told_loss:
-            self._has_told_loss = True
+        if lost and not self._has_warned_of_drop:
+            self._has_warned_of_drop = True
             logger.warning(
                 "The API server drops %s from writes to %s, because the kind has no such field.",
                 " and ".join(lost),

@@ -36,63 +36,63 @@ class RetryPolicy:
     retry: Retry
     resync: float | None
 
-    def after(self, request: Request, report: Report, now: float, chance: random.Random) -> Request | None:
+    def after(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
         """Return the request that follows a run, or `None`."""
         if report.refused_by:
-            return self._resync(request, now, chance)  # so that `when=` is evaluated again
+            return self._resync(request, now, rng)  # so that `when=` is evaluated again
         if report.outcome in (Outcome.CANCELLED, Outcome.SKIPPED):
             return None
         if report.outcome is Outcome.SUCCESS:
-            return self._after_success(request, report, now, chance)
+            return self._after_success(request, report, now, rng)
         if report.subject is not None:
             # Tie the failure to the generation that ran, so that a new generation resets the backoff.
             request.generation = metadata(report.subject.body).get("generation")
-        if (again := _after_conflict(request, report, now, chance)) is not None:
+        if (again := _after_conflict(request, report, now, rng)) is not None:
             return again
-        return self._after_failure(request, report, now, chance)
+        return self._after_failure(request, report, now, rng)
 
-    def _after_success(self, request: Request, report: Report, now: float, chance: random.Random) -> Request | None:
+    def _after_success(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
         after = report.result.requeue_after if report.result is not None else None
         if after is not None:
             return _request(request, now + after, Trigger.REQUEUE)
         if report.finalizing:
             return None  # our finalizers are done, and the watch reports the deletion
-        return self._resync(request, now, chance)
+        return self._resync(request, now, rng)
 
-    def _after_failure(self, request: Request, report: Report, now: float, chance: random.Random) -> Request | None:
+    def _after_failure(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
         failures = request.attempt
-        delay = _delay_asked_for(report, chance)
+        delay = _requested_delay(report, rng)
         if delay is None and request.retry_due is not None and request.retry_due > now:
             return _back_to_backoff(request, request.retry_due)
         # Finalizers are retried forever, or the object could never be deleted.
         is_final = report.is_invalid or is_permanent(report.error) or self.retry.exhausted(failures)
         if is_final and not report.finalizing and not isinstance(report.error, NotSynced):
-            return self._give_up(request, report, now, chance)
+            return self._give_up(request, report, now, rng)
         if delay is None:
-            delay = self.retry.delay(failures, chance.random())
+            delay = self.retry.delay(failures, rng.random())
         again = _request(request, now + delay, Trigger.RETRY)
         again.attempt = failures if is_throttled(report) else failures + 1
         # Only one event may cut a backoff short. A requested delay does not renew that allowance.
         again.overtaken = request.retry_due is not None and request.retry_due > now
         return again
 
-    def _give_up(self, request: Request, report: Report, now: float, chance: random.Random) -> Request | None:
+    def _give_up(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
         logger.error(
             "Gave up after attempt %d, until the object changes, is triggered or is resynced: %s",
             request.attempt,
             report.why,
             extra=report.log_fields(),
         )
-        again = self._resync(request, now, chance)
+        again = self._resync(request, now, rng)
         if again is not None:
             again.attempt = request.attempt + 1
         return again
 
-    def _resync(self, request: Request, now: float, chance: random.Random) -> Request | None:
+    def _resync(self, request: Request, now: float, rng: random.Random) -> Request | None:
         if self.resync is None:
             return None
         # Jitter spreads out objects that ran together, as all do at startup.
-        share = 1 + _RESYNC_JITTER * (2 * chance.random() - 1)
+        share = 1 + _RESYNC_JITTER * (2 * rng.random() - 1)
         return Request(request.key, now + self.resync * share, RESYNC_ONLY, generation=request.generation, listed=True)
 
 
@@ -101,18 +101,18 @@ def is_throttled(report: Report) -> bool:
     return report.by_runtime and isinstance(report.error, ApiError) and report.error.status == 429
 
 
-def _after_conflict(request: Request, report: Report, now: float, chance: random.Random) -> Request | None:
+def _after_conflict(request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
     if not isinstance(report.error, ApiError) or report.error.status != 409 or isinstance(report.error, AlreadyOwned):
         return None
     if request.conflicts >= _FREE_CONFLICTS:
         return None
-    again = _request(request, now + 0.1 + 0.8 * chance.random(), Trigger.RETRY)
+    again = _request(request, now + 0.1 + 0.8 * rng.random(), Trigger.RETRY)
     again.attempt, again.conflicts = request.attempt, request.conflicts + 1
     again.retry_due, again.overtaken = request.retry_due, request.overtaken
     return again
 
 
-def _delay_asked_for(report: Report, chance: random.Random) -> float | None:
+def _requested_delay(report: Report, rng: random.Random) -> float | None:
     """Return the delay in seconds that the handler or a Retry-After header requested, if any."""
     if report.result is not None and report.result.requeue_after is not None:
         return report.result.requeue_after
@@ -123,7 +123,7 @@ def _delay_asked_for(report: Report, chance: random.Random) -> float | None:
         except (TypeError, ValueError) as error:
             logger.error("%s; using the retry policy's delay", error)
     if isinstance(report.error, ApiError) and report.error.retry_after is not None:
-        return max(0.0, float(report.error.retry_after)) * (1 + 0.1 * chance.random())
+        return max(0.0, float(report.error.retry_after)) * (1 + 0.1 * rng.random())
     return None
 
 

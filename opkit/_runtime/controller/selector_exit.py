@@ -32,7 +32,7 @@ _FINALIZER = frozenset({Trigger.FINALIZER})
 _SWEEP = "sweep "
 
 
-class Controller(Protocol):
+class SelectorExitOwner(Protocol):
     """Define what `SelectorExit` needs from a controller of the resource."""
 
     def is_wanted(self, raw: Raw) -> bool:
@@ -53,7 +53,7 @@ class SelectorExit:
 
     def __init__(
         self,
-        controller: Controller,
+        controller: SelectorExitOwner,
         *,
         resource: ServedAs,
         runtime: Runtime,
@@ -67,8 +67,8 @@ class SelectorExit:
         self._policy = runtime.settings.finalizers.on_leave
         self._coordinator = coordinator
         # Urgent, like the delete handlers, which concern the same objects.
-        self._lane = ControllerQueue(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
-        coordinator.join(self._lane)
+        self._queue = ControllerQueue(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
+        coordinator.join(self._queue)
         self._terminating: set[str] = set()
         """The queued objects (UID) whose deletion began while they were selected."""
 
@@ -87,12 +87,12 @@ class SelectorExit:
     def _add(self, key: str, body: Raw, was_selected: bool) -> None:
         # `listed` survives a merge only if both requests have it.
         request = Request(key, self._runtime.clock.now(), _FINALIZER, body=body, listed=not was_selected)
-        self._coordinator.add(self._lane, request)
+        self._coordinator.add(self._queue, request)
 
     async def _serve(self, request: Request) -> Request | None:
         try:
             if request.key.startswith(_SWEEP):
-                await self._look_around(request.key.removeprefix(_SWEEP) or None)
+                await self._sweep(request.key.removeprefix(_SWEEP) or None)
                 return None
             if (again := await self._let_go(request)) is None:
                 self._terminating.discard(request.key)
@@ -140,7 +140,7 @@ class SelectorExit:
         await self._finalizers.strip(raw, self._runtime.settings.name, only)
         return None
 
-    async def _look_around(self, namespace: str | None) -> None:
+    async def _sweep(self, namespace: str | None) -> None:
         for raw in await self._runtime.cluster.list(self._resource.now, namespace):
             if not self._controller.is_wanted(raw) and self._controller.is_ours(raw) and self._controller.attached(raw):
                 self._add(identity(raw), raw, False)

@@ -36,7 +36,7 @@ Selector = tuple[str | None, str | None]
 EVERYTHING: Selector = (None, None)
 
 
-class Dependents(Protocol):
+class DependentsListener(Protocol):
     """Receive the changes of a resource that is watched as a secondary resource."""
 
     @property
@@ -52,7 +52,7 @@ class Dependents(Protocol):
     def forget(self, uid: str) -> None:
         """Drop an object that was evicted from the cache but still exists."""
 
-    def meet(self, raw: Raw, is_late: bool) -> None:
+    def track(self, raw: Raw, is_late: bool) -> None:
         """Track an object that a handler has read or written. With `is_late`, a list ended during that request."""
 
     def end_list(self, namespace: str | None) -> None:
@@ -76,7 +76,7 @@ class ServedResource:
         self.stores: dict[Selector, Store] = {}
         self.controllers: list[Controller] = []
         self._readers: dict[Selector, list[Controller]] = {}
-        self._dependents: list[Dependents] = []
+        self._dependents: list[DependentsListener] = []
         self._listed: dict[str | None, float] = {}
         """The time when the last list ended, for each scope that is watched without a selector."""
         self.progress = WatchProgress()
@@ -152,7 +152,7 @@ class ServedResource:
         """Add a watch without a selector, and return its store."""
         return self._store(EVERYTHING)
 
-    def add_dependents(self, dependents: Dependents) -> None:
+    def add_dependents(self, dependents: DependentsListener) -> None:
         """Register a receiver that uses this resource as a secondary resource."""
         self._dependents.append(dependents)
         dependents.adopt()
@@ -247,9 +247,9 @@ class ServedResource:
             elif is_deleting(change.body) and not is_deleting(change.old):
                 self._leaving.note(change.body, was_selected=False)
 
-    def owes_delete(self, uid: str) -> bool:
+    def has_pending_delete(self, uid: str) -> bool:
         """Return whether a delete handler call is pending for an object."""
-        return any(controller.owes_delete(uid) for controller in self.controllers)
+        return any(controller.has_pending_delete(uid) for controller in self.controllers)
 
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
         """Return each store's newest body with this name. They differ while a watch lags."""
@@ -271,20 +271,20 @@ class ServedResource:
             store.begin_write(name, namespace)
 
     def end_write(
-        self, name: str, namespace: str | None, answer: Raw | None, *, origin: Origin | None, created: bool
+        self, name: str, namespace: str | None, response: Raw | None, *, origin: Origin | None, created: bool
     ) -> None:
         begun = self._writing[namespace, name]
         for selector, store in begun.pop().items():
-            self._offer(selector, store.end_write(name, namespace, answer, origin=origin, created=created))
+            self._offer(selector, store.end_write(name, namespace, response, origin=origin, created=created))
         if not begun:
             self._writing.pop((namespace, name), None)
 
-    def meet(self, found: Sequence[Raw], since: float) -> None:
+    def track(self, found: Sequence[Raw], since: float) -> None:
         """Pass objects that a handler has read or written to the dependents, if their namespace is watched."""
         for raw in found if self._dependents else ():
             ends = [self._listed[scope] for scope in {None, metadata(raw).get("namespace")} if scope in self._listed]
             for one in self._dependents if ends else ():
-                one.meet(raw, is_late=max(ends) > since)
+                one.track(raw, is_late=max(ends) > since)
 
     def trigger(self, name: str, namespace: str | None, after: float, controller: str | None, trigger: Trigger) -> bool:
         """Queue runs of the cached object with this name, and return whether any was accepted."""

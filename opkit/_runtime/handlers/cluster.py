@@ -230,7 +230,7 @@ class Cluster:
 
             return self._read(target, get)
 
-        (found,) = await self._ask(resource, read)
+        (found,) = await self._request(resource, read)
         return _given(resource, found)
 
     @overload
@@ -267,7 +267,7 @@ class Cluster:
         def read(target: Resource) -> Awaitable[Sequence[Raw]]:
             return self._read(target, lambda: self._server.list(target, namespace, labels, fields))
 
-        found = await self._ask(resource, read)
+        found = await self._request(resource, read)
         return [_given(resource, raw) for raw in found]
 
     async def _read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
@@ -316,7 +316,7 @@ class Cluster:
                 eviction["deleteOptions"] = {**options, "preconditions": preconditions}
             return self._writer.evict(pods, meta["name"], namespace, eviction)
 
-        return Body.of(await self._ask(("v1", "pods"), send))
+        return Body.of(await self._request(("v1", "pods"), send))
 
     def apply(
         self,
@@ -411,10 +411,10 @@ class Cluster:
         target = await self._complete(prepared, None)
         meta = metadata(prepared)
         with _known_path(), _no_own_conflict(prepared):
-            answer = await self._writer.replace(
+            response = await self._writer.replace(
                 target, meta["name"], meta.get("namespace"), prepared, origin=self._origin, manager=self._manager
             )
-        return Body.of(answer)
+        return Body.of(response)
 
     def delete(
         self,
@@ -446,7 +446,7 @@ class Cluster:
             wanted = metadata(meant).get("uid") if meant else uid
             return self._writer.delete(target, name, within, uid=wanted, propagation=propagation, origin=self._origin)
 
-        await self._ask(resource, send)
+        await self._request(resource, send)
 
     def attach_finalizer(self, name: str) -> Coroutine[Any, Any, None]:
         """Attach a finalizer to the handled object, for operators that set `finalizers.auto_attach` to false."""
@@ -511,9 +511,9 @@ class Cluster:
             return delivery.patch(wanted, type)
 
         with _no_own_conflict(wanted):
-            return Body.of(await self._ask(resource, send))
+            return Body.of(await self._request(resource, send))
 
-    async def _ask(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T:
+    async def _request(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T:
         """Send a request for a resource. Retry once if discovery shows that the resource is now served differently."""
         target = await self._resolve(resource)
         try:

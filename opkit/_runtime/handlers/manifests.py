@@ -10,7 +10,7 @@ from typing import Any
 from opkit._core.api.body import Raw, metadata
 from opkit._core.api.resource import path_segment
 from opkit._core.crd.objects import Object, as_json
-from opkit._runtime.writer.ownership import already_owned, controller_of, is_namesake
+from opkit._runtime.writer.ownership import already_owned, controller_of, has_same_name
 
 
 def manifest_of(body: Any, verb: str) -> Raw:
@@ -78,7 +78,7 @@ def add_owner(child: Raw, owner: Mapping[str, Any]) -> None:
         "blockOwnerDeletion": True,
     }
     controller = controller_of(child)
-    if controller is not None and controller.get("uid") != owning["uid"] and not is_namesake(controller, reference):
+    if controller is not None and controller.get("uid") != owning["uid"] and not has_same_name(controller, reference):
         raise already_owned(child, controller)
     # Keep the other references: an object may have several owners, but only one controller.
     others = [

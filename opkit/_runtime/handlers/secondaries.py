@@ -21,7 +21,7 @@ from opkit.errors import ApiError, NotSynced
 _REFRESH_RETRY = 10.0
 
 
-class Reader(Protocol):
+class ObjectReader(Protocol):
     """Provide the objects of one secondary resource. See `opkit._runtime.sources.reader`."""
 
     @property
@@ -42,7 +42,7 @@ class Reader(Protocol):
     def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None: ...
 
 
-class Controller(Protocol):
+class SecondariesOwner(Protocol):
     """Schedule runs of primary objects."""
 
     name: str
@@ -56,7 +56,7 @@ class Secondaries:
 
     def __init__(
         self,
-        controller: Controller,
+        controller: SecondariesOwner,
         handlers: Iterable[Handler | None],
         finalizers: Collection[Handler],
         group: list[Secondaries],
@@ -74,16 +74,16 @@ class Secondaries:
         )
         """Whether any handler can call `secondary()`. If none can, writes are not tracked."""
         self._callers: set[Handler] = set()
-        self._readers: list[Reader] = []
+        self._readers: list[ObjectReader] = []
         self._unserved: dict[ResourceSelector, str | None] = {}
         """Declared resources without a watch, each with the reason; `None` if the server has no such resource."""
-        self._unrefreshed: dict[str, dict[Reader, str]] = {}
+        self._unrefreshed: dict[str, dict[ObjectReader, str]] = {}
         """The readers that each active run (UID) can't use, with the reason."""
         self._waiting: dict[str, None] = {}
         if self.is_used:
             runtime.writer.listeners.append(self._on_write)
 
-    def attach(self, reader: Reader) -> None:
+    def attach(self, reader: ObjectReader) -> None:
         """Make a secondary resource available to handlers."""
         self._readers.append(reader)
 

@@ -22,7 +22,7 @@ from opkit._runtime.recorder.recorder import as_word
 from opkit._runtime.recorder.recorder import event as make_event
 
 
-class Controller(Protocol):
+class ToolsOwner(Protocol):
     """Define what handler arguments need from their controller."""
 
     name: str
@@ -44,7 +44,7 @@ class Controller(Protocol):
 class HandlerTools:
     """Build the arguments of one controller's handlers."""
 
-    def __init__(self, controller: Controller, resource: ServedAs, runtime: Runtime, memos: dict[str, Memo]) -> None:
+    def __init__(self, controller: ToolsOwner, resource: ServedAs, runtime: Runtime, memos: dict[str, Memo]) -> None:
         self._controller = controller
         self._resource = resource
         self._runtime = runtime

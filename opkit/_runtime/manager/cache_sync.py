@@ -16,7 +16,7 @@ from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
 
 # Seconds to wait for a list to finish or fail. After that, the first runs start without it.
-_PATIENCE = 30.0
+_SYNC_TIMEOUT = 30.0
 
 _Part = tuple[Naming, str | None]
 """A resource in one namespace, or in all."""
@@ -42,7 +42,7 @@ class CacheSync:
     def expect(self, naming: Naming, scope: WatchScope) -> None:
         """Wait for the list of a new watch, unless its objects are already cached."""
         if (naming, scope.namespace) not in self._settled:
-            due = self._runtime.clock.now() + _PATIENCE
+            due = self._runtime.clock.now() + _SYNC_TIMEOUT
             self._expected[naming, scope] = self._runtime.clock.call_at(due, self.settle, naming, scope)
 
     def settle(self, naming: Naming, scope: WatchScope) -> None:

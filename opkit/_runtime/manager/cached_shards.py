@@ -25,7 +25,7 @@ class CachedShards:
     def __init__(self, slots: Slots) -> None:
         self._slots = slots
         slots.known = {}
-        self._portions: dict[ServedResource, ShardFilter] = {}
+        self._shard_filters: dict[ServedResource, ShardFilter] = {}
         self._wanted: dict[str, frozenset[int]] = {}
         """The cached shards of each kind."""
         self._busy: frozenset[int] = frozenset()
@@ -36,32 +36,34 @@ class CachedShards:
 
     def stream(self, served: ServedResource, scope: WatchScope, **options: Any) -> ShardedReflector:
         """Create a sharded reflector for a resource."""
-        if served not in self._portions:
+        if served not in self._shard_filters:
             shards = self._slots.shards
-            portion = self._portions[served] = ShardFilter(shards.slots, self._slots.slot, by_uid=shards.by == "uid")
-            self._define(served, portion)
+            shard_filter = self._shard_filters[served] = ShardFilter(
+                shards.slots, self._slots.slot, by_uid=shards.by == "uid"
+            )
+            self._define(served, shard_filter)
         selector = (scope.label_selector, scope.field_selector)
         return ShardedReflector(
             scope,
-            portion=self._portions[served],
+            shard_filter=self._shard_filters[served],
             store=served.stores[selector],
             let_go=functools.partial(served.let_leave, selector),
             **options,
         )
 
-    def _define(self, served: ServedResource, portion: ShardFilter) -> None:
+    def _define(self, served: ServedResource, shard_filter: ShardFilter) -> None:
         """Update a resource's shard filter from its controllers and dependents."""
         owners = served.owners()
         shards, own = self._slots.shards, {served.resource.kind_name} if served.controllers else set()
         # Only the UID in an owner reference reliably maps a secondary object to a shard.
-        portion.is_whole = None in owners or (bool(owners) and shards.by != "uid")
-        portion.has_primaries, portion.has_owners = bool(own), bool(owners)
-        portion.kinds = frozenset() if portion.is_whole else frozenset(own.union(filter(None, owners)))
+        shard_filter.is_whole = None in owners or (bool(owners) and shards.by != "uid")
+        shard_filter.has_primaries, shard_filter.has_owners = bool(own), bool(owners)
+        shard_filter.kinds = frozenset() if shard_filter.is_whole else frozenset(own.union(filter(None, owners)))
         wanted = self._wanted
-        portion.wanted = (
+        shard_filter.wanted = (
             frozenset(range(shards.slots))
-            if portion.is_whole
-            else frozenset().union(*(wanted.get(kind, ()) for kind in portion.kinds))
+            if shard_filter.is_whole
+            else frozenset().union(*(wanted.get(kind, ()) for kind in shard_filter.kinds))
         )
 
     def adjust(self, busy: frozenset[int] | None = None) -> None:
@@ -75,19 +77,19 @@ class CachedShards:
         self._wanted = {
             kind: given | (self._busy & before.get(kind, nothing)) for kind, given in self._slots.given.items()
         }
-        for served, portion in self._portions.items():
-            had = portion.wanted
-            self._define(served, portion)
-            if not had <= portion.wanted:
-                self._clear(served, portion)
+        for served, shard_filter in self._shard_filters.items():
+            had = shard_filter.wanted
+            self._define(served, shard_filter)
+            if not had <= shard_filter.wanted:
+                self._clear(served, shard_filter)
         for stream in self._streams():
             stream.adjust()
         self.progress()
 
-    def _clear(self, served: ServedResource, portion: ShardFilter) -> None:
+    def _clear(self, served: ServedResource, shard_filter: ShardFilter) -> None:
         """Evict the objects of lost shards."""
         for selector, store in served.stores.items():
-            served.let_leave(selector, [uid for uid in store if not portion.keeps(store.get(uid) or {})])
+            served.let_leave(selector, [uid for uid in store if not shard_filter.keeps(store.get(uid) or {})])
 
     def progress(self) -> None:
         """Update the synced shards after a list has finished or failed."""
@@ -99,7 +101,7 @@ class CachedShards:
         before, streams = self._slots.known or {}, list(self._streams())
         known = {}
         for kind, wanted in self._wanted.items():
-            listed = [stream.known for stream in streams if kind in stream.portion.kinds]
+            listed = [stream.known for stream in streams if kind in stream.shard_filter.kinds]
             # A synced shard stays synced, so that a resource that is served later does not block it.
             known[kind] = wanted & (before.get(kind, frozenset()) | wanted.intersection(*listed))
         self._slots.known = known

@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from opkit._core.api.body import identity
 from opkit._core.counters import LeaseCounters
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.elector import Standing
+from opkit._leaderelection.elector import ElectionStatus
 from opkit._leaderelection.shard_ownership import ShardOwnership
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.manager.cached_shards import CachedShards
@@ -39,31 +39,31 @@ class ShardHandover:
         grace: float,
         gave_up: GaveUp,
         stats: LeaseCounters,
-        portions: CachedShards | None = None,
+        cached_shards: CachedShards | None = None,
     ) -> None:
-        """Create the handover. `portions` limits the caches to this replica's shards; with `None`, all are cached."""
+        """Create the handover. Without `cached_shards`, the objects of all shards are cached."""
         self.shares = shares
-        self.portions = portions
-        if portions is not None:
-            portions.on_news = self._divide
+        self.cached_shards = cached_shards
+        if cached_shards is not None:
+            cached_shards.on_news = self._divide
         self._stats = stats
         self._awaited_since: float | None = None
         self._clock = clock
         self._grace = grace
         self._gave_up = gave_up
-        self._turn = 0
-        self._standing = Standing()
+        self._epoch = 0
+        self._standing = ElectionStatus()
         self._map: str | None = None
-        self._told: tuple[str | None, frozenset[int]] | None = None
+        self._acknowledged: tuple[str | None, frozenset[int]] | None = None
         self._served: Iterable[ServedResource] = ()
         self._foreign: set[asyncio.Task[None]] = set()
         """The active runs in shards that another replica now owns."""
         self._timer: asyncio.TimerHandle | None = None
 
-    def follow(self, standing: Standing, served: Iterable[ServedResource]) -> None:
+    def follow(self, standing: ElectionStatus, served: Iterable[ServedResource]) -> None:
         """Release lost shards, take over new ones, and acknowledge the shard map."""
-        if standing.turn != self._turn:
-            self._turn, self._told = standing.turn, None  # nothing is acknowledged yet in a new epoch
+        if standing.epoch != self._epoch:
+            self._epoch, self._acknowledged = standing.epoch, None  # nothing is acknowledged yet in a new epoch
         self._standing, self._map, self._served = standing, standing.map, list(served)
         self._divide()
         self._measure(is_waiting=bool(standing.awaited))
@@ -76,7 +76,7 @@ class ShardHandover:
                 one.let_go()
             if change.is_new is not None:
                 one.take(change.is_new)
-        self._tell()
+        self._acknowledge()
 
     def _measure(self, *, is_waiting: bool) -> None:
         now = self._clock.now()
@@ -86,14 +86,14 @@ class ShardHandover:
             self._stats.handovers.observe(now - self._awaited_since)
             self._awaited_since = None
 
-    def _tell(self) -> None:
+    def _acknowledge(self) -> None:
         """Report the lost shards that still have active runs, if they have changed."""
-        if self.portions is not None:
-            self.portions.adjust(frozenset(self._kept()))  # this may return some shards to us
+        if self.cached_shards is not None:
+            self.cached_shards.adjust(frozenset(self._kept()))  # this may return some shards to us
         keeps = frozenset(self._kept())
-        if self._map is not None and (self._map, keeps) != self._told:
-            self._told = (self._map, keeps)
-            self._gave_up(*self._told)
+        if self._map is not None and (self._map, keeps) != self._acknowledged:
+            self._acknowledged = (self._map, keeps)
+            self._gave_up(*self._acknowledged)
         if keeps and self._timer is None:
             self._timer = self._clock.call_at(self._clock.now() + self._grace, self._hurry)
         elif not keeps and self._timer is not None:
@@ -113,7 +113,7 @@ class ShardHandover:
         """Drop the follow-up work of a finished run in a lost shard."""
         self._foreign.discard(task)
         served.let_go([uid])
-        self._tell()
+        self._acknowledge()
 
     def _hurry(self) -> None:
         """Cancel the runs in lost shards after the grace period. Threads can only be waited for."""

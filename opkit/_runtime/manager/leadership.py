@@ -25,7 +25,7 @@ from opkit.errors import LeadershipLost
 
 if TYPE_CHECKING:
     from opkit._core.sharding import ShardMember
-    from opkit._leaderelection.elector import Standing
+    from opkit._leaderelection.elector import ElectionStatus
     from opkit._runtime.manager.handover import ShardHandover
 
 logger = logging.getLogger("opkit.lease")
@@ -38,17 +38,20 @@ GiveUp = Callable[[Sequence[str]], None]
 
 
 class LeadershipManager:
-    """Apply election results to the operator. Only `hear`, `at_work` and `call_last` are thread-safe."""
+    """Apply election results to the operator.
+
+    Only `on_status`, `active_runs` and `handle_stuck_runs` are thread-safe.
+    """
 
     def __init__(self, lead: LeaderState, give_up: GiveUp | None = None) -> None:
         self.lead = lead
         self._give_up = give_up
-        self._standing: Standing | None = None
+        self._standing: ElectionStatus | None = None
         self._since = 0.0
         self._loop = asyncio.get_running_loop()
         self.failure: asyncio.Future[None] = self._loop.create_future()
         """A future that fails with `LeadershipLost` if a run is still active when another replica may take over."""
-        self._told: Standing | None = None
+        self._latest_status: ElectionStatus | None = None
         self._is_in_doubt = False
         self.sharing: ShardHandover | None = None
         """The shard handover, if sharding is enabled."""
@@ -60,19 +63,19 @@ class LeadershipManager:
         """Set the components to start and stop."""
         self._runtime, self._watches = runtime, watches
 
-    def hear(self, standing: Standing) -> None:
+    def on_status(self, standing: ElectionStatus) -> None:
         """
         Receive an election status, from any thread.
 
         Its expiry time applies immediately. Any other change is processed in the operator's event loop.
         """
-        self.lead.extend(standing.turn, standing.valid_until)
-        before, self._told = self._told, standing
-        if before is None or _news_of(before) != _news_of(standing):
+        self.lead.extend(standing.epoch, standing.valid_until)
+        before, self._latest_status = self._latest_status, standing
+        if before is None or _significant_fields(before) != _significant_fields(standing):
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(self._follow, standing)
 
-    def _follow(self, standing: Standing) -> None:
+    def _follow(self, standing: ElectionStatus) -> None:
         """Start, pause or stop work according to an election status."""
         is_ours = standing.state in (ElectionState.LEADING, ElectionState.SUSPECT)
         before, self._standing = self._standing, standing
@@ -80,34 +83,34 @@ class LeadershipManager:
             self._since = self.lead.now()
         if self._is_over:
             return
-        if self.lead.is_open and not (is_ours and before is not None and standing.turn == before.turn):
-            self._say(logging.WARNING, "Lost leadership; stopping all runs.")
+        if self.lead.is_open and not (is_ours and before is not None and standing.epoch == before.epoch):
+            self._log(logging.WARNING, "Lost leadership; stopping all runs.")
             self.lose()
         if standing.state is ElectionState.LEADING:
             if not self.lead.is_open:
                 if not standing.identity:
-                    self._say(logging.INFO, "Acquired leadership from the custom elector.")
+                    self._log(logging.INFO, "Acquired leadership from the custom elector.")
                 elif self.sharing is None:
-                    self._say(logging.INFO, "Acquired leader lease as %s.", standing.identity)
+                    self._log(logging.INFO, "Acquired leader lease as %s.", standing.identity)
                 else:
-                    self._say(logging.INFO, "Joined the shard ring as %s.", standing.identity)
-                self.gain(standing.turn, standing.term)
+                    self._log(logging.INFO, "Joined the shard ring as %s.", standing.identity)
+                self.gain(standing.epoch, standing.term)
             elif self._is_in_doubt:
-                self._say(logging.INFO, "Renewed the Lease; resuming work.")
+                self._log(logging.INFO, "Renewed the Lease; resuming work.")
                 self._resume()
         elif standing.state is ElectionState.SUSPECT and self.lead.is_open and not self._is_in_doubt:
-            self._say(logging.WARNING, "Failed to renew the Lease; pausing runs and writes until it is renewed.")
+            self._log(logging.WARNING, "Failed to renew the Lease; pausing runs and writes until it is renewed.")
             self._interrupt()
         elif standing.state is ElectionState.STANDBY and standing.holder:
             if self.sharing is None:
-                self._say(logging.INFO, "Waiting for leader lease, held by %s.", standing.holder)
-            self._watch_stranger(standing)
+                self._log(logging.INFO, "Waiting for leader lease, held by %s.", standing.holder)
+            self._check_holder(standing)
         if self.sharing is not None:
             self.sharing.follow(standing, self._watches or ())
             if standing.ring is not None and standing.map is not None and standing.map.isdigit():
                 self.lead.term = int(standing.map)  # increases with every reassignment of shards
 
-    def _watch_stranger(self, standing: Standing) -> None:
+    def _check_holder(self, standing: ElectionStatus) -> None:
         """Warn if the Lease stays with a holder that is not an opkit replica, or that has this replica's name."""
         name, holder = standing.identity.rpartition("_")[0], standing.holder
         if self._runtime is None or (_OURS.fullmatch(holder) and holder.rpartition("_")[0] != name):
@@ -119,13 +122,17 @@ class LeadershipManager:
         )
 
         def look() -> None:
-            if self._told is not None and self._told.state is ElectionState.STANDBY and self._told.holder == holder:
-                self._say(logging.WARNING, "%s still holds the Lease, and %s.", holder, why)
+            if (
+                self._latest_status is not None
+                and self._latest_status.state is ElectionState.STANDBY
+                and self._latest_status.holder == holder
+            ):
+                self._log(logging.WARNING, "%s still holds the Lease, and %s.", holder, why)
 
-        clock, patience = self._runtime.clock, self._runtime.settings.leader_election.lease_duration
-        clock.call_at(clock.now() + 2 * patience, look)
+        clock, duration = self._runtime.clock, self._runtime.settings.leader_election.lease_duration
+        clock.call_at(clock.now() + 2 * duration, look)
 
-    def _say(self, level: int, message: str, *args: object) -> None:
+    def _log(self, level: int, message: str, *args: object) -> None:
         if not self.lead.is_leaving:  # losing leadership is expected during shutdown
             logger.log(level, message, *args)
 
@@ -135,11 +142,11 @@ class LeadershipManager:
 
     def leadership(self, mode: LeaderElectionMode) -> Leadership:
         """Return a snapshot of this replica's leadership."""
-        return Leadership.of(mode, self._told, self.lead.now(), self._since)
+        return Leadership.of(mode, self._latest_status, self.lead.now(), self._since)
 
     def owner(self, kind: str, raw: Raw) -> ShardMember | None:
         """Return the replica that owns an object, or `None` if that is unknown."""
-        standing = self._told
+        standing = self._latest_status
         if standing is None:
             return None
         if self.sharing is None:
@@ -162,7 +169,7 @@ class LeadershipManager:
             raw = await self._runtime.cluster.get(served.resource, name, namespace)
         return self.owner(served.resource.kind_name, raw) if raw is not None else None
 
-    def at_work(self) -> Sequence[str]:
+    def active_runs(self) -> Sequence[str]:
         """Describe the active runs. This works from any thread, even while the event loop is blocked."""
         while True:
             try:
@@ -174,9 +181,9 @@ class LeadershipManager:
             except RuntimeError:  # a run started or ended during the iteration
                 continue
 
-    def call_last(self) -> None:
+    def handle_stuck_runs(self) -> None:
         """Apply `on_stuck` if runs are still active a second before another replica may take over. Thread-safe."""
-        runtime, names = self._runtime, self.at_work()
+        runtime, names = self._runtime, self.active_runs()
         if runtime is None or not names:
             return
         if runtime.settings.leader_election.on_stuck is OnStuck.LOG:
@@ -204,9 +211,9 @@ class LeadershipManager:
         for served in self._watches or ():
             served.suspend()
 
-    def gain(self, turn: int = 0, term: int | None = None) -> None:
+    def gain(self, epoch: int = 0, term: int | None = None) -> None:
         """Start working as the leader, and reconcile every cached object."""
-        self.lead.gain(turn, term)
+        self.lead.gain(epoch, term)
         for served in self._watches or ():
             served.resume()
 
@@ -218,22 +225,22 @@ class LeadershipManager:
     def _resume(self) -> None:
         """Resume, because the Lease was renewed before another replica took it."""
         self._is_in_doubt = False
-        self.go_on()
+        self.unpause()
 
     def pause(self) -> None:
-        """Cancel the active runs, and keep them queued with the waiting requests until `go_on`."""
+        """Cancel the active runs, and keep them queued with the waiting requests until `unpause`."""
         self.lead.interrupt()
         self._stop_work()
         for served in self._watches or ():
             served.coordinator.interrupt()
 
-    def go_on(self) -> None:
+    def unpause(self) -> None:
         """Resume after `pause`, provided that no other replica has worked in between."""
         self.lead.resume()
         for served in self._watches or ():
             served.coordinator.wake()
 
-    def put_again(self) -> None:
+    def requeue_all(self) -> None:
         """Queue every cached object again, because the shared queue may have lost requests."""
         if self.lead.is_open:
             for served in self._watches or ():
@@ -251,6 +258,6 @@ class LeadershipManager:
             self._runtime.invoker.stop_runs()
 
 
-def _news_of(standing: Standing) -> tuple[object, ...]:
+def _significant_fields(standing: ElectionStatus) -> tuple[object, ...]:
     """Return the fields of an election status that a plain renewal does not change."""
-    return standing.state, standing.turn, standing.holder, standing.map, standing.shares
+    return standing.state, standing.epoch, standing.holder, standing.map, standing.shares

@@ -39,7 +39,7 @@ from opkit._runtime.manager.leadership import GiveUp, LeadershipManager
 from opkit._runtime.manager.watches import Watches
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.recorder.recorder import EventRecorder
-from opkit._runtime.writer.ownership import Ownership
+from opkit._runtime.writer.ownership import ChildWriter
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import RegistrationError, StartupError, describe, is_temporary
 
@@ -58,7 +58,7 @@ _PROBE_TIMEOUT = 2.0
 async def start_up(handlers: Iterable[Handler], arguments: Mapping[str, Any], invoker: Invoker, stop: Stop) -> None:
     """Call the startup handlers in order, unless shutdown is requested. Raises `StartupError`."""
     for handler in handlers:
-        while not stop.is_asked:
+        while not stop.is_requested:
             try:
                 await invoker.call(handler, Source(f"startup handler {handler.name}", **arguments))
                 break
@@ -122,7 +122,7 @@ logger = logging.getLogger("opkit.operator")
 T = TypeVar("T")
 
 # Seconds for a cancelled task to end. One that swallows its cancellation must not block the exit.
-_LAST_WORDS = 3.0
+_CANCEL_TIMEOUT = 3.0
 
 
 class Stopped(Exception):
@@ -137,28 +137,28 @@ class Stop:
     def __init__(self, clock: Clock, grace: Callable[[], float]) -> None:
         self._clock = clock
         self._grace = grace
-        self._asked = asyncio.Event()
+        self._requested = asyncio.Event()
         self._at: float | None = None
 
-    def ask(self) -> None:
+    def request(self) -> None:
         """Request shutdown. Repeated calls have no effect."""
         if self._at is None:
             self._at = self._clock.now()
-            self._asked.set()
+            self._requested.set()
 
     @property
-    def is_asked(self) -> bool:
-        return self._asked.is_set()
+    def is_requested(self) -> bool:
+        return self._requested.is_set()
 
     async def wait(self) -> None:
         """Wait until shutdown is requested."""
-        await self._asked.wait()
+        await self._requested.wait()
 
     async def sleep(self, seconds: float) -> None:
         """Sleep, but return early if shutdown is requested."""
         try:
             async with asyncio.timeout(seconds):
-                await self._asked.wait()
+                await self._requested.wait()
         except TimeoutError:
             pass
 
@@ -175,7 +175,7 @@ class Stop:
         Once shutdown is requested, the work gets the rest of the grace period, but `at_least` this many seconds.
         """
         task = asyncio.get_running_loop().create_task(work, name=what)
-        stop = asyncio.get_running_loop().create_task(self._asked.wait(), name="stop signal")
+        stop = asyncio.get_running_loop().create_task(self._requested.wait(), name="stop signal")
         try:
             await asyncio.wait({task, stop}, return_when=asyncio.FIRST_COMPLETED)
             if not task.done():
@@ -191,7 +191,7 @@ class Stop:
             raise Stopped(what)
         return task.result()
 
-    async def end(self, tasks: Sequence[asyncio.Task[Any]], at_least: float = _LAST_WORDS) -> None:
+    async def end(self, tasks: Sequence[asyncio.Task[Any]], at_least: float = _CANCEL_TIMEOUT) -> None:
         """
         Wait for tasks during the rest of the grace period, but `at_least` this many seconds.
 
@@ -207,7 +207,7 @@ class Stop:
 
 async def _cancel(task: asyncio.Task[Any]) -> None:
     task.cancel()
-    await asyncio.wait({task}, timeout=_LAST_WORDS)
+    await asyncio.wait({task}, timeout=_CANCEL_TIMEOUT)
 
 
 # Seconds to post the remaining Events at the end of shutdown.
@@ -217,7 +217,7 @@ _LAST_EVENTS = 2.0
 _LAST_REMOVALS = 10.0
 
 # Minimum seconds for shutdown handlers, even if active runs have used up the grace period.
-_LAST_TURN = 3.0
+_MIN_SHUTDOWN_TIME = 3.0
 
 # Maximum seconds to wait for the caches to sync before claiming work from a shared queue.
 _LISTING = 30.0
@@ -275,7 +275,7 @@ class Manager:
         self.leading = LeadershipManager(self._lead, give_up)
         self._elect = elect
         self._election: Election | None = None
-        self._dealing: asyncio.Task[None] | None = None
+        self._queue_task: asyncio.Task[None] | None = None
         """The task that runs the shared queue client."""
         self._pool = Pool(lambda: settings.parallel.threads or settings.parallel.limit)
         self._invoker = make_invoker(self._pool, clients)
@@ -301,7 +301,7 @@ class Manager:
     async def _run(self) -> None:
         stop = self._stop
         await stop.bound(start_up(self.plan.startup, self._arguments, self._invoker, stop), "A startup handler")
-        if stop.is_asked:
+        if stop.is_requested:
             return
         try:
             self.settings.check()
@@ -334,21 +334,21 @@ class Manager:
 
     def _share(self) -> None:
         """Set up sharding, so that this replica handles only its part of the objects."""
-        from opkit._leaderelection.shard_ownership import Agreed, Shards, Slots
+        from opkit._leaderelection.shard_ownership import ScopeOwnership, Shards, Slots
         from opkit._runtime.manager.cached_shards import CachedShards
         from opkit._runtime.manager.handover import ShardHandover
 
         settings = self.settings.leader_election
         scope = settings.scope or Shards()
-        self._lead.shares = shares = Slots(scope) if isinstance(scope, Shards) else Agreed(scope)
+        self._lead.shares = shares = Slots(scope) if isinstance(scope, Shards) else ScopeOwnership(scope)
 
         def gave_up(map: str | None, keeps: Collection[int]) -> None:
             if self._election is not None:
                 self._election.gave_up(map, keeps)
 
-        portions = CachedShards(shares) if isinstance(shares, Slots) and not settings.warm else None
+        cached_shards = CachedShards(shares) if isinstance(shares, Slots) and not settings.warm else None
         self.leading.sharing = ShardHandover(
-            shares, self.clock, settings.handover_grace, gave_up, self._counters.lease, portions
+            shares, self.clock, settings.handover_grace, gave_up, self._counters.lease, cached_shards
         )
 
     def _on_listed(self, kinds: Collection[str]) -> None:
@@ -361,12 +361,12 @@ class Manager:
         """Release the Lease, unless a run or a handler thread is still active."""
         if self._election is not None:
             self.leading.retire()
-            await self._election.end(is_at_rest=not (self.leading.at_work() or self._pool.handlers.working()))
+            await self._election.end(is_at_rest=not (self.leading.active_runs() or self._pool.handlers.working()))
 
     async def _shut_down(self) -> None:
         shutting_down = shut_down(self.plan.shutdown, self._arguments, self._invoker)
         with contextlib.suppress(Stopped):
-            await self._stop.bound(shutting_down, "A shutdown handler", at_least=_LAST_TURN)
+            await self._stop.bound(shutting_down, "A shutdown handler", at_least=_MIN_SHUTDOWN_TIME)
 
     async def _finish_writes(self) -> None:
         """Wait for the finalizer removals and Events that the last runs caused."""
@@ -381,12 +381,12 @@ class Manager:
         return await self._probes.results()
 
     async def _serve(self, cluster: ClusterApi) -> None:
-        async with self._rooms(cluster) as watches:
+        async with self._components(cluster) as watches:
             serving = asyncio.create_task(watches.run(), name="watches")
             stopping = asyncio.create_task(self._stop.wait(), name="stop signal")
             ends = {serving, stopping, self.leading.failure}
-            if self._dealing is not None:
-                ends.add(self._dealing)
+            if self._queue_task is not None:
+                ends.add(self._queue_task)
             if self.settings.leader_election.mode is not LeaderElectionMode.NONE and self._elect is not None:
                 self._election = self._elect(self.settings, self.leading)
                 ends.add(self._election.running)
@@ -394,7 +394,7 @@ class Manager:
                 await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
             finally:
                 # Start the grace period, whatever the reason for the exit.
-                self._stop.ask()
+                self._stop.request()
                 if self._election is not None:
                     self._election.leave()
                 for task in (serving, stopping):
@@ -405,12 +405,14 @@ class Manager:
                     raise error
 
     @contextlib.asynccontextmanager
-    async def _rooms(self, cluster: ClusterApi) -> AsyncIterator[Watches]:
+    async def _components(self, cluster: ClusterApi) -> AsyncIterator[Watches]:
         """Create the runtime and the watches, and shut them down on exit."""
         settings, lead = self.settings, self._lead
         names = [controller.name for plan in self.plan.resources for controller in plan.controllers]
         names += [poll.handler.name for plan in self.plan.resources for poll in plan.polls]
-        writer = Writer(cluster, self._observer, lead, self._counters.writes, Ownership(cluster, settings.name, names))
+        writer = Writer(
+            cluster, self._observer, lead, self._counters.writes, ChildWriter(cluster, settings.name, names)
+        )
         self.runtime = runtime = Runtime(
             clock=self.clock,
             random=self._random,
@@ -435,28 +437,28 @@ class Manager:
             namespaces=self._namespaces,
             clusterwide=self._clusterwide,
             on_listed=self._on_listed,
-            portions=self.leading.sharing.portions if self.leading.sharing is not None else None,
+            cached_shards=self.leading.sharing.cached_shards if self.leading.sharing is not None else None,
         )
-        writer.look_into(watches.get)
+        writer.set_lookup(watches.get)
         self.leading.serve(runtime, watches)
         if runtime.queue_client is not None:
-            self._dealing = asyncio.create_task(runtime.queue_client.run(), name="shared queue")
+            self._queue_task = asyncio.create_task(runtime.queue_client.run(), name="shared queue")
             # A resource that can't be listed must not block the others forever.
             self.clock.call_at(self.clock.now() + _LISTING, runtime.queue_client.begin)
         try:
             yield watches
         finally:
             await self._close(watches, runtime)
-            if self._dealing is not None and runtime.queue_client is not None:
+            if self._queue_task is not None and runtime.queue_client is not None:
                 await runtime.queue_client.finish()
-                self._dealing.cancel()
+                self._queue_task.cancel()
 
     def _make_queue_client(self) -> QueueClient:
         """Create the client of the shared queue."""
         from opkit._leaderelection.pod_identity import PodIdentity
         from opkit._workqueue.queue_client import QueueClient
 
-        settings, chance = self.settings, self._random
+        settings, rng = self.settings, self._random
         backlog: Any = settings.queue.strategy
         return QueueClient(
             backlog,
@@ -464,8 +466,8 @@ class Manager:
             lead=self._lead,
             hold=settings.queue.hold,
             limit=settings.queue.limit,
-            holder=PodIdentity.here().identity(chance),
-            delay=lambda failures: settings.retry.delay(failures, chance.random()),
+            holder=PodIdentity.here().identity(rng),
+            delay=lambda failures: settings.retry.delay(failures, rng.random()),
             listener=self.leading,
             stats=self._counters.backlog,
             watches=settings.queue.role is not Role.WORK,  # workers may be numerous, so they skip this
@@ -494,8 +496,8 @@ class Manager:
             self._pool.activities.wait(remaining),
         )
         for served, left in zip(kinds.values(), unfinished, strict=True):
-            for lane, uid in left:
-                logger.warning("%s on %s did not end within %g s and was cancelled.", lane, served.name_of(uid), grace)
+            for queue, uid in left:
+                logger.warning("%s on %s did not end within %g s and was cancelled.", queue, served.name_of(uid), grace)
 
     def hold_back(self) -> None:
         """Prevent new runs from starting. This is safe in any thread and in a signal handler."""
@@ -504,14 +506,14 @@ class Manager:
     def stop(self) -> None:
         """Request shutdown. Call it in the event loop's thread; repeated calls have no effect."""
         self.hold_back()
-        self._stop.ask()
+        self._stop.request()
 
     def stuck(self) -> list[str]:
         """Return the names of the functions that still run in threads. Only exiting the process stops them."""
         return self._pool.working()
 
 
-def _first_number(chance: random.Random) -> int:
+def _first_number(rng: random.Random) -> int:
     """Return a random first run number, so that the logs of several processes have distinct run IDs."""
     # Use a copy, so that this does not change the random sequence of a seeded test.
-    return copy.copy(chance).getrandbits(47) + 1
+    return copy.copy(rng).getrandbits(47) + 1

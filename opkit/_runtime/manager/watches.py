@@ -22,14 +22,14 @@ from opkit._core.timing.backoff import Backoff
 from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.cache.reflector import Reflector
-from opkit._runtime.controller.grouping import Naming, Together, means, naming_of
+from opkit._runtime.controller.grouping import Naming, WatchedVersions, means, naming_of
 from opkit._runtime.controller.kind import Kind
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.cache_sync import CacheSync
 from opkit._runtime.sources.links import links_of
 from opkit._runtime.sources.polling import Poller
-from opkit._runtime.writer.writer import Watched
+from opkit._runtime.writer.writer import WatchedResource
 from opkit.errors import ApiError
 
 if TYPE_CHECKING:
@@ -59,12 +59,12 @@ class Watches:
         namespaces: frozenset[str],
         clusterwide: bool,
         on_listed: Callable[[Collection[str]], None] = lambda kinds: None,
-        portions: CachedShards | None = None,
+        cached_shards: CachedShards | None = None,
     ) -> None:
         """
         Create the watches. `on_listed` receives the kinds with controllers whenever all caches are synced.
 
-        `portions` limits the caches to this replica's shards; with `None`, all objects are cached.
+        `cached_shards` limits the caches to this replica's shards; with `None`, all objects are cached.
         """
         self._plan = plan
         self._runtime = runtime
@@ -72,7 +72,7 @@ class Watches:
         self._clusterwide = clusterwide
         self._kinds: dict[tuple[str, str], Kind] = {}
         self._served: dict[Naming, ServedResource] = {}
-        self._found: dict[Resource, Watched | None] = {}
+        self._found: dict[Resource, WatchedResource | None] = {}
         self._running: dict[_Place, _Running] = {}
         self._links: set[tuple[Naming, str, Naming, object]] = set()
         self._gates = CacheSync(runtime)
@@ -85,12 +85,12 @@ class Watches:
         self._on_listed = on_listed
         self._reads = runtime.settings.queue.role is Role.WORK
         """Whether this is a worker, which watches nothing and reads each object for its run."""
-        self._portions = portions
-        if portions is not None:
-            portions.streams = self.streams
-        self._pacing = Backoff(runtime.settings.watch.reconnect_backoff, runtime.random.random)
+        self._cached_shards = cached_shards
+        if cached_shards is not None:
+            cached_shards.streams = self.streams
+        self._backoff = Backoff(runtime.settings.watch.reconnect_backoff, runtime.random.random)
 
-    def get(self, resource: Resource) -> Watched | None:
+    def get(self, resource: Resource) -> WatchedResource | None:
         """Return the caches that a write to this resource affects: those of its version, or else of its kind."""
         try:
             return self._found[resource]  # cached, because each write looks it up several times
@@ -98,10 +98,10 @@ class Watches:
             found = self._found[resource] = self._look_up(resource)
             return found
 
-    def _look_up(self, resource: Resource) -> Watched | None:
+    def _look_up(self, resource: Resource) -> WatchedResource | None:
         kind = [served for naming, served in self._served.items() if naming[:2] == resource.kind_key]
         found = [served for served in kind if served.resource.version == resource.version] or kind
-        return found[0] if len(found) == 1 else Together(found) if found else None
+        return found[0] if len(found) == 1 else WatchedVersions(found) if found else None
 
     def find(self, selector: ResourceSelector) -> ServedResource | None:
         """Return the served resource that a selector names, preferring one with controllers."""
@@ -145,15 +145,15 @@ class Watches:
             except ApiError as error:
                 if error.status == 401 and not self._known:
                     raise
-                pause = self._pacing.failed(clock.now() - started, at_least=error.retry_after)
+                pause = self._backoff.failed(clock.now() - started, at_least=error.retry_after)
                 self._report(error)
             else:
-                pause = self._pacing.ended(clock.now() - started)
+                pause = self._backoff.ended(clock.now() - started)
             await clock.sleep(pause)
 
     def _report(self, error: ApiError) -> None:
         """Warn about a discovery failure once per outage. A single failure after a success is only a debug message."""
-        if self._reported or (self._known and self._pacing.failures < 2):
+        if self._reported or (self._known and self._backoff.failures < 2):
             logger.debug("API discovery failed again: %s", error)
             return
         self._reported = True
@@ -179,8 +179,8 @@ class Watches:
         for naming, resource in resources.items():
             self._serve(naming, resource)
         self._relate(topology)
-        if self._portions is not None:
-            self._portions.adjust()  # the dependents may have changed
+        if self._cached_shards is not None:
+            self._cached_shards.adjust()  # the dependents may have changed
         wanted = {
             (naming, scope): self._served[naming]
             for naming in resources
@@ -260,7 +260,7 @@ class Watches:
 
     def _start(self, place: _Place, served: ServedResource) -> None:
         runtime, (naming, scope) = self._runtime, place
-        make = Reflector if self._portions is None else functools.partial(self._portions.stream, served)
+        make = Reflector if self._cached_shards is None else functools.partial(self._cached_shards.stream, served)
         stream: Reflector = make(
             scope,
             cluster=runtime.cluster,
@@ -286,8 +286,8 @@ class Watches:
             served.progress.set_synced(scope.namespace, stream.is_synced)
         self._gates.settle(naming, scope)
         self._announce()
-        if self._portions is not None:
-            self._portions.progress()
+        if self._cached_shards is not None:
+            self._cached_shards.progress()
 
     def _announce(self) -> None:
         """Call `on_listed` if all caches are synced, and log the first time that they are."""
@@ -302,7 +302,7 @@ class Watches:
                 "Processing the shared queue for: %s.", ", ".join(sorted(self.kinds())) or "no resources yet"
             )
             return
-        if self._portions is not None:
+        if self._cached_shards is not None:
             _operator_logger.info("Watches are ready; caches will sync once this replica is assigned shards.")
             return
         # Count each kind once, because its versions contain the same objects.

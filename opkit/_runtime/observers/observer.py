@@ -122,7 +122,7 @@ class Observer:
         """Observe an internal error in opkit."""
 
 
-_NOBODY = Observer()
+_DISABLED = Observer()
 
 _METHODS = tuple(name for name in vars(Observer) if name.startswith("on_"))
 
@@ -134,18 +134,18 @@ class GuardedObserver(Observer):
         self._member = member
         for method in _METHODS:
             if member.wants(method):
-                setattr(self, method, functools.partial(self._tell, getattr(member, method)))
+                setattr(self, method, functools.partial(self._notify, getattr(member, method)))
 
     def wants(self, method: str) -> bool:
         return method in vars(self)
 
-    def _tell(self, listener: Callable[..., None], *args: Any) -> None:
-        if self._member is _NOBODY:
+    def _notify(self, listener: Callable[..., None], *args: Any) -> None:
+        if self._member is _DISABLED:
             return
         try:
             listener(*args)
         except Exception as error:
-            name, self._member = type(self._member).__name__, _NOBODY
+            name, self._member = type(self._member).__name__, _DISABLED
             logger.error("Observer %s raised an exception and was disabled: %s", name, error, exc_info=error)
 
 
@@ -164,8 +164,8 @@ class Observers(Observer):
 
 
 def _to_all(listeners: list[Callable[..., None]]) -> Callable[..., None]:
-    def tell(*args: Any) -> None:
+    def notify(*args: Any) -> None:
         for listener in listeners:
             listener(*args)
 
-    return tell
+    return notify

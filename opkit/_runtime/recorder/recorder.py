@@ -42,7 +42,7 @@ _NAME = re.compile(rf"{_WORD}(\.{_WORD})*")
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class Event:
+class EventOccurrence:
     """Describe one occurrence of an Event. Identical occurrences are counted in one series."""
 
     about: Raw
@@ -80,12 +80,12 @@ def event(
     related: Mapping[str, Any] | None = None,
     is_ours: bool = False,
     on_loss: Callable[[], None] | None = None,
-) -> Event:
+) -> EventOccurrence:
     """Build an Event, truncating long strings. Raise `ValueError` for anything else that a server would reject."""
     if type not in _TYPES:
         raise ValueError(f"the type of an event must be Normal or Warning, not {type!r}")
     reason, action = _required("a reason", reason), _required("an action", action)
-    return Event(
+    return EventOccurrence(
         reference_to(about),
         identity(dict(about)),
         type,
@@ -114,9 +114,9 @@ def reference_to(body: Mapping[str, Any]) -> Raw:
     return {key: str(value) for key, value in found.items() if value}
 
 
-def name_of(about: Raw, told: tuple[str, ...]) -> str:
+def name_of(about: Raw, fields: tuple[str, ...]) -> str:
     """Return the name of the Event object, which is stable across restarts."""
-    digest = hashlib.sha256("\0".join(told).encode("utf-8", "replace")).hexdigest()
+    digest = hashlib.sha256("\0".join(fields).encode("utf-8", "replace")).hexdigest()
     name = str(about["name"])[:200].rstrip("-.")
     if not _NAME.fullmatch(name):  # names of Roles, for example, can be invalid for an Event
         name = "-".join(re.findall("[a-z0-9]+", name.lower())) or "event"
@@ -160,7 +160,7 @@ V = TypeVar("V")
 class Series:
     """Count identical events of one object, which share one Event object."""
 
-    event: Event
+    event: EventOccurrence
     """The latest event."""
     name: str
     """The name of the Event object."""
@@ -184,7 +184,7 @@ class _Bucket:
     since: float
 
 
-class SeriesBook:
+class SeriesIndex:
     """Assign events to series, combining similar ones and limiting the rate of new ones."""
 
     def __init__(self, source: str = "") -> None:
@@ -196,7 +196,7 @@ class SeriesBook:
         self._messages: _Recent[tuple[str, str, str], dict[str, float]] = _Recent()
         self._buckets: _Recent[tuple[str, str], _Bucket] = _Recent()
 
-    def enter(self, event: Event, now: float, wall: datetime.datetime) -> Series | None:
+    def enter(self, event: EventOccurrence, now: float, wall: datetime.datetime) -> Series | None:
         """
         Count an event and return its series, which is new if its count is 1.
 
@@ -208,7 +208,7 @@ class SeriesBook:
             key, is_combined = (*event.identity[:4], _COMBINED, event.identity[5]), True
         series = self._unwritten.get(key) or self._written.pop(key, None)
         if series is None:
-            if not self._has_room(event, now):
+            if not self._take_token(event, now):
                 return None
             name = name_of(event.about, (self._source, *key))
             series = Series(event, name, wall, wall, is_combined=is_combined, key=key)
@@ -227,20 +227,20 @@ class SeriesBook:
         self._unwritten.pop(series.key, None)
         self._written.pop(series.key, None)
 
-    def _is_one_of_few(self, event: Event, now: float) -> bool:
+    def _is_one_of_few(self, event: EventOccurrence, now: float) -> bool:
         """Return whether an event gets its own series, as opposed to being combined with similar ones."""
         group = (event.uid, event.type, event.reason)
-        told = self._messages.pop(group, None) or {}
-        self._messages.note(group, told)
-        if event.message not in told:
-            for message in [message for message, at in told.items() if now - at >= _WITHIN]:
-                del told[message]
-            if len(told) >= _MESSAGES:
+        fields = self._messages.pop(group, None) or {}
+        self._messages.note(group, fields)
+        if event.message not in fields:
+            for message in [message for message, at in fields.items() if now - at >= _WITHIN]:
+                del fields[message]
+            if len(fields) >= _MESSAGES:
                 return False
-        told[event.message] = now
+        fields[event.message] = now
         return True
 
-    def _has_room(self, event: Event, now: float) -> bool:
+    def _take_token(self, event: EventOccurrence, now: float) -> bool:
         """Take a token from the object's bucket, and return whether one was available."""
         key = (event.uid, event.type)
         bucket = self._buckets.pop(key, None) or _Bucket(_BURST, now)
@@ -266,7 +266,7 @@ _WAITING = 1000
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class _Lane:
+class _ObjectQueue:
     """Hold the queued series of one object, oldest first."""
 
     uid: str | None = None
@@ -275,16 +275,16 @@ class _Lane:
     is_queued: bool = False
 
 
-class Backlog:
+class SeriesQueue:
     """Queue series for writing. Take one at a time, then call `finish` or `put_back`."""
 
     def __init__(self) -> None:
-        self._lanes: dict[str, _Lane] = {}
+        self._queues: dict[str, _ObjectQueue] = {}
         # The queues with several series. Tracked separately, because a mass failure creates many queues with only one.
-        self._crowded: dict[_Lane, None] = {}
+        self._crowded: dict[_ObjectQueue, None] = {}
         self._size = 0
-        self._taken: _Lane | None = None  # its series is being written, so its other series wait
-        self._queue: list[tuple[float, int, _Lane]] = []
+        self._taken: _ObjectQueue | None = None  # its series is being written, so its other series wait
+        self._queue: list[tuple[float, int, _ObjectQueue]] = []
         self._order = itertools.count()
 
     @property
@@ -300,73 +300,73 @@ class Backlog:
 
         The dropped one is the oldest of the object with the most series, so that a noisy object can't crowd out others.
         """
-        lane = self._lane(series)
-        lane.waiting.append(series)
-        self._note(lane, now)
+        queue = self._queue_of(series)
+        queue.waiting.append(series)
+        self._note(queue, now)
         return self._drop() if self._size > _WAITING else None
 
     def add_count(self, series: Series, due: float) -> None:
         """Schedule a count update of a series."""
-        self._queue_up(_Lane(waiting=collections.deque([series])), due)
+        self._queue_up(_ObjectQueue(waiting=collections.deque([series])), due)
 
     def take(self, now: float = math.inf) -> Series | None:
         """Remove and return the next series that is due by `now`, if any."""
         due = self.due
         if due is None or due > now:
             return None
-        lane = heapq.heappop(self._queue)[2]
-        lane.is_queued, self._taken = False, lane
-        self._size -= lane.uid is not None
-        return lane.waiting.popleft()
+        queue = heapq.heappop(self._queue)[2]
+        queue.is_queued, self._taken = False, queue
+        self._size -= queue.uid is not None
+        return queue.waiting.popleft()
 
     def hurry(self, now: float) -> None:
         """Make all scheduled count updates due now."""
-        self._queue = [(min(due, now) if lane.uid is None else due, order, lane) for due, order, lane in self._queue]
+        self._queue = [(min(due, now) if queue.uid is None else due, order, queue) for due, order, queue in self._queue]
         heapq.heapify(self._queue)
 
     def finish(self, series: Series, now: float) -> None:
         """Finish the taken series, and unblock the next one of its object."""
         self._taken = None
-        lane = self._lanes.get(series.event.uid)
-        if lane is None:
+        queue = self._queues.get(series.event.uid)
+        if queue is None:
             return
-        if lane.waiting:
-            self._queue_up(lane, now)
+        if queue.waiting:
+            self._queue_up(queue, now)
         else:
-            del self._lanes[series.event.uid]
+            del self._queues[series.event.uid]
 
     def put_back(self, series: Series, due: float) -> None:
         """Requeue the taken series for a retry, ahead of its object's other series."""
         self._taken = None
-        lane = self._lane(series)
-        lane.waiting.appendleft(series)
-        self._note(lane, due)
+        queue = self._queue_of(series)
+        queue.waiting.appendleft(series)
+        self._note(queue, due)
 
-    def _lane(self, series: Series) -> _Lane:
-        return self._lanes.setdefault(series.event.uid, _Lane(series.event.uid))
+    def _queue_of(self, series: Series) -> _ObjectQueue:
+        return self._queues.setdefault(series.event.uid, _ObjectQueue(series.event.uid))
 
-    def _note(self, lane: _Lane, due: float) -> None:
+    def _note(self, queue: _ObjectQueue, due: float) -> None:
         """Account for a series that was added to an object's queue."""
         self._size += 1
-        if len(lane.waiting) > 1:
-            self._crowded[lane] = None
-        self._queue_up(lane, due)
+        if len(queue.waiting) > 1:
+            self._crowded[queue] = None
+        self._queue_up(queue, due)
 
-    def _queue_up(self, lane: _Lane, due: float) -> None:
-        if not lane.is_queued and lane is not self._taken:
-            lane.is_queued = True
-            heapq.heappush(self._queue, (due, next(self._order), lane))
+    def _queue_up(self, queue: _ObjectQueue, due: float) -> None:
+        if not queue.is_queued and queue is not self._taken:
+            queue.is_queued = True
+            heapq.heappush(self._queue, (due, next(self._order), queue))
 
     def _drop(self) -> Series:
-        self._crowded = {lane: None for lane in self._crowded if len(lane.waiting) > 1}
+        self._crowded = {queue: None for queue in self._crowded if len(queue.waiting) > 1}
         if self._crowded:
-            fullest = max(self._crowded, key=lambda lane: len(lane.waiting))
+            fullest = max(self._crowded, key=lambda queue: len(queue.waiting))
         else:
-            fullest = next(lane for lane in self._lanes.values() if lane.waiting)
+            fullest = next(queue for queue in self._queues.values() if queue.waiting)
         dropped = fullest.waiting.popleft()
         self._size -= 1
         if not fullest.waiting and fullest is not self._taken:
-            del self._lanes[dropped.event.uid]
+            del self._queues[dropped.event.uid]
         return dropped
 
 
@@ -410,8 +410,8 @@ class EventRecorder:
         self._manager = cut(source, _LONGEST_MANAGER)
         self._instance = cut(os.environ.get("POD_NAME") or platform.node() or source, _LONGEST_INSTANCE)
         self._random = random or _RANDOM
-        self._book = SeriesBook(source)
-        self._backlog = Backlog()
+        self._book = SeriesIndex(source)
+        self._backlog = SeriesQueue()
         # Use a neutral context, so that the task neither keeps the first posting run alive nor logs under its name.
         self._context = contextvars.copy_context()
         self._task: asyncio.Task[None] | None = None
@@ -433,7 +433,7 @@ class EventRecorder:
         """Build an Event and queue it. Raises `ValueError` if it is invalid."""
         self.take(event(raw, reason, message, type, action=action or reason, is_ours=is_ours, on_loss=on_loss))
 
-    def take(self, event: Event) -> None:
+    def take(self, event: EventOccurrence) -> None:
         """Queue an Event that is already built."""
         now = self._clock.now()
         series = self._book.enter(event, now, self._clock.wall())
@@ -486,7 +486,7 @@ class EventRecorder:
                 series.refusals += 1
                 self._backlog.put_back(series, now + _RETRY * (0.75 + 0.5 * self._random.random()))
                 return
-            self._tell_refusal(series, error)
+            self._log_failure(series, error)
             self._give_up(series, "dropped" if _is_pointless(error) else "failed")
             if (_is_passing(error) or is_not_leading(error)) and not series.written:
                 _lose(series.event)
@@ -544,7 +544,7 @@ class EventRecorder:
         self.outcomes[outcome] += 1
         self._book.forget(series)
 
-    def _tell_refusal(self, series: Series, error: ApiError) -> None:
+    def _log_failure(self, series: Series, error: ApiError) -> None:
         if isinstance(error, Forbidden) and not _is_pointless(error) and not self._was_forbidden:
             self._was_forbidden = True
             logger.warning(
@@ -556,16 +556,16 @@ class EventRecorder:
 
     def _body(self, series: Series) -> Raw:
         """Return the Event body, with the fields for readers of both core/v1 and events.k8s.io/v1."""
-        told = series.event
+        fields = series.event
         body = {
             "apiVersion": "v1",
             "kind": "Event",
-            "metadata": {"name": series.name, "namespace": told.namespace},
-            "involvedObject": told.about,
-            "reason": told.reason,
-            "message": told.message,
-            "type": told.type,
-            "action": told.action,
+            "metadata": {"name": series.name, "namespace": fields.namespace},
+            "involvedObject": fields.about,
+            "reason": fields.reason,
+            "message": fields.message,
+            "type": fields.type,
+            "action": fields.action,
             "firstTimestamp": _seconds(series.first),
             "lastTimestamp": _seconds(series.last),
             "count": series.count,
@@ -573,9 +573,9 @@ class EventRecorder:
             "reportingComponent": self._component,
             "reportingInstance": self._instance,
         }
-        if told.related is not None:
-            body["related"] = told.related
-        if "namespace" in told.about:  # older servers reject eventTime for cluster-scoped objects
+        if fields.related is not None:
+            body["related"] = fields.related
+        if "namespace" in fields.about:  # older servers reject eventTime for cluster-scoped objects
             body["eventTime"] = _microseconds(series.first)
         return {**body, **self._series(series)}
 
@@ -601,7 +601,7 @@ class EventRecorder:
 _RANDOM = random.Random()
 
 
-def _lose(event: Event) -> None:
+def _lose(event: EventOccurrence) -> None:
     if event.on_loss is not None:
         event.on_loss()
 

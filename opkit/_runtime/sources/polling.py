@@ -41,10 +41,10 @@ Moment = tuple[float, int]
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class Standing:
+class PolledValues:
     """Hold the polled values of one object."""
 
-    standing: Any = _UNKNOWN
+    baseline: Any = _UNKNOWN
     """The baseline: the value at the last run, or the first polled value if there was no run."""
     polled: Any = _UNKNOWN
     """The latest polled value."""
@@ -57,9 +57,9 @@ class Standing:
         """Record the end of a run. `is_blind` means that polls are failing, so that none follows immediately."""
         self.ended, self.failed = now, is_blind
 
-    def note_asked(self) -> None:
+    def note_queued(self) -> None:
         """Make the latest value the baseline, because another worker runs the object and does not report back."""
-        self.standing = self.polled
+        self.baseline = self.polled
 
     def note_failure(self) -> None:
         """Record a failed poll."""
@@ -70,14 +70,14 @@ class Standing:
         value = copy.deepcopy(value)  # the user may modify it later
         before, self.polled = self.polled, value
         if self.ended is None:
-            if self.standing is _UNKNOWN:
-                self.standing = value
+            if self.baseline is _UNKNOWN:
+                self.baseline = value
                 return False
-            return not is_same(value, self.standing)
+            return not is_same(value, self.baseline)
         if begun < self.ended:
             return False  # the poll predates the end of the run, so it is no baseline
         at_once = begun[0] - self.ended[0] <= _AT_ONCE and not self.failed
-        self.standing, self.ended = value, None
+        self.baseline, self.ended = value, None
         if at_once:
             return False
         # Compare with the value from before the run. Without one, a failed poll may have hidden a change.
@@ -141,7 +141,7 @@ _ALL = ""
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class _Turn:
+class _Schedule:
     """Hold the poll schedule of one object, or of all objects together."""
 
     due: float
@@ -161,9 +161,9 @@ class Poller:
         self._poll = poll
         self._served = served
         self._runtime = runtime
-        self._standings: dict[str, Standing] = {}
-        self._turns: dict[str, _Turn] = {}
-        self._line: list[tuple[float, int, str]] = []
+        self._polled: dict[str, PolledValues] = {}
+        self._schedules: dict[str, _Schedule] = {}
+        self._heap: list[tuple[float, int, str]] = []
         self._serial = itertools.count()
         self._running: set[asyncio.Task[None]] = set()
         self._wake = asyncio.Event()
@@ -172,7 +172,7 @@ class Poller:
     @property
     def error(self) -> str | None:
         """Return the error of a call that has not succeeded since, if any."""
-        return next((turn.error for turn in self._turns.values() if turn.error is not None), None)
+        return next((schedule.error for schedule in self._schedules.values() if schedule.error is not None), None)
 
     async def run(self) -> None:
         """Poll until cancelled."""
@@ -180,7 +180,7 @@ class Poller:
             for uid in controller.store:
                 self.note_known(uid)
         if not self._poll.each:
-            self._ask(_ALL)
+            self._request_poll(_ALL)
         try:
             while True:
                 await self._runtime.lead.wait()
@@ -204,57 +204,57 @@ class Poller:
 
     def note_known(self, uid: str) -> None:
         """Poll a newly seen object at once."""
-        if uid not in self._standings:
-            self._standings[uid] = Standing()
-            self._ask(uid if self._poll.each else _ALL)
+        if uid not in self._polled:
+            self._polled[uid] = PolledValues()
+            self._request_poll(uid if self._poll.each else _ALL)
 
     def note_run(self, uid: str) -> None:
         """Poll an object after a run, to set its baseline."""
-        standing, key = self._standings.get(uid), uid if self._poll.each else _ALL
-        if standing is not None:
-            standing.note_run(self._moment(), is_blind=self._turns[key].failures > 0)
-            self._ask(key)
+        values, key = self._polled.get(uid), uid if self._poll.each else _ALL
+        if values is not None:
+            values.note_run(self._moment(), is_blind=self._schedules[key].failures > 0)
+            self._request_poll(key)
 
     def _moment(self) -> Moment:
         return self._runtime.clock.now(), next(self._serial)
 
-    def _ask(self, key: str) -> None:
+    def _request_poll(self, key: str) -> None:
         """Schedule a poll as early as its backoff and rate limit allow."""
         now = self._runtime.clock.now()
-        turn = self._turns.get(key)
-        if turn is None:
-            turn = self._turns[key] = _Turn(now, Allowance(self._poll.interval * _EXTRA_SHARE, now))
-        elif turn.is_running:
-            turn.is_wanted = True
+        schedule = self._schedules.get(key)
+        if schedule is None:
+            schedule = self._schedules[key] = _Schedule(now, Allowance(self._poll.interval * _EXTRA_SHARE, now))
+        elif schedule.is_running:
+            schedule.is_wanted = True
             return
-        elif turn.failures:
+        elif schedule.failures:
             return
         else:
-            before, turn.due = turn.due, min(turn.due, now + turn.allowance.wait(now))
-            if turn.due == before:
+            before, schedule.due = schedule.due, min(schedule.due, now + schedule.allowance.wait(now))
+            if schedule.due == before:
                 return  # already scheduled for that time
-        self._enter(key, turn)
+        self._enter(key, schedule)
 
-    def _enter(self, key: str, turn: _Turn) -> None:
-        heapq.heappush(self._line, (turn.due, next(self._serial), key))
+    def _enter(self, key: str, schedule: _Schedule) -> None:
+        heapq.heappush(self._heap, (schedule.due, next(self._serial), key))
         self._wake.set()
 
     def _start_due(self) -> None:
         """Start the polls that are due, up to `parallel.limit` at once."""
         now = self._runtime.clock.now()
-        while self._line and self._line[0][0] <= now and len(self._running) < self._runtime.settings.parallel.limit:
-            due, _, key = heapq.heappop(self._line)
-            turn = self._turns.get(key)
-            if turn is None or turn.is_running or turn.due != due:
+        while self._heap and self._heap[0][0] <= now and len(self._running) < self._runtime.settings.parallel.limit:
+            due, _, key = heapq.heappop(self._heap)
+            schedule = self._schedules.get(key)
+            if schedule is None or schedule.is_running or schedule.due != due:
                 continue  # a stale entry: rescheduled, or already running
             raw = self._body(key) if key != _ALL else None
             if key != _ALL and raw is None:
                 self._forget(key)
                 continue
-            turn.is_running = True
-            turn.allowance.take(now)
+            schedule.is_running = True
+            schedule.allowance.take(now)
             task = self._runtime.loop.create_task(
-                self._take_turn(key, turn, raw), name=f"poll {self.name} {key}".strip()
+                self._poll_once(key, schedule, raw), name=f"poll {self.name} {key}".strip()
             )
             self._running.add(task)
             task.add_done_callback(self._end)
@@ -265,60 +265,60 @@ class Poller:
 
     async def _wait(self) -> None:
         """Wait until a poll is due, is requested, or ends."""
-        has_room = len(self._running) < self._runtime.settings.parallel.limit
+        has_capacity = len(self._running) < self._runtime.settings.parallel.limit
         timer = None
-        if self._line and has_room:
-            timer = self._runtime.clock.call_at(self._line[0][0], self._wake.set)
+        if self._heap and has_capacity:
+            timer = self._runtime.clock.call_at(self._heap[0][0], self._wake.set)
         try:
             await self._wake.wait()
         finally:
             if timer is not None:
                 timer.cancel()
 
-    async def _take_turn(self, key: str, turn: _Turn, raw: Raw | None) -> None:
+    async def _poll_once(self, key: str, schedule: _Schedule, raw: Raw | None) -> None:
         try:
-            await (self._fetch_all(turn) if raw is None else self._fetch(key, raw))
+            await (self._fetch_all(schedule) if raw is None else self._fetch(key, raw))
         except BaseException as error:
             # No exception may stop the operator. Anything but our own cancellation is a failure of the poll.
             if isinstance(error, asyncio.CancelledError) and self._stopping.is_set():
                 raise
-            self._fail(key, turn, raw, error)
+            self._fail(key, schedule, raw, error)
         else:
-            turn.failures, turn.error = 0, None
-        turn.is_running = False
-        self._next_turn(key, turn)  # a deleted object is noticed when its next poll is due
+            schedule.failures, schedule.error = 0, None
+        schedule.is_running = False
+        self._schedule_next(key, schedule)  # a deleted object is noticed when its next poll is due
 
-    def _next_turn(self, key: str, turn: _Turn) -> None:
+    def _schedule_next(self, key: str, schedule: _Schedule) -> None:
         now = self._runtime.clock.now()
-        is_extra = turn.is_wanted and not turn.failures
-        turn.due = now + (turn.allowance.wait(now) if is_extra else self._pause(turn))
-        turn.is_wanted = False
-        self._enter(key, turn)
+        is_extra = schedule.is_wanted and not schedule.failures
+        schedule.due = now + (schedule.allowance.wait(now) if is_extra else self._pause(schedule))
+        schedule.is_wanted = False
+        self._enter(key, schedule)
 
-    def _pause(self, turn: _Turn) -> float:
+    def _pause(self, schedule: _Schedule) -> float:
         interval = self._poll.interval
         longest = max(interval, _LONGEST_PAUSE)
-        return min(longest, interval * 2.0 ** min(turn.failures, 20))  # the cap avoids an overflow
+        return min(longest, interval * 2.0 ** min(schedule.failures, 20))  # the cap avoids an overflow
 
-    def _fail(self, key: str, turn: _Turn, raw: Raw | None, error: BaseException) -> None:
-        turn.failures += 1
+    def _fail(self, key: str, schedule: _Schedule, raw: Raw | None, error: BaseException) -> None:
+        schedule.failures += 1
         described = describe(error)
-        is_news, turn.error = described != turn.error, described
-        for uid in self._standings if key == _ALL else [key]:
-            self._standings[uid].note_failure()
+        is_new_error, schedule.error = described != schedule.error, described
+        for uid in self._polled if key == _ALL else [key]:
+            self._polled[uid].note_failure()
         logger.log(
-            logging.ERROR if is_news else logging.DEBUG,
+            logging.ERROR if is_new_error else logging.DEBUG,
             "The poll %s%s failed and will be retried in %g s: %s",
             self.name,
             f" of {reference(raw)}" if raw is not None else "",
-            self._pause(turn),
+            self._pause(schedule),
             described,
-            exc_info=error if is_news else None,
+            exc_info=error if is_new_error else None,
         )
 
     def _forget(self, uid: str) -> None:
-        self._turns.pop(uid, None)
-        self._standings.pop(uid, None)
+        self._schedules.pop(uid, None)
+        self._polled.pop(uid, None)
 
     async def _fetch(self, uid: str, raw: Raw) -> None:
         begun = self._moment()
@@ -326,18 +326,18 @@ class Poller:
             value = await self._call(raw)
         self._take(uid, value, begun)
 
-    async def _fetch_all(self, turn: _Turn) -> None:
+    async def _fetch_all(self, schedule: _Schedule) -> None:
         # Let a burst of runs finish, such as at startup, so that one poll covers them all.
         await self._served.coordinator.wait_idle(_CALM)
-        begun, turn.is_wanted = self._moment(), False
+        begun, schedule.is_wanted = self._moment(), False
         result = await self._call(None)
         if not isinstance(result, Mapping):
             raise TypeError(f"a poll must return a mapping of primary objects to values, not {type(result).__name__}")
         values = dict(self._named(result))
-        for uid in list(self._standings):
+        for uid in list(self._polled):
             raw = self._body(uid)
             if raw is None:
-                self._standings.pop(uid)
+                self._polled.pop(uid)
                 continue
             meta = metadata(raw)
             self._take(uid, values.get((meta.get("namespace"), str(meta.get("name"))), _MISSING), begun)
@@ -353,14 +353,14 @@ class Poller:
 
     def _take(self, uid: str, value: Any, begun: Moment) -> None:
         try:
-            is_changed = self._standings[uid].take(None if value is _MISSING else (value,), begun)
+            is_changed = self._polled[uid].take(None if value is _MISSING else (value,), begun)
         except Exception as error:  # a value that can't be copied
             logger.error("The value that the poll %s returned can't be stored: %s", self.name, describe(error))
             return
         if is_changed:
             for controller in self._served.controllers:
                 if controller.schedule(uid, 0.0, Trigger.POLL) and self._runtime.queue_client is not None:
-                    self._standings[uid].note_asked()
+                    self._polled[uid].note_queued()
 
     def _body(self, uid: str) -> Raw | None:
         """Return the newest body of an object that a controller on this replica handles."""

@@ -22,7 +22,7 @@ from opkit._runtime.observers.observer import Refusal
 logger = logging.getLogger("opkit.secondary")
 
 # The limit on objects that runs have used but the watch has not delivered. Deleted ones stay until the next list.
-_MOST_MET = 10_000
+_MAX_TRACKED = 10_000
 
 Name = tuple[str | None, str]
 """A namespace and a name."""
@@ -104,7 +104,7 @@ class Dependents:
         self.owner = owner
         self._keys: dict[str, tuple[Key, ...]] = {}
         self._uids: dict[Key, set[str]] = {}
-        self._met: dict[Name, tuple[Key, ...]] = {}
+        self._tracked: dict[Name, tuple[Key, ...]] = {}
         """The objects that runs have used but the watch has not delivered, each with its primary objects."""
 
     @property
@@ -124,27 +124,27 @@ class Dependents:
         concerned = self._index(change)
         name = name_of(change.body)
         # An event about a previous owner says nothing to a primary that has used the object since.
-        if (met := self._met.pop(name, None)) and (waiting := tuple(key for key in met if key not in concerned)):
-            self._met[name] = waiting
+        if (met := self._tracked.pop(name, None)) and (waiting := tuple(key for key in met if key not in concerned)):
+            self._tracked[name] = waiting
         if not concerned:
             return
-        verdict = self._predicates.judge(change)
+        result = self._predicates.evaluate(change)
         # Skip the primary object whose own run wrote this change, but not the others.
         others = [key for key in concerned if not self._is_writer(key, change.origin)]
-        by = verdict.by if not verdict.accepted else "write-echo" if not others else ""
+        by = result.by if not result.accepted else "write-echo" if not others else ""
         if by:
             self._controller.refuse(
                 Refusal(_WIRE[change.type], by, self._controller.name, self.resource, change.uid, change.body)
             )
             return
-        self._ask_for(others, name)
+        self._trigger(others, name)
 
-    def _ask_for(self, primaries: Iterable[Key], source: Name) -> None:
+    def _trigger(self, primaries: Iterable[Key], source: Name) -> None:
         for key in primaries:
             if uid := key if isinstance(key, str) else self._controller.uid_of(key[1], key[0]):
                 self._controller.schedule_for_secondary(uid, self.resource.kind, *source)
 
-    def meet(self, raw: Raw, is_late: bool) -> None:
+    def track(self, raw: Raw, is_late: bool) -> None:
         """
         Track a secondary object that a run has read or written.
 
@@ -156,11 +156,11 @@ class Dependents:
         indexed = self._keys.get(self._store.names().get((namespace, name), ""), ())
         keys = tuple(key for key in self.related(raw) if key not in indexed)
         if is_late:
-            self._ask_for(keys, (namespace, name))
+            self._trigger(keys, (namespace, name))
         elif keys:
-            self._met[namespace, name] = keys
-            if len(self._met) > _MOST_MET:
-                del self._met[next(iter(self._met))]
+            self._tracked[namespace, name] = keys
+            if len(self._tracked) > _MAX_TRACKED:
+                del self._tracked[next(iter(self._tracked))]
 
     def end_list(self, namespace: str | None) -> None:
         """
@@ -168,8 +168,8 @@ class Dependents:
 
         A list that predates an object also lacks it, which costs one extra run.
         """
-        for name in [name for name in self._met if namespace in (None, name[0])]:
-            self._ask_for(self._met.pop(name), name)
+        for name in [name for name in self._tracked if namespace in (None, name[0])]:
+            self._trigger(self._tracked.pop(name), name)
 
     def forget(self, uid: str) -> None:
         """Remove an evicted object from the index, without triggering a run."""

@@ -144,71 +144,71 @@ class Delivery:
                 raise
             except NotFound:
                 # A 404 can mean a deleted object or a removed subresource. Patching the object distinguishes them.
-                answer = await self._send(patch, type=type)
-                if _dropped(answer, patch) is None:
-                    return answer
+                response = await self._send(patch, type=type)
+                if _dropped(response, patch) is None:
+                    return response
             await asyncio.sleep(pause)
         # Don't raise the 404, which callers would take for a deleted object.
-        raise Conflict(f"the status of {reference(answer)} can't be written while its CRD is changing")
+        raise Conflict(f"the status of {reference(response)} can't be written while its CRD is changing")
 
     async def _patch_object(self, patch: Raw | Sequence[Raw], type: PatchType = "merge") -> Raw:
-        answer = await self._send(patch, type=type)
+        response = await self._send(patch, type=type)
         # Groups without a dot are built in, and don't change at run time.
         if "." not in self._resource.group:
-            return answer
+            return response
         for pause in _PAUSES:
-            if (status := _dropped(answer, patch)) is None:
-                return answer
+            if (status := _dropped(response, patch)) is None:
+                return response
             with contextlib.suppress(NotFound):
                 return await self._send(status, type=type, subresource="status")
-            lost = (self._resource.shape, *_parts(answer, status))
+            lost = (self._resource.shape, *_parts(response, status))
             if lost in self._writer.not_kept:
-                return answer
+                return response
             await asyncio.sleep(pause)
-            answer = await self._send(status, type=type)
-        if _dropped(answer, patch) is not None:
+            response = await self._send(status, type=type)
+        if _dropped(response, patch) is not None:
             # There is no subresource, so the schema lacks these fields. Don't wait for them again.
             self._writer.not_kept.add(lost)
-        return answer
+        return response
 
 
-def _missing(answer: Raw, patch: Any, path: str = "") -> list[str]:
+def _missing(response: Raw, patch: Any, path: str = "") -> list[str]:
     """Return the paths that a merge patch sets but the response lacks. Many kinds omit empty and zero values."""
     if not isinstance(patch, dict):
         return []
-    if not isinstance(answer, dict):
+    if not isinstance(response, dict):
         return [path]
     found: list[str] = []
     for key, value in patch.items():
         where = f"{path}.{key}" if path else key
-        if key in answer:
-            found += _missing(answer[key], value, where) if value else []
+        if key in response:
+            found += _missing(response[key], value, where) if value else []
         elif without_nulls(value):  # the server omits a map whose last key was removed
             found.append(where)
     return found
 
 
-def _parts(answer: Raw, patch: Raw | Sequence[Raw]) -> list[str]:
+def _parts(response: Raw, patch: Raw | Sequence[Raw]) -> list[str]:
     """Return the status fields that a patch sets but the response does not reflect."""
     if not isinstance(patch, dict):
         return sorted(str(operation.get("path")) for operation in patch)
     status = patch["status"] if isinstance(patch["status"], dict) else {}
-    return sorted(key for key, value in status.items() if would_change(answer, {"status": {key: value}}))
+    return sorted(key for key, value in status.items() if would_change(response, {"status": {key: value}}))
 
 
-def _dropped(answer: Raw, patch: Raw | Sequence[Raw]) -> Raw | Sequence[Raw] | None:
+def _dropped(response: Raw, patch: Raw | Sequence[Raw]) -> Raw | Sequence[Raw] | None:
     """Return the part of a patch to resend if the server accepted it but left the status unchanged."""
     if not isinstance(patch, dict):
-        return patch if sets_in_vain(answer, patch) else None
+        return patch if sets_in_vain(response, patch) else None
     if "status" not in patch:
         return None
     status = {"status": patch["status"]}
-    if not would_change(answer, status):
+    if not would_change(response, status):
         return None
     version = metadata(patch).get("resourceVersion")
     if (
         patch == {"metadata": {"resourceVersion": version}, **status}
-        and metadata(answer).get("resourceVersion") != version
+        and metadata(response).get("resourceVersion") != version
     ):
         return None  # it was written, then changed by defaulting or pruning
     # Keep the version precondition, which is still valid because nothing has changed.

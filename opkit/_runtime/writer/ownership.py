@@ -68,7 +68,7 @@ def already_owned(child: Raw, controller: Raw, cls: type[AlreadyOwned] = Already
     )
 
 
-def is_namesake(one: Raw, other: Raw) -> bool:
+def has_same_name(one: Raw, other: Raw) -> bool:
     """Return whether two owner references have the same API group, kind and name."""
     keys = {(str(ref.get("apiVersion")).rpartition("/")[0], ref.get("kind"), ref.get("name")) for ref in (one, other)}
     return len(keys) == 1
@@ -82,7 +82,7 @@ def _is_field_conflict(error: ApiError) -> bool:
     return any(cause.get("reason") == "FieldManagerConflict" for cause in error.details.get("causes") or ())
 
 
-class Ownership:
+class ChildWriter:
     """Send the creates and applies of children for one operator."""
 
     def __init__(self, cluster: ClusterApi, operator: str = "", controllers: Iterable[str] = ()) -> None:
@@ -107,7 +107,7 @@ class Ownership:
                 live = await self._get(resource, body) if metadata(body).get("name") else {}
             except ApiError:
                 raise error from None
-            if (other := controller_of(live)) is not None and not is_namesake(other, controller_of(body) or {}):
+            if (other := controller_of(live)) is not None and not has_same_name(other, controller_of(body) or {}):
                 raise already_owned(body, other, _AlreadyOwnedOnCreate) from None
             raise
 
@@ -213,7 +213,7 @@ class Ownership:
         if _is_controlled(live, claim.owner["uid"]):
             return _pinned(live, "uid")  # not its version, which changes with every status update
         if (other := controller_of(live)) is not None:
-            if not is_namesake(other, claim.owner):
+            if not has_same_name(other, claim.owner):
                 raise already_owned(live, other)
             # A recreated owner inherits the child, but a late run of its predecessor must not take it back.
             await claim.check_owner()

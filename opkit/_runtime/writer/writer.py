@@ -25,7 +25,7 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, Origin
 from opkit._runtime.observers.observer import Observer, Write
-from opkit._runtime.writer.ownership import Claim, Ownership
+from opkit._runtime.writer.ownership import ChildWriter, Claim
 from opkit.errors import ApiError, NotFound, not_leading
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ def fenced(patch: Raw | Sequence[Raw], known: Raw, subresource: str | None) -> R
     return {**patch, "metadata": {**(patch.get("metadata") or {}), fence: meta[fence]}}
 
 
-def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], answer: Raw) -> bool:
+def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], response: Raw) -> bool:
     """
     Return whether the resource version in a response was certainly created by this patch.
 
@@ -61,12 +61,12 @@ def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], answe
     ignored as an echo: an extra run is cheap, and a missed one is not.
     """
     made_for = metadata(patch).get("resourceVersion") if isinstance(patch, dict) else None
-    if made_for is not None and made_for == version_of(answer):
+    if made_for is not None and made_for == version_of(response):
         return False  # the version is unchanged, so the write was a no-op
     for known in bodies:
         # A status patch conditional on the cached version is the only possible change, so skip the comparison.
         is_next = subresource == "status" and made_for is not None and made_for == version_of(known)
-        if identity(known) == identity(answer) and not is_next and not explains(patch, known, answer):
+        if identity(known) == identity(response) and not is_next and not explains(patch, known, response):
             return False
     return True
 
@@ -89,7 +89,7 @@ class ObjectGone(NotFound):
         return cls(f"{reference(raw)} is gone", details={"name": metadata(raw).get("name")})
 
 
-class Watched(Protocol):
+class WatchedResource(Protocol):
     """Define what the writer needs from a watched resource."""
 
     @property
@@ -102,14 +102,14 @@ class Watched(Protocol):
     def begin_write(self, name: str, namespace: str | None) -> None: ...
 
     def end_write(
-        self, name: str, namespace: str | None, answer: Raw | None, *, origin: Origin | None, created: bool
+        self, name: str, namespace: str | None, response: Raw | None, *, origin: Origin | None, created: bool
     ) -> None: ...
 
-    def meet(self, found: Sequence[Raw], since: float) -> None:
+    def track(self, found: Sequence[Raw], since: float) -> None:
         """Track objects that a handler got from a request, which started at the loop time `since`."""
 
 
-class _Aimed:
+class _PinnedPatch:
     """Send a patch to one exact object, and never to a recreated one."""
 
     def __init__(self, writer: Writer, write: Write, known: Raw, send: _Send) -> None:
@@ -143,24 +143,24 @@ class Writer:
         observer: Observer,
         lead: LeaderState,
         counts: collections.Counter[tuple[str, str, str]] | None = None,
-        ownership: Ownership | None = None,
+        ownership: ChildWriter | None = None,
     ) -> None:
         """Create the writer. `counts` counts writes by resource, verb and result: sent, skipped or failed."""
         self._cluster = cluster
         self._observer = observer
-        self._tells_writes = observer.wants("on_write")
+        self._reports_writes = observer.wants("on_write")
         self._lead = lead
         self._counts = counts if counts is not None else collections.Counter()
         self.not_kept: set[tuple[object, ...]] = set()
         """The status fields that each resource is known to drop."""
-        self._ownership = ownership or Ownership(cluster)
+        self._ownership = ownership or ChildWriter(cluster)
         self.listeners: list[Callable[[Write, Raw | None, Origin | None], None]] = []
         """Called with the response to each write, or with `None` if its outcome is unknown."""
-        self._turn: int | None = None
+        self._epoch: int | None = None
         self._under_way: set[asyncio.Task[Any]] = set()
-        self._watched: Callable[[Resource], Watched | None] = lambda resource: None
+        self._watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
 
-    def look_into(self, watched: Callable[[Resource], Watched | None]) -> None:
+    def set_lookup(self, watched: Callable[[Resource], WatchedResource | None]) -> None:
         """Set the function that looks up the caches of a resource."""
         self._watched = watched
 
@@ -179,7 +179,7 @@ class Writer:
         if not self._lead.is_elected:
             return self
         writer = copy.copy(self)
-        writer._turn = self._lead.turn
+        writer._epoch = self._lead.epoch
         return writer
 
     def abandon(self) -> None:
@@ -236,11 +236,11 @@ class Writer:
         )
         if only is None:
             return await self._send(write, functools.partial(send, patch), watched, origin)
-        aimed = _Aimed(self, write, only, send)
+        aimed = _PinnedPatch(self, write, only, send)
         return await self._send(write, aimed.send, watched, origin, aimed=aimed)
 
     async def _meant(
-        self, resource: Resource, only: Raw, watched: Watched, bodies: Sequence[Raw]
+        self, resource: Resource, only: Raw, watched: WatchedResource, bodies: Sequence[Raw]
     ) -> tuple[Raw, Sequence[Raw]]:
         """
         Return the newest cached body of this exact object, and all cached bodies with its name.
@@ -333,7 +333,7 @@ class Writer:
                 cached,
                 manager=manager,
                 force=force,
-                fence=functools.partial(self._lead.check, self._turn),
+                fence=functools.partial(self._lead.check, self._epoch),
             )
         return await self._send(write, request, watched, origin, created=created)
 
@@ -364,20 +364,20 @@ class Writer:
     ) -> Raw:
         """Delete an object; with `uid`, only if it has that UID."""
         # Expect no echo: every controller must see a deletion, including the one that requested it.
-        self._lead.check(self._turn)
+        self._lead.check(self._epoch)
         write = Write("delete", resource, name, namespace, None, None)
-        if self._tells_writes:
+        if self._reports_writes:
             self._observer.on_write(write)
         request = functools.partial(self._cluster.delete, resource, name, namespace, uid=uid, propagation=propagation)
-        answer = await self._ask(write, request, origin)
-        self._settled(self._watched(resource), write, answer)
-        return answer
+        response = await self._request(write, request, origin)
+        self._settled(self._watched(resource), write, response)
+        return response
 
     async def evict(self, pods: Resource, name: str, namespace: str | None, body: Raw) -> Raw:
         """Post an Eviction and return the Status. As for a deletion, no echo is expected."""
-        self._lead.check(self._turn)
+        self._lead.check(self._epoch)
         write = Write("create", pods, name, namespace, "eviction", body)
-        if self._tells_writes:
+        if self._reports_writes:
             self._observer.on_write(write)
         send = functools.partial(self._cluster.create, pods, namespace=namespace, name=name, subresource="eviction")
 
@@ -388,45 +388,45 @@ class Writer:
                 # Kubernetes 1.21 and older know only the beta version.
                 if error.status != 400 or 'no kind "Eviction" is registered' not in error.message:
                     raise
-            self._lead.check(self._turn)
+            self._lead.check(self._epoch)
             return await send({**body, "apiVersion": "policy/v1beta1"})
 
-        return await self._ask(write, request, None)
+        return await self._request(write, request, None)
 
     async def _send(
         self,
         write: Write,
         request: Callable[[], Awaitable[Raw]],
-        watched: Watched | None,
+        watched: WatchedResource | None,
         origin: Origin | None,
         created: bool = False,
-        aimed: _Aimed | None = None,
+        aimed: _PinnedPatch | None = None,
     ) -> Raw:
-        self._lead.check(self._turn)
+        self._lead.check(self._epoch)
         begun = _now()
-        if self._tells_writes:
+        if self._reports_writes:
             self._observer.on_write(write)
         if watched is None or write.name is None:
-            answer = await self._ask(write, request, origin)
+            response = await self._request(write, request, origin)
             if watched is not None:  # the server generated the name, so its events could not be held back
-                _settle_unnamed(watched, answer, origin, begun)
-            self._settled(watched, write, answer)
-            return answer
+                _settle_unnamed(watched, response, origin, begun)
+            self._settled(watched, write, response)
+            return response
         watched.begin_write(write.name, write.namespace)
         settled: Raw | None = None
         try:
-            settled = await self._ask(write, request, origin)
+            settled = await self._request(write, request, origin)
             sent = write.body if aimed is None else aimed.patch
             known = watched.bodies(write.name, write.namespace)
             if not created and not is_ours(sent, write.subresource, known, settled):
                 origin = None
         except ApiError as error:
             if error.status == 409 and isinstance(write.body, dict) and metadata(write.body).get("name"):
-                watched.meet([write.body], begun)  # the object exists
+                watched.track([write.body], begun)  # the object exists
             raise
         finally:
             watched.end_write(write.name, write.namespace, settled, origin=origin, created=created)
-        watched.meet([settled], begun)
+        watched.track([settled], begun)
         self._settled(watched, write, settled)
         return settled
 
@@ -442,21 +442,21 @@ class Writer:
         for listener in self.listeners:
             listener(write, sent.response, origin)
         if watched is not None and sent.response is not None and sent.verb != "delete":
-            watched.meet([sent.response], _now() - (time.monotonic() - sent.began))
+            watched.track([sent.response], _now() - (time.monotonic() - sent.began))
 
     async def read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
         """Read objects on behalf of a handler."""
         begun = _now()
         found = await self.bounded(request)
         if (watched := self._watched(resource)) is not None:
-            watched.meet(found, begun)
+            watched.track(found, begun)
         return found
 
-    async def _ask(self, write: Write, request: Callable[[], Awaitable[Raw]], origin: Origin | None) -> Raw:
+    async def _request(self, write: Write, request: Callable[[], Awaitable[Raw]], origin: Origin | None) -> Raw:
         """Send a write, count its result and notify the listeners."""
-        result, answer, is_rejected = "failed", None, False
+        result, response, is_rejected = "failed", None, False
         try:
-            answer = await self.bounded(request)
+            response = await self.bounded(request)
             result = "sent"
         except ApiError as error:
             is_rejected = not has_unknown_outcome(error)
@@ -469,8 +469,8 @@ class Writer:
             self._counts[write.resource.kind_name, write.verb, result] += 1
             for listener in () if is_rejected else self.listeners:
                 # The response to an eviction does not say whether the Pod is gone or terminating.
-                listener(write, None if write.subresource == "eviction" else answer, origin)
-        return answer
+                listener(write, None if write.subresource == "eviction" else response, origin)
+        return response
 
     def bounded(self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Send a request so that `abandon` can cancel it, even if the caller is a thread, which can't be cancelled."""
@@ -490,7 +490,9 @@ class Writer:
                 raise
             raise not_leading(in_doubt=self._lead.is_open) from None
 
-    def _settled(self, watched: Watched | None, write: Write, body: Raw, *, sent: bool = True, why: str = "") -> None:
+    def _settled(
+        self, watched: WatchedResource | None, write: Write, body: Raw, *, sent: bool = True, why: str = ""
+    ) -> None:
         if metadata(body).get("name"):
             observer = watched.observer if watched is not None else self._observer
             observer.on_settled_write(identity(body), write, sent, why)
@@ -500,10 +502,10 @@ def _now() -> float:
     return asyncio.get_running_loop().time()
 
 
-def _settle_unnamed(watched: Watched, answer: Raw, origin: Origin | None, begun: float) -> None:
-    meta = metadata(answer)
+def _settle_unnamed(watched: WatchedResource, response: Raw, origin: Origin | None, begun: float) -> None:
+    meta = metadata(response)
     name, namespace = meta.get("name"), meta.get("namespace")
     if name and not watched.bodies(name, namespace):
         watched.begin_write(name, namespace)
-        watched.end_write(name, namespace, answer, origin=origin, created=True)
-        watched.meet([answer], begun)
+        watched.end_write(name, namespace, response, origin=origin, created=True)
+        watched.track([response], begun)

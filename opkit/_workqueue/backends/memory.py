@@ -19,7 +19,7 @@ from opkit.errors import BacklogUnavailable
 
 
 @dataclasses.dataclass(slots=True)
-class _Held:
+class _Claim:
     """Represent a worker's claim on an object."""
 
     entry: Entry
@@ -33,7 +33,7 @@ class Data:
     """Hold the state that clients share. Times are on the event loop's clock."""
 
     waiting: dict[Place, Entry] = dataclasses.field(default_factory=dict)
-    held: dict[tuple[str, str], _Held] = dataclasses.field(default_factory=dict)
+    held: dict[tuple[str, str], _Claim] = dataclasses.field(default_factory=dict)
     tokens: Iterator[int] = dataclasses.field(default_factory=lambda: itertools.count(1))
     identity: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)
     news: dict[MemoryBacklog, defaultdict[tuple[str, str], asyncio.Event]] = dataclasses.field(default_factory=dict)
@@ -81,9 +81,9 @@ class MemoryBacklog:
         arriving = moved(entry, now)
         waiting = self.data.waiting.get(entry.place)
         self.data.waiting[entry.place] = arriving if waiting is None else merge_entries(waiting, arriving)
-        self._tell(entry.resource, entry.controller)
+        self._wake(entry.resource, entry.controller)
 
-    def _tell(self, resource: str, controller: str) -> None:
+    def _wake(self, resource: str, controller: str) -> None:
         for news in self.data.news.values():
             news[resource, controller].set()
 
@@ -99,7 +99,7 @@ class MemoryBacklog:
         holds = []
         for entry in due[:limit]:
             del data.waiting[entry.place]
-            held = data.held[resource, entry.request.key] = _Held(entry, next(data.tokens), holder, now + hold)
+            held = data.held[resource, entry.request.key] = _Claim(entry, next(data.tokens), holder, now + hold)
             holds.append(Hold(moved(entry, -now), held.token))
         if len(due) > limit:
             return Taken(holds)
@@ -122,7 +122,7 @@ class MemoryBacklog:
                 lost.append(one)
         return lost
 
-    def _held(self, hold: Hold) -> _Held | None:
+    def _held(self, hold: Hold) -> _Claim | None:
         held = self.data.held.get((hold.entry.resource, hold.entry.request.key))
         return held if held is not None and held.token == hold.token else None
 
@@ -142,7 +142,7 @@ class MemoryBacklog:
         del self.data.held[entry.resource, entry.request.key]
         for place in self.data.waiting:
             if (place.resource, place.uid) == (entry.resource, entry.request.key):
-                self._tell(place.resource, place.controller)
+                self._wake(place.resource, place.controller)
 
     async def reclaim(self, delay: Callable[[Entry], float]) -> Sequence[Entry]:
         now, back = self._now(), []

@@ -140,7 +140,7 @@ class TestFailures(PostgresSuite):
     @two_clients
     async def test_a_frozen_server_is_away(self, one, other):
         """For all who ask, and for those who only listen; until it goes on."""
-        with patch.object(postgres_connections, "PATIENCE", 0.3), patch.object(statements, "SILENCE", 0.1):
+        with patch.object(postgres_connections, "TIMEOUT", 0.3), patch.object(statements, "SILENCE", 0.1):
             with self.server.frozen():
                 for call in (one.put([entry("a")]), one.identity(), one.wait(KIND, WEB, HOUR), take(other)):
                     with pytest.raises(BacklogUnavailable, match=r"did not respond within 0\.3 s"):

@@ -11,7 +11,7 @@ import pytest
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import Store
 from opkit._core.api.protocol import EventType
-from opkit._leaderelection.election_loop import ElectionLoop, Office
+from opkit._leaderelection.election_loop import ElectionLoop, LeaseClient
 from opkit._leaderelection.elector import ElectionState, Times
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.permissions import review
@@ -68,7 +68,7 @@ class Field:
             keeper = LeaseLock("op", "default", identity, times=TIMES, random=random.Random(identity))
             return ElectionLoop(
                 keeper,
-                Office(self.server, "default", field_selector="metadata.name=op"),
+                LeaseClient(self.server, "default", field_selector="metadata.name=op"),
                 times=TIMES,
                 clock=self.clock,
                 random=random.Random(identity),

@@ -79,26 +79,26 @@ def test_who_finds_another_holder_has_lost_at_once_and_takes_nothing_back(replic
 
 
 def test_labels_and_fields_of_others_survive_and_do_no_harm(replica_group):
-    first, turn = replica_group.leader, replica_group.leader.standing().turn
+    first, epoch = replica_group.leader, replica_group.leader.standing().epoch
     body = {**replica_group.lease, "spec": {**replica_group.lease["spec"], "strategy": "OldestEmulationVersion"}}
     body["metadata"] = {**body["metadata"], "labels": {"team": "a"}}
     replica_group.server.write("MODIFIED", "op", body)
     replica_group.tell()
     replica_group.run(10)
     assert replica_group.leader is first
-    assert first.standing().turn == turn
+    assert first.standing().epoch == epoch
     assert replica_group.lease["metadata"]["labels"] == {"team": "a"}
     assert replica_group.lease["spec"]["strategy"] == "OldestEmulationVersion"
 
 
 def test_a_write_whose_answer_was_lost_is_known_again(replica_group):
-    first, turn = replica_group.leader, replica_group.leader.standing().turn
+    first, epoch = replica_group.leader, replica_group.leader.standing().epoch
     replica_group.cut(first, requests=False)
     replica_group.run(TIMES.period * 1.2)
     replica_group.cut(first, requests=False, replies=False)
     replica_group.run(TIMES.deadline)
     assert replica_group.leader is first
-    assert first.standing().turn == turn
+    assert first.standing().epoch == epoch
 
 
 # For how long.
@@ -130,14 +130,14 @@ def test_a_process_that_was_stopped_knows_by_its_clock_that_it_may_do_nothing(re
 @pytest.mark.parametrize("seconds", [12, 40, 120])
 def test_an_outage_of_the_server_suspends_the_leader_and_gives_nobody_else_the_lead(seconds):
     replica_group = Town(3)
-    first, turn = replica_group.leader, replica_group.leader.standing().turn
+    first, epoch = replica_group.leader, replica_group.leader.standing().epoch
     replica_group.cut_all()
     replica_group.run(seconds)
     assert first.standing().state is ElectionState.SUSPECT
     assert replica_group.leader is None
     replica_group.server.is_down = False
     assert replica_group.wait_for(lambda: replica_group.leader) < TIMES.longest_renewal
-    assert (replica_group.leader, first.standing().turn) == (first, turn)
+    assert (replica_group.leader, first.standing().epoch) == (first, epoch)
 
 
 @pytest.mark.rule("11.6")
@@ -216,11 +216,11 @@ def test_the_lease_of_a_ring_is_not_taken_before_its_last_member_has_left(replic
 
 
 def test_a_leader_whose_lease_is_deleted_creates_it_anew_and_goes_on(replica_group):
-    first, turn = replica_group.leader, replica_group.leader.standing().turn
+    first, epoch = replica_group.leader, replica_group.leader.standing().epoch
     replica_group.delete()
     replica_group.run(0.3)
     assert replica_group.leader is first
-    assert first.standing().turn == turn
+    assert first.standing().epoch == epoch
 
 
 def test_a_lease_that_vanishes_is_not_free(replica_group):

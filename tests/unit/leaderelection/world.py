@@ -235,8 +235,8 @@ class Process:
         """What the operator does when something is taken from it: it lets runs end, and says so."""
         held = standing.shares.get(RESOURCE, frozenset()) if standing.shares else frozenset()
         lost, self._held = self._held - held, held
-        if standing.turn != self._turn_number:
-            self._turn_number = standing.turn
+        if standing.epoch != self._turn_number:
+            self._turn_number = standing.epoch
             self._running.clear()  # whatever ran in the turn before has ended with it
         for slot in sorted(lost):
             if drain := self.world.random.choice(self.drains):

@@ -53,13 +53,13 @@ class PostgresBacklog:
 
     def __init__(self, url: str, *, name: str = "opkit") -> None:
         try:
-            from opkit._workqueue.backends.postgres.connections import Connections
+            from opkit._workqueue.backends.postgres.connections import PostgresConnections
         except ModuleNotFoundError:
             raise BacklogError("a queue in PostgreSQL needs asyncpg: pip install asyncpg") from None
         if not 0 < len(name.encode()) < 64:
             raise BacklogError(f"the name of a queue in PostgreSQL must have 1 to 63 bytes, not {name!r}")
-        self._connections = Connections(url, name, self._hear)
-        self._news: defaultdict[tuple[str, str], _News] = defaultdict(_News)
+        self._connections = PostgresConnections(url, name, self._hear)
+        self._news: defaultdict[tuple[str, str], _PostgresWakeup] = defaultdict(_PostgresWakeup)
 
     async def open(self) -> None:
         await self._connections.open()
@@ -172,7 +172,7 @@ class PostgresBacklog:
         return {(resource, controller): Counts(*numbers) for resource, controller, *numbers in rows}
 
 
-class _News:
+class _PostgresWakeup:
     """Track whether one controller may have new work since its last `take`."""
 
     def __init__(self) -> None:

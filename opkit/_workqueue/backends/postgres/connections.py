@@ -22,13 +22,13 @@ from opkit._workqueue.backends.postgres import url as postgres_url
 from opkit._workqueue.backlog import WritesRejectedError
 from opkit.errors import BacklogError, BacklogUnavailable
 
-PATIENCE = 10.0
+TIMEOUT = 10.0
 """The seconds after which a server that does not respond counts as unavailable."""
 
 MOST = 4
 """The maximum number of concurrent statements. It is low because a server allows 100 connections by default."""
 
-_AWAY = (
+_TRANSIENT = (
     asyncpg.PostgresConnectionError,
     asyncpg.OperatorInterventionError,
     asyncpg.InsufficientResourcesError,
@@ -56,7 +56,7 @@ _POOLER_ADVICE = {
 }
 
 
-class Connections:
+class PostgresConnections:
     """Manage one client's connections to the schema of one queue."""
 
     def __init__(self, url: str, name: str, hear: Callable[[str | None], None]) -> None:
@@ -73,8 +73,8 @@ class Connections:
 
     async def open(self) -> None:
         """Connect, and create the tables if they are missing."""
-        async with self._told():
-            await session.check_pooler(self._target, PATIENCE)
+        async with self._mapped_errors():
+            await session.check_pooler(self._target, TIMEOUT)
         async with self._use() as connection:
             try:
                 version = await connection.fetchval(sql.READ_LAYOUT)
@@ -119,7 +119,7 @@ class Connections:
 
     async def listen(self) -> None:
         """Check the listening connection, and reconnect if it is closed."""
-        async with self._told(), self._listening:
+        async with self._mapped_errors(), self._listening:
             if self._listener is not None and not self._listener.is_closed():
                 if time.monotonic() - self._heard < sql.SILENCE:
                     return
@@ -140,7 +140,7 @@ class Connections:
     @contextlib.asynccontextmanager
     async def _use(self) -> AsyncIterator[Any]:
         """Lend a connection from the pool."""
-        async with self._told(), self._slots:
+        async with self._mapped_errors(), self._slots:
             connection = None
             while self._idle and (connection is None or connection.is_closed()):
                 connection = self._idle.pop()
@@ -163,31 +163,31 @@ class Connections:
             raise
 
     async def _connect(self) -> Any:
-        settings = {**sql.SETTINGS, "search_path": _quoted(self._name), "statement_timeout": f"{PATIENCE:g}s"}
-        return await session.connect(self._target, PATIENCE, settings)
+        settings = {**sql.SETTINGS, "search_path": _quoted(self._name), "statement_timeout": f"{TIMEOUT:g}s"}
+        return await session.connect(self._target, TIMEOUT, settings)
 
     @contextlib.asynccontextmanager
-    async def _told(self) -> AsyncIterator[None]:
+    async def _mapped_errors(self) -> AsyncIterator[None]:
         """Apply the timeout, and convert driver errors to `BacklogError`."""
         try:
-            async with asyncio.timeout(PATIENCE):
+            async with asyncio.timeout(TIMEOUT):
                 yield
         except TimeoutError:
             self._drop_idle()
-            raise BacklogUnavailable(f"{self._where} did not respond within {PATIENCE:g} s") from None
+            raise BacklogUnavailable(f"{self._where} did not respond within {TIMEOUT:g} s") from None
         except (asyncpg.ReadOnlySQLTransactionError, asyncpg.TargetServerAttributeNotMatched) as error:
             # New connections may reach another server.
             self._drop_idle()
             if self._listener is not None:
                 self._listener.terminate()
             raise WritesRejectedError(f"{self._where} {_read_only(error)}") from error
-        except (asyncpg.PostgresError, *_AWAY) as error:
+        except (asyncpg.PostgresError, *_TRANSIENT) as error:
             advice = _advice(error)
-            if advice is None and isinstance(error, _AWAY):
+            if advice is None and isinstance(error, _TRANSIENT):
                 self._drop_idle()
                 raise BacklogUnavailable(f"{self._where} can't be reached: {_line(error)}") from error
-            told = f"{self._where} returned an error: {_line(error)}"
-            raise BacklogError(told if advice is None else f"{told}; {advice}") from error
+            message = f"{self._where} returned an error: {_line(error)}"
+            raise BacklogError(message if advice is None else f"{message}; {advice}") from error
 
     def _drop_idle(self) -> None:
         """Close the idle connections, because a failure of one has probably broken the others too."""

@@ -10,7 +10,7 @@ from typing import Any
 
 import asyncpg
 
-from opkit._workqueue.backends.postgres.url import Target, unreadable
+from opkit._workqueue.backends.postgres.url import PostgresTarget, unreadable
 from opkit.errors import BacklogError
 
 _NEXT_HOST = (OSError, asyncpg.CannotConnectNowError, asyncpg.TargetServerAttributeNotMatched)
@@ -18,7 +18,7 @@ _CONFIGURE = "SELECT set_config(name, value, false) FROM unnest($1::text[], $2::
 _PID = "SELECT pg_backend_pid()"
 
 
-async def connect(target: Target, timeout: float, settings: Mapping[str, str]) -> Any:
+async def connect(target: PostgresTarget, timeout: float, settings: Mapping[str, str]) -> Any:
     """Return a connection with these settings. `timeout` is shared among the hosts."""
     connection = await _first_host(target, timeout)
     try:
@@ -33,7 +33,7 @@ async def connect(target: Target, timeout: float, settings: Mapping[str, str]) -
     return connection
 
 
-async def check_pooler(target: Target, timeout: float) -> None:
+async def check_pooler(target: PostgresTarget, timeout: float) -> None:
     """
     Raise `BacklogError` if a pooler shares server sessions among its clients.
 
@@ -62,7 +62,7 @@ async def check_pooler(target: Target, timeout: float) -> None:
     )
 
 
-async def _first_host(target: Target, timeout: float, **options: object) -> Any:
+async def _first_host(target: PostgresTarget, timeout: float, **options: object) -> Any:
     """Connect to the first host that accepts. If none does, raise the most informative error."""
     addresses = random.sample(target.addresses, len(target.addresses)) if target.shuffle else target.addresses
     each = min(target.connect_timeout or timeout, timeout / len(addresses))
@@ -91,7 +91,7 @@ async def _first_host(target: Target, timeout: float, **options: object) -> Any:
     raise max(errors, key=lambda error: isinstance(error, asyncpg.TargetServerAttributeNotMatched))
 
 
-def _set_socket_options(connection: Any, target: Target) -> None:
+def _set_socket_options(connection: Any, target: PostgresTarget) -> None:
     # asyncpg has no public access to its socket.
     sock = connection._transport.get_extra_info("socket")
     if sock is not None and sock.family in (socket.AF_INET, socket.AF_INET6):

@@ -75,7 +75,7 @@ _VARIABLES = {
 
 
 @dataclasses.dataclass(frozen=True, slots=True, repr=False)
-class Target:
+class PostgresTarget:
     """Describe how to connect to the servers in a URL."""
 
     addresses: list[tuple[str | None, int]]
@@ -92,7 +92,7 @@ class Target:
     """A name for messages."""
 
 
-def parse(url: str) -> Target:
+def parse(url: str) -> PostgresTarget:
     """Parse a URL, with defaults from the service file and the environment. Raises `BacklogError`."""
     if (parts := _URL.fullmatch(url.strip())) is None:
         raise unreadable()
@@ -117,7 +117,7 @@ def parse(url: str) -> Target:
     shown = ",".join(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in addresses if host)
     # With a later @, what was parsed as the host may be part of the password.
     is_safe = shown and "@" not in parts.string[parts.start("hosts") :]
-    return Target(
+    return PostgresTarget(
         addresses=addresses,
         shuffle=shuffle,
         dsn=f"postgresql://?{urlencode(driver, quote_via=quote)}",

@@ -49,7 +49,7 @@ class _Change:
 
 
 @dataclasses.dataclass(slots=True)
-class _News:
+class _RedisWakeup:
     """Track whether one controller may have new work since its last `take`."""
 
     event: asyncio.Event = dataclasses.field(default_factory=asyncio.Event)
@@ -84,13 +84,13 @@ class RedisBacklog:
 
     def __init__(self, url: str, *, name: str = "opkit") -> None:
         try:
-            from opkit._workqueue.backends.redis.connections import Connections
+            from opkit._workqueue.backends.redis.connections import RedisConnections
         except ImportError:
             raise BacklogError("a queue in Redis needs redis-py: pip install redis") from None
         if not name or "}" in name:
             raise BacklogError(f"the name of a queue in Redis must be non-empty and without braces, not {name!r}")
-        self._connections = Connections(url, name, self._hear)
-        self._news: defaultdict[tuple[str, str], _News] = defaultdict(_News)
+        self._connections = RedisConnections(url, name, self._hear)
+        self._news: defaultdict[tuple[str, str], _RedisWakeup] = defaultdict(_RedisWakeup)
 
     async def open(self) -> None:
         await self._connections.open()

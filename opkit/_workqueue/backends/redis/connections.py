@@ -81,11 +81,11 @@ def _cancellable() -> Iterator[None]:
             raise asyncio.CancelledError
 
 
-class Connections:
+class RedisConnections:
     """Manage one client's connections. A callback gets each notification, or `None` if some may have been missed."""
 
-    def __init__(self, url: str, name: str, tell: Callable[[str | None], None]) -> None:
-        self._name, self._tell = f"{{{name}}}", tell
+    def __init__(self, url: str, name: str, notify: Callable[[str | None], None]) -> None:
+        self._name, self._notify = f"{{{name}}}", notify
         try:
             self._clients = [_client(reading) for reading in redis_url.readings(url)]
         except (TypeError, ValueError):  # the message may contain part of the password
@@ -106,7 +106,7 @@ class Connections:
     async def open(self) -> None:
         """Connect, and subscribe to notifications."""
         try:
-            async with self._told():
+            async with self._mapped_errors():
                 await self._authenticate()
                 await self._check_server()
                 await self.run("check")
@@ -142,29 +142,29 @@ class Connections:
     async def run(self, command: str, *request: object) -> list[Any]:
         """Run a command of the script, and return the server's time in microseconds followed by the results."""
         text = json.dumps(request, ensure_ascii=False, separators=(",", ":"))
-        async with self._told():
-            answer = await self._script(keys=[self._name], args=[command, text])
-        now, *results = json.loads(answer)
+        async with self._mapped_errors():
+            response = await self._script(keys=[self._name], args=[command, text])
+        now, *results = json.loads(response)
         return [int(now), *results]
 
     async def identity(self) -> str:
         """Return a string that changes when the data is lost or the server restarts."""
-        async with self._told():
+        async with self._mapped_errors():
             pipeline = self._client.pipeline(transaction=False)
             pipeline.set(f"{self._name}:identity", uuid.uuid4().hex, nx=True)
             pipeline.get(f"{self._name}:identity")
             pipeline.info("server")
             made, mark, server = await pipeline.execute(raise_on_error=False)
-            for answer in (mark, made):
-                if isinstance(answer, Exception):
-                    raise answer
+            for response in (mark, made):
+                if isinstance(response, Exception):
+                    raise response
         # Without permission for INFO, assume that every broken connection was a restart.
         started = server.get("run_id", self._breaks) if isinstance(server, dict) else self._breaks
         return f"{mark.decode()}-{started}"
 
     async def hears(self) -> None:
         """Wait until the subscription is active."""
-        async with self._told():
+        async with self._mapped_errors():
             await self._hears.wait()
 
     async def _subscribe(self) -> PubSub:
@@ -185,12 +185,12 @@ class Connections:
             except Exception:  # any error: clients must not keep waiting on a dead subscription
                 self._hears.clear()
                 self._breaks += 1
-                self._tell(None)  # woken clients detect the outage themselves
+                self._notify(None)  # woken clients detect the outage themselves
             finally:
                 await channel.aclose()
             channel = await self._subscribe_again()
             self._hears.set()
-            self._tell(None)
+            self._notify(None)
 
     async def _hear(self, channel: PubSub) -> None:
         """Pass on notifications until the connection breaks or a ping gets no response."""
@@ -202,7 +202,7 @@ class Connections:
                     raise TimeoutError
                 await channel.ping()
             elif message["type"] == "message":
-                self._tell(message["data"].decode())
+                self._notify(message["data"].decode())
             is_asked = message is None
 
     async def _subscribe_again(self) -> PubSub:
@@ -213,7 +213,7 @@ class Connections:
                     return await self._subscribe()
 
     @contextlib.asynccontextmanager
-    async def _told(self) -> AsyncIterator[None]:
+    async def _mapped_errors(self) -> AsyncIterator[None]:
         """Apply the timeout, and convert driver errors to `BacklogError`."""
         try:
             async with asyncio.timeout(TIMEOUT):

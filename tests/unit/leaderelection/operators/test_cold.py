@@ -147,12 +147,12 @@ def test_what_changes_on_its_way_is_not_missed(ring):
         specs[name] = spec["n"]
 
     replica_group = ring(registry(webs))
-    for turn in range(6):
-        replica_group.join() if turn % 2 else replica_group[turn // 2].stop()
+    for epoch in range(6):
+        replica_group.join() if epoch % 2 else replica_group[epoch // 2].stop()
         for number in range(1, COUNT):
-            touch(replica_group, f"web-{number}", n=100 * turn + number)
+            touch(replica_group, f"web-{number}", n=100 * epoch + number)
             replica_group.advance(0.02)
-        replica_group.add("webapps", f"late-{turn}", spec={"n": 1})
+        replica_group.add("webapps", f"late-{epoch}", spec={"n": 1})
     replica_group.delete(("webapps", "web-0"))
     replica_group.check_served()
     assert {one.name: one.spec["n"] for one in replica_group.list("webapps")} == {

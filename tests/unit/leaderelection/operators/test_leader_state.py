@@ -253,6 +253,6 @@ def test_nobody_is_called_once_the_time_is_over(event_injector, registry, is_del
     assert before == (["reconcile", "finalizer"] if is_deleted else [])
     lead = op._process.operator._internals.manager.runtime.lead
     lead.is_elected = True
-    lead.extend(lead.turn, lead.now())
+    lead.extend(lead.epoch, lead.now())
     op.advance(10)
     assert called == before

@@ -463,11 +463,11 @@ def recorded(answers):
     asked = []
 
     @opkit.filter.update
-    def asks(new, old):
+    def checks_existence(new, old):
         asked.append((new.spec.get("n"), old.spec.get("n")))
         return answers(new, old)
 
-    return asked, asks
+    return asked, checks_existence
 
 
 @pytest.mark.rule("2.13")
@@ -502,8 +502,8 @@ def test_what_was_new_and_paused_by_a_label_is_run_when_the_label_goes(webapps):
 @pytest.mark.rule("2.13")
 def test_what_an_update_filter_has_refused_is_not_run_by_the_next_change_of_a_label(webapps):
     """The filter is asked about the whole difference since what was accepted last, and refuses it again."""
-    asked, asks = recorded(lambda new, old: new.spec["n"] - old.spec["n"] > 10)
-    op = webapps(on_update=asks)
+    asked, checks_existence = recorded(lambda new, old: new.spec["n"] - old.spec["n"] > 10)
+    op = webapps(on_update=checks_existence)
     web = op.add("webapps", "shop", spec={"n": 1})
     op.settle()
     op.modify(web, {"spec": {"n": 2}})
@@ -633,7 +633,7 @@ def predicates():
 def test_several_refused_steps_are_measured_from_the_body_that_was_accepted_last(predicates):
     """Not from the last refused one: the next change, which is nothing by itself, brings what they add up to."""
     one, show = predicates
-    verdicts = [one.judge(change).accepted for change in show((0, 1), (6, 2), (12, 3), (12, 3))]
+    verdicts = [one.evaluate(change).accepted for change in show((0, 1), (6, 2), (12, 3), (12, 3))]
     assert verdicts == [False, False, True]
 
 
@@ -641,11 +641,11 @@ def test_what_no_queue_took_is_measured_from_the_body_that_was_accepted_last(pre
     """Also where a refused change came before it."""
     one, show = predicates
     refused, accepted, later = show((0, 1), (6, 2), (16, 3), (14, 4))
-    assert [one.judge(refused).accepted, one.judge(accepted).accepted] == [False, True]
+    assert [one.evaluate(refused).accepted, one.evaluate(accepted).accepted] == [False, True]
     one.dropped(accepted)
-    assert one.lost() == ["u"] and one.judge(later).accepted
+    assert one.lost() == ["u"] and one.evaluate(later).accepted
     one.seen("u")
-    assert one.lost() == [] and not one.judge(later).accepted
+    assert one.lost() == [] and not one.evaluate(later).accepted
 
 
 @pytest.mark.rule("7.6")
@@ -664,7 +664,7 @@ def test_only_what_the_run_of_this_object_wrote_is_an_echo(origin, is_echo):
     """Of the same controller and the same object; or of opkit itself, which is nobody's business (semantics: 7.6)."""
     predicates = PredicateChain(controller="c", filters=Filters(), strategy=BY_GENERATION, now=float)
     change = Change(ChangeType.UPDATED, "u", body_of(2), body_of(1), origin=origin)
-    verdict = predicates.judge(change)
+    verdict = predicates.evaluate(change)
     assert (verdict.accepted, verdict.by) == ((False, "write-echo") if is_echo else (True, ""))
 
 
@@ -721,7 +721,7 @@ def test_only_what_the_author_refused_of_a_primary_is_kept_in_mind(filters, defa
         controller="c", filters=filters, strategy=BY_GENERATION, default_filters=default_filters, now=float
     )
     old, new = map(body_of, generations)
-    predicates.judge(Change(ChangeType.UPDATED, "u", new, old))
+    predicates.evaluate(Change(ChangeType.UPDATED, "u", new, old))
     assert len(predicates.behind) == kept
     predicates.forget("u")
     assert not predicates.behind
@@ -730,8 +730,8 @@ def test_only_what_the_author_refused_of_a_primary_is_kept_in_mind(filters, defa
 def test_a_status_change_after_an_accepted_one_is_still_nothing():
     """It waits to be reconciled already; what comes meanwhile is judged by itself."""
     predicates = PredicateChain(controller="c", filters=Filters(), strategy=BY_GENERATION, now=float)
-    assert predicates.judge(Change(ChangeType.UPDATED, "u", body_of(2), body_of(1))).accepted
-    assert predicates.judge(Change(ChangeType.UPDATED, "u", body_of(2, a="b"), body_of(2))).by == "default"
+    assert predicates.evaluate(Change(ChangeType.UPDATED, "u", body_of(2), body_of(1))).accepted
+    assert predicates.evaluate(Change(ChangeType.UPDATED, "u", body_of(2, a="b"), body_of(2))).by == "default"
 
 
 @pytest.mark.rule("2.6")

@@ -64,7 +64,7 @@ def test_what_proxies_would_refuse_is_not_asked():
     assert shard_selector([], 128) is None
 
 
-def portion(**options):
+def shard_filter(**options):
     found = ShardFilter(
         16, lambda raw: 3 if raw["metadata"]["name"] == "three" else 4, by_uid=options.pop("by_uid", True)
     )
@@ -76,20 +76,20 @@ def portion(**options):
 def test_only_a_part_of_primary_objects_can_be_asked_for():
     """Servers don't look at owners, and know no other key than the UID."""
     wanted = frozenset({3})
-    assert portion(wanted=wanted, has_primaries=True).selector is not None
-    assert portion(wanted=wanted, has_primaries=True, has_owners=True).selector is None
-    assert portion(wanted=wanted, has_primaries=True, by_uid=False).selector is None
-    assert portion(wanted=wanted, is_whole=True).selector is None
-    assert portion(wanted=frozenset(range(16)), has_primaries=True).selector is None
+    assert shard_filter(wanted=wanted, has_primaries=True).selector is not None
+    assert shard_filter(wanted=wanted, has_primaries=True, has_owners=True).selector is None
+    assert shard_filter(wanted=wanted, has_primaries=True, by_uid=False).selector is None
+    assert shard_filter(wanted=wanted, is_whole=True).selector is None
+    assert shard_filter(wanted=frozenset(range(16)), has_primaries=True).selector is None
 
 
 def test_other_keys_than_uids():
     """What the author's function says of an object."""
-    found = portion(wanted=frozenset({3}), has_primaries=True, by_uid=False)
+    found = shard_filter(wanted=frozenset({3}), has_primaries=True, by_uid=False)
     assert found.keeps({"metadata": {"name": "three"}}) and not found.keeps({"metadata": {"name": "four"}})
 
 
 @pytest.mark.parametrize("raw", [None, "text", {"metadata": 7}, {"metadata": {"ownerReferences": [7]}}], ids=repr)
 def test_what_is_no_object_is_left_to_the_store(raw):
     """It says what is wrong."""
-    assert portion(has_primaries=True, has_owners=True).keeps(raw)
+    assert shard_filter(has_primaries=True, has_owners=True).keeps(raw)

@@ -28,11 +28,11 @@ def start(loop):
 
     def run(*parts, wanted=()):
         cluster, store = Cluster(loop, *parts), Store()
-        portion = ShardFilter(16, lambda raw: int(raw["metadata"]["name"].partition("-")[2]), by_uid=False)
-        portion.has_primaries, portion.wanted = True, frozenset(wanted)
+        shard_filter = ShardFilter(16, lambda raw: int(raw["metadata"]["name"].partition("-")[2]), by_uid=False)
+        shard_filter.has_primaries, shard_filter.wanted = True, frozenset(wanted)
         stream = ShardedReflector(
             SCOPE,
-            portion=portion,
+            shard_filter=shard_filter,
             store=store,
             let_go=store.let_go,
             cluster=cluster,
@@ -50,7 +50,7 @@ def start(loop):
 
 def want(loop, stream, *slots):
     def adjust():
-        stream.portion.wanted = frozenset(slots)
+        stream.shard_filter.wanted = frozenset(slots)
         stream.adjust()
 
     loop.call_soon(adjust)

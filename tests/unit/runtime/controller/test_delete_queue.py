@@ -205,7 +205,7 @@ def test_what_left_while_standing_by_is_told_by_the_other_process(story, strateg
     one.op.settle()
     assert one.told == ["run"]
     served = next(iter(one.op._process.operator._watches))
-    assert not any(controller.owes_delete(web.uid) for controller in served.controllers)
+    assert not any(controller.has_pending_delete(web.uid) for controller in served.controllers)
 
 
 def test_the_lead_lost_during_a_goodbye_leaves_nothing_behind(story):
@@ -218,7 +218,7 @@ def test_the_lead_lost_during_a_goodbye_leaves_nothing_behind(story):
     one.op.gain_leadership()
     one.op.settle()
     served = next(iter(one.op._process.operator._watches))
-    assert not any(controller.owes_delete(web.uid) for controller in served.controllers)
+    assert not any(controller.has_pending_delete(web.uid) for controller in served.controllers)
     one.label(web, "yes")
     one.label(web, "no")
     one.op.settle()
@@ -234,7 +234,7 @@ def test_the_lead_lost_between_two_tries_of_a_goodbye_ends_it(story):
     one.label(web, "no")
     one.op.lose_leadership()
     served = next(iter(one.op._process.operator._watches))
-    assert not any(controller.owes_delete(web.uid) for controller in served.controllers)
+    assert not any(controller.has_pending_delete(web.uid) for controller in served.controllers)
     one.op.gain_leadership()
     one.op.settle()
     assert one.told == ["run", "LEFT_SELECTOR"]
@@ -370,14 +370,17 @@ class Farewell:
         self.coordinator = Coordinator(clock=clock, limit=1)
         self.goodbyes = DeleteQueue(
             types.SimpleNamespace(
-                name="web", stats=ControllerCounters("web", "web"), note_run=lambda *_: None, note_told=self.over.append
+                name="web",
+                stats=ControllerCounters("web", "web"),
+                note_run=lambda *_: None,
+                note_delete_done=self.over.append,
             ),
             resource=ServedAs(None),
             runtime=types.SimpleNamespace(clock=clock, lead=LeaderState()),
             coordinator=self.coordinator,
             reconciler=self,
             results=self,
-            asks=False,
+            checks_existence=False,
         )
 
     async def run_delete(self, request, reason):

@@ -19,7 +19,7 @@ class Member:
         self.stores = dict(enumerate((set(known), *map(set, more))))
         self.goodbyes = set(goodbyes)
 
-    def owes_delete(self, uid):
+    def has_pending_delete(self, uid):
         return uid in self.goodbyes
 
 

@@ -13,7 +13,7 @@ from opkit._registry.plan.parts import ControllerPlan, Finalizer, Handler, Resou
 from opkit._runtime.cache.store import ChangeType
 from opkit._runtime.controller import served_resource as room
 from opkit._runtime.controller.foreign_finalizers import UnknownFinalizers
-from opkit._runtime.controller.grouping import Together
+from opkit._runtime.controller.grouping import WatchedVersions
 from opkit._runtime.controller.served_resource import EVERYTHING, ServedResource
 from opkit._runtime.observers.observer import Observer
 
@@ -67,7 +67,7 @@ class Controller:
         self.asked.append((name, namespace, after, trigger))
         return self.accepts
 
-    def owes_delete(self, uid):
+    def has_pending_delete(self, uid):
         return uid in self.goodbyes
 
     def finalize(self, raw, request):
@@ -132,7 +132,7 @@ class Dependents:
     def offer(self, change):
         self.told.append((str(change.type), change.uid))
 
-    def meet(self, raw, is_late):
+    def track(self, raw, is_late):
         self.told.append(("late" if is_late else "met", raw["metadata"]["uid"]))
 
     def end_list(self, namespace):
@@ -427,23 +427,23 @@ def test_what_an_own_write_changes_is_told():
 def test_what_runs_go_by_is_told_where_a_list_will_tell_of_its_end(watched):
     """Together with whether one was complete since it was asked for. A watch with a selector shows a part only."""
     served, dependents = serve(EVERYTHING, ON, strategy=WatchStrategy.PER_CONTROLLER), Dependents()
-    served.meet([webapp()], 0.0)
+    served.track([webapp()], 0.0)
     served.add_dependents(dependents)
-    together = Together([served])
-    together.meet([webapp()], 0.0)
+    together = WatchedVersions([served])
+    together.track([webapp()], 0.0)
     served.apply(scope(ON, watched), Mark.BEGIN_LIST)
     served.apply(scope(ON, watched), Mark.END_LIST)
-    together.meet([webapp()], 0.0)
+    together.track([webapp()], 0.0)
     assert dependents.told == ["adopt"], "nobody lists it"
     served.apply(scope(namespace=watched), Mark.BEGIN_LIST)
-    together.meet([webapp("u2")], 4.0)
+    together.track([webapp("u2")], 4.0)
     served.apply(scope(namespace=watched), Mark.END_LIST)
-    together.meet([webapp("u3"), webapp("u4", namespace="elsewhere")], 4.0)
-    together.meet([webapp("u5")], 6.0)
+    together.track([webapp("u3"), webapp("u4", namespace="elsewhere")], 4.0)
+    together.track([webapp("u5")], 6.0)
     elsewhere = [("late", "u4")] if watched is None else []
     assert dependents.told[1:] == [("met", "u2"), ("listed", watched), ("late", "u3"), *elsewhere, ("met", "u5")]
     served.drop(scope(namespace=watched))
-    together.meet([webapp("u6")], 6.0)
+    together.track([webapp("u6")], 6.0)
     assert dependents.told[-1] == ("met", "u5")
 
 
@@ -451,13 +451,13 @@ def test_versions_of_one_kind_tell_of_a_write_once():
     """By what they share."""
     kind = Kind()
     one, other = serve(EVERYTHING, kind=kind), serve(EVERYTHING, kind=kind)
-    assert Together([one, other]).observer is one.observer is other.observer is kind.observer
+    assert WatchedVersions([one, other]).observer is one.observer is other.observer is kind.observer
 
 
 def test_versions_of_one_kind_settle_a_write_together():
     """Each holds back its events until the answer is known."""
     versions = [serve(EVERYTHING), serve(EVERYTHING)]
-    together = Together(versions)
+    together = WatchedVersions(versions)
     together.begin_write("a", "ns")
     for one in versions:
         bring(one, ("ADDED", webapp()))
@@ -530,7 +530,7 @@ def test_what_waits_fails_or_says_goodbye_does_so_in_any_controller():
     one.results.failing["u1"], other.results.failing["u2"] = "down", "out"
     assert served.failing() == {"u1": "down", "u2": "out"}
     other.goodbyes.add("u1")
-    assert served.owes_delete("u1") and not served.owes_delete("u2")
+    assert served.has_pending_delete("u1") and not served.has_pending_delete("u2")
 
 
 def test_a_resource_joins_its_kind():

@@ -188,9 +188,9 @@ def test_the_stop_is_bound_to_the_moment_of_the_first_signal(loop):
     async def main():
         stop = Stop(LoopClock(), lambda: 10.0)
         assert stop.remaining == 10.0
-        stop.ask()
+        stop.request()
         await asyncio.sleep(4)
-        stop.ask()
+        stop.request()
         assert stop.remaining == pytest.approx(6.0)
         with pytest.raises(Stopped):
             await stop.bound(asyncio.sleep(100), "This")
@@ -214,7 +214,7 @@ def test_what_bounded_work_raises_comes_through(loop):
         for _ in range(2):
             with pytest.raises(OSError, match="down"):
                 await stop.bound(fails(), "This")
-            stop.ask()
+            stop.request()
 
     task = loop.create_task(main())
     loop.run_until(100)
@@ -273,7 +273,7 @@ def test_what_is_cut_off_is_cancelled(loop):
 
     async def main():
         stop = Stop(LoopClock(), lambda: 5.0)
-        stop.ask()
+        stop.request()
         with pytest.raises(Stopped):
             await stop.bound(work(), "the work")
         events.append("told")

@@ -17,7 +17,7 @@ from opkit._core.timing.clock import LoopClock
 from opkit._registry.plan.parts import ControllerPlan, Handler, Poll, ResourcePlan
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.cache.progress import WatchProgress
-from opkit._runtime.controller.grouping import Together
+from opkit._runtime.controller.grouping import WatchedVersions
 from opkit._runtime.manager import watches as room
 from opkit._runtime.manager.watches import Watches
 from opkit.errors import ApiError
@@ -411,7 +411,7 @@ def test_a_write_concerns_the_rooms_of_its_version_or_those_of_its_kind(watch):
     assert get(GADGETS) is None
     assert get(NEWER) is get(NEWER) is watched.served("v2")
     both = get(WEBAPPS)
-    assert isinstance(both, Together) and both._members == [watched.served(), watched.served("v1")]
+    assert isinstance(both, WatchedVersions) and both._members == [watched.served(), watched.served("v1")]
     assert len(get(dataclasses.replace(WEBAPPS, version="v3"))._members) == 3
     watched.serve({ANY: NEWER, V1: WEBAPPS, V2: NEWER})
     assert get(WEBAPPS) is watched.served("v1") and len(get(NEWER)._members) == 2

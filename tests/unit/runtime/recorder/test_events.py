@@ -6,7 +6,7 @@ import pytest
 
 from opkit._core.api.names import domain_problems
 from opkit._runtime.recorder import recorder
-from opkit._runtime.recorder.recorder import Backlog, SeriesBook, as_word, event
+from opkit._runtime.recorder.recorder import SeriesIndex, SeriesQueue, as_word, event
 
 NOON = datetime.datetime(2030, 1, 1, 12, tzinfo=datetime.UTC)
 
@@ -80,7 +80,7 @@ def test_any_name_makes_an_action(name, word):
 )
 def test_events_are_equal_if_all_that_they_say_is(other):
     """Who they are about, and what they name besides."""
-    book = SeriesBook()
+    book = SeriesIndex()
     first = book.enter(told(), 0, NOON)
     assert book.enter(told(), 1, NOON) is first and first.count == 2
     second = book.enter(told(**other), 2, NOON)
@@ -89,7 +89,7 @@ def test_events_are_equal_if_all_that_they_say_is(other):
 
 def test_operators_that_say_the_same_have_events_of_their_own():
     """Or one would count in the other's name. After a restart an operator goes on with its own."""
-    names = [SeriesBook(source).enter(told(), 0, NOON).name for source in ("one", "other", "one")]
+    names = [SeriesIndex(source).enter(told(), 0, NOON).name for source in ("one", "other", "one")]
     assert names[0] == names[2] != names[1]
 
 
@@ -105,7 +105,7 @@ def test_what_is_empty_is_not_there():
 )
 def test_whatever_an_object_is_called_its_event_has_a_name_that_servers_take(name):
     """Roles may have names that Events may not, and long ones are cut."""
-    event_name = SeriesBook().enter(event(web(name=name), "A", "b", action="C"), 0, NOON).name
+    event_name = SeriesIndex().enter(event(web(name=name), "A", "b", action="C"), 0, NOON).name
     assert domain_problems(event_name) == []
     assert event_name.startswith(name[:1].lower().strip(":"))
 
@@ -113,7 +113,7 @@ def test_whatever_an_object_is_called_its_event_has_a_name_that_servers_take(nam
 @pytest.mark.rule("17.2")
 def test_of_many_messages_the_rest_are_combined():
     """After ten different ones within ten minutes."""
-    book = SeriesBook()
+    book = SeriesIndex()
     series = [book.enter(told(message=str(number)), number, NOON) for number in range(13)]
     assert [one.is_combined for one in series] == [False] * 10 + [True] * 3
     assert series[10] is series[12] and series[12].event.message == "(combined from similar events): 12"
@@ -124,7 +124,7 @@ def test_of_many_messages_the_rest_are_combined():
 @pytest.mark.rule("17.2")
 def test_an_object_that_begins_too_many_series_is_silenced():
     """25 at once, and one more every five minutes; what is known already is still counted."""
-    book = SeriesBook()
+    book = SeriesIndex()
     series = [book.enter(told(reason=f"R{number}"), 0, NOON) for number in range(30)]
     assert [one is not None for one in series] == [True] * 25 + [False] * 5
     assert book.enter(told(reason="R1"), 1, NOON) is series[1]
@@ -140,14 +140,14 @@ def test_an_object_that_begins_too_many_series_is_silenced():
 
 @pytest.fixture
 def series():
-    book = SeriesBook()
+    book = SeriesIndex()
     return lambda uid, reason="A": book.enter(told(uid=uid, reason=reason), 0, NOON)
 
 
 @pytest.mark.rule("17.3")
 def test_what_has_to_wait_holds_up_its_own_object_alone(series):
     """Or people would read things in the wrong order."""
-    backlog = Backlog()
+    backlog = SeriesQueue()
     first, second, other = series("u1"), series("u1", "B"), series("u2")
     for one in (first, second, other):
         backlog.add(one, 0)
@@ -165,7 +165,7 @@ def test_what_has_to_wait_holds_up_its_own_object_alone(series):
 
 def test_counts_wait_for_their_time(series):
     """Unless there is no time left, or a test is in a hurry."""
-    backlog = Backlog()
+    backlog = SeriesQueue()
     one, other = series("u1"), series("u2")
     backlog.add_count(one, 60)
     backlog.add_count(other, 50)
@@ -178,7 +178,7 @@ def test_counts_wait_for_their_time(series):
 def test_the_oldest_of_who_tells_most_is_dropped(series, monkeypatch):
     """Others have hardly said a thing."""
     monkeypatch.setattr(recorder, "_WAITING", 3)
-    backlog = Backlog()
+    backlog = SeriesQueue()
     quiet, loud = series("u1"), [series("u2", reason) for reason in "ABC"]
     assert [backlog.add(one, 0) for one in (quiet, *loud)] == [None, None, None, loud[0]]
     late = series("u3")

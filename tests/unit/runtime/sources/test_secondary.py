@@ -462,7 +462,7 @@ def test_what_was_met_and_is_not_listed_concerns_its_primary():
         dependents.offer(change)
     asked.clear()
     for raw in (widget("known"), widget("a", owner="x"), widget("b", owner=None), widget("c", namespace="other")):
-        dependents.meet(raw, is_late=False)
+        dependents.track(raw, is_late=False)
     assert not asked
     for _ in range(2):
         dependents.end_list("default")
@@ -476,7 +476,7 @@ def test_what_was_listed_before_the_answer_came_is_looked_at_at_once():
     """It may be gone by now, and no other list is to come."""
     asked = []
     dependents = widgets(Store(), asked)
-    dependents.meet(widget("a"), is_late=True)
+    dependents.track(widget("a"), is_late=True)
     assert len(asked) == 1
     dependents.end_list(None)
     assert len(asked) == 1
@@ -487,7 +487,7 @@ def test_not_all_that_was_ever_met_is_remembered():
     asked = []
     dependents = widgets(Store(), asked)
     for number in range(10_001):
-        dependents.meet(widget(f"w{number}", owner=f"u{number}"), is_late=False)
+        dependents.track(widget(f"w{number}", owner=f"u{number}"), is_late=False)
     dependents.end_list(None)
     assert len(asked) == 10_000 and asked[0][0] == "u1"
 

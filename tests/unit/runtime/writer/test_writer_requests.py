@@ -44,7 +44,7 @@ class Room(Observer):
         self.notes = self.observer.written
         self.lead = LeaderState()
         self.writer = Writer(self, self, self.lead)
-        self.writer.look_into(lambda resource: self if is_watched else None)
+        self.writer.set_lookup(lambda resource: self if is_watched else None)
 
     # The server.
 
@@ -90,7 +90,7 @@ class Room(Observer):
     def end_write(self, name, namespace, answer, *, origin, created):
         self.ended.append((name, answer, origin, created))
 
-    def meet(self, found, since):
+    def track(self, found, since):
         self.met += found
 
     # The observer.
