@@ -546,7 +546,7 @@ def _leftovers(operator: opkit.Operator) -> list[str]:
         for controller in served.controllers:
             if controller.results.last_run.keys() - known:
                 found.append(f"{controller.full_name}: results of objects that are gone")
-            if {request.key for request in controller.lane.queue.waiting()} - known:
+            if {request.key for request in controller.controller_queue.queue.waiting()} - known:
                 found.append(f"{controller.full_name}: requests of objects that are gone")
         if served.coordinator.statistics().running:
             found.append(f"{served.resource}: runs that have not ended")

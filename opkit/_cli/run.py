@@ -367,7 +367,7 @@ async def _run(
         # Importing kopf can take seconds, which the watchdog and the probes would report as a blocked loop.
         import_library("opkit._client.remote")
         # Around everything, the startup handlers too: they can block the loop as well as any.
-        stack.enter_context(Watchdog(loop, patience=signals.patience, give_up=signals.give_up))
+        stack.enter_context(Watchdog(loop, shutdown_timeout=signals.patience, give_up=signals.give_up))
         if server is not None:
             await stack.enter_async_context(server)
         # Open before the operator starts and until it has stopped: probes are answered, and last counts shown.

@@ -135,17 +135,17 @@ class CustomElection:
         self._lead = CustomLead(clock, self._announce)
         self.running = asyncio.get_running_loop().create_task(self._run(), name="elector")
 
-    def _announce(self, standing: ElectionStatus) -> None:
-        if standing.state is ElectionState.LEADING:
-            if self._is_leaving and standing.epoch != self._epoch:
+    def _announce(self, status: ElectionStatus) -> None:
+        if status.state is ElectionState.LEADING:
+            if self._is_leaving and status.epoch != self._epoch:
                 return  # during shutdown, keep leadership but don't acquire it
-            self._epoch = standing.epoch
+            self._epoch = status.epoch
         if self._call is not None:
             self._call.cancel()
             self._call = None
-        if standing.state is not ElectionState.LEADING:
+        if status.state is not ElectionState.LEADING:
             self._call = self._clock.call_at(self._clock.now() + _MARGIN, self._last_call)
-        self._announced(standing)
+        self._announced(status)
 
     async def _run(self) -> None:
         while True:

@@ -141,20 +141,20 @@ class ElectionLoop:
                 task = asyncio.create_task(self._send(request), name=f"{request.verb} of the Lease {request.name}")
                 self._sending.add(task)
                 task.add_done_callback(self._sending.discard)
-        standing = self.elector.standing(now)
+        status = self.elector.status(now)
         if self._rejections:
             self._rejections = {name: one for name, one in self._rejections.items() if now < one[1]}
             for problem, _ in self._rejections.values():
-                standing = dataclasses.replace(standing, problem=problem)
-        if standing != self._announced:
-            self._report_problem(standing.problem)
-            self._set_end(standing, now)
-            self._announced = standing
-            self._announce(standing)
+                status = dataclasses.replace(status, problem=problem)
+        if status != self._announced:
+            self._report_problem(status.problem)
+            self._set_end(status, now)
+            self._announced = status
+            self._announce(status)
         if now >= self._ends_at:
             self._ends_at = math.inf
             self._last_call()
-        return standing
+        return status
 
     def _report_problem(self, problem: str | None) -> None:
         before = self._announced.problem if self._announced is not None else None
@@ -163,12 +163,12 @@ class ElectionLoop:
         elif problem is None and before is not None:
             logger.info("Leader election is unblocked.")
 
-    def _set_end(self, standing: ElectionStatus, now: float) -> None:
+    def _set_end(self, status: ElectionStatus, now: float) -> None:
         """Compute the time by which all runs must have ended."""
-        if standing.state is ElectionState.LEADING:
+        if status.state is ElectionState.LEADING:
             self._ends_at = math.inf
         elif self._announced is not None and self._announced.state is ElectionState.LEADING:
-            end = standing.lease_end - min(_MARGIN, (self._times.duration - self._times.deadline) / 2)
+            end = status.lease_end - min(_MARGIN, (self._times.duration - self._times.deadline) / 2)
             # A process that was suspended beyond the Lease's expiry gets a moment to react.
             self._ends_at = end if now < end else now + _MARGIN
 
@@ -209,7 +209,7 @@ class ElectionLoop:
         # The elector expects 404 and 409, and a rejection has its own log line.
         expected = (404, 409, *_REJECTED) if self._note_rejection(request, response) else (404, 409)
         self._note(response if isinstance(response, ApiError) and response.status not in expected else None)
-        self.elector.answered(request, response, self._clock.now())
+        self.elector.on_response(request, response, self._clock.now())
         if isinstance(response, ApiError) and _is_unavailable(response):
             self._lose_sight()
         else:
@@ -268,7 +268,7 @@ class ElectionLoop:
                 since = await self._follow(since)
             except ApiError as failure:
                 since, error = None, failure
-                self.elector.lost_sight(self._clock.now())
+                self.elector.on_watch_error(self._clock.now())
                 self._lose_sight()
                 self._wake.set()
             if error is not None and error.status == 403:
@@ -314,7 +314,7 @@ class ElectionLoop:
             await self._clock.sleep(self._times.period)
 
     def _holds_one(self) -> bool:
-        return self.elector.standing(self._clock.now()).state in (ElectionState.LEADING, ElectionState.SUSPECT)
+        return self.elector.status(self._clock.now()).state in (ElectionState.LEADING, ElectionState.SUSPECT)
 
     async def _poll(self, error: ApiError) -> None:
         """Poll the Leases for a while, because watching them is forbidden. The permission may be granted later."""

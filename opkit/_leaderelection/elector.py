@@ -109,7 +109,7 @@ class LeaseElector(Protocol):
     def due(self) -> float:
         """Return when `tick` next has work if no input arrives, or `math.inf` for never."""
 
-    def answered(self, request: Request, response: Raw | ApiError, now: float) -> None:
+    def on_response(self, request: Request, response: Raw | ApiError, now: float) -> None:
         """Process the result of a request. An error with status 0 means that there was no response."""
 
     def listed(self, bodies: Sequence[Raw], now: float) -> None:
@@ -118,13 +118,13 @@ class LeaseElector(Protocol):
     def saw(self, type: str, body: Raw, now: float) -> None:
         """Process a watch event: `ADDED`, `MODIFIED` or `DELETED`."""
 
-    def lost_sight(self, now: float) -> None:
+    def on_watch_error(self, now: float) -> None:
         """Record a watch failure. Until the next list, holders may renew their Leases unobserved."""
 
     def request_read(self, now: float) -> None:
         """Schedule a read of the Lease, because there is no working watch."""
 
-    def standing(self, now: float) -> ElectionStatus:
+    def status(self, now: float) -> ElectionStatus:
         """Return the current election status."""
 
     def serve(self, resources: Collection[str], now: float) -> None:

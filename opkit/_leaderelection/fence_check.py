@@ -24,7 +24,7 @@ LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")
 _PAUSE = 0.5
 
 
-async def refusal(cluster: ClusterApi, lease: str, namespace: str, *, patience: float = 3.0) -> ApiError | None:
+async def refusal(cluster: ClusterApi, lease: str, namespace: str, *, timeout: float = 3.0) -> ApiError | None:
     """
     Return the error with which the policy rejects this process, or `None` if it accepts its writes.
 
@@ -33,7 +33,7 @@ async def refusal(cluster: ClusterApi, lease: str, namespace: str, *, patience: 
     missing. With several API servers, only the one that responds is checked.
     """
     loop = asyncio.get_running_loop()
-    end = loop.time() + patience
+    end = loop.time() + timeout
     error = await _refused(cluster, lease, namespace)
     while error is not None and loop.time() < end:
         await asyncio.sleep(_PAUSE)

@@ -157,10 +157,10 @@ class LeaseLock:
         if metadata(body).get("name") == self.name and not self._seen.is_older(body):
             self._see(None if type == "DELETED" else body, now, version_of(body))
 
-    def lost_sight(self, now: float) -> None:
+    def on_watch_error(self, now: float) -> None:
         self._seen.lose_sight()
 
-    def answered(self, request: Request, response: Raw | ApiError, now: float) -> None:
+    def on_response(self, request: Request, response: Raw | ApiError, now: float) -> None:
         if self._sending is None or self._sending[0] is not request:
             return  # we had stopped waiting for it
         _, sent, known = self._sending
@@ -323,7 +323,7 @@ class LeaseLock:
             return ElectionState.STANDBY
         return ElectionState.LEADING if now < self._claim.valid_until else ElectionState.SUSPECT
 
-    def standing(self, now: float) -> ElectionStatus:
+    def status(self, now: float) -> ElectionStatus:
         claim, seen = self._claim, self._seen
         holder = "a ring of replicas" if seen.is_shared else seen.record.holder
         return ElectionStatus(

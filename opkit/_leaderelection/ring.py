@@ -270,7 +270,7 @@ class ShardMapWriter:
         )
         return Request("update" if known else "create", self._membership.name, body, self._times.timeout)
 
-    def answered(self, request: Request, response: Raw | ApiError, now: float) -> bool:
+    def on_response(self, request: Request, response: Raw | ApiError, now: float) -> bool:
         """Process a response about the map's Lease, and return whether the ring must be reevaluated."""
         if request.verb == "get" and (not isinstance(response, ApiError) or response.status == 404):
             self.due = min(self.due, now)  # the write can follow now
@@ -332,7 +332,7 @@ class LeaseReaper:
         self.plan()
         return [self._reap(name, wall) for name in found]
 
-    def answered(self, name: str, now: float) -> None:
+    def on_response(self, name: str, now: float) -> None:
         """Schedule a retry after a request has ended. The watch reports its outcome."""
         self._next[name] = now + self._times.next_try(self._random)
         self.plan()
@@ -423,22 +423,22 @@ class Ring:
         self._is_dirty |= self._membership.see(metadata(body)["name"], None if type == "DELETED" else body, now)
         self._follow(now)
 
-    def lost_sight(self, now: float) -> None:
+    def on_watch_error(self, now: float) -> None:
         self._is_sighted = False
-        self._lock.lost_sight(now)
+        self._lock.on_watch_error(now)
         self._membership.lose_sight()
 
-    def answered(self, request: Request, response: Raw | ApiError, now: float) -> None:
+    def on_response(self, request: Request, response: Raw | ApiError, now: float) -> None:
         if request not in self._sending:
-            self._lock.answered(request, response, now)
+            self._lock.on_response(request, response, now)
         else:
             self._sending.remove(request)
             if self._stops_at is not None:
                 self._is_over = True
             elif request.name == self.name:
-                self._is_dirty |= self._map_writer.answered(request, response, now)
+                self._is_dirty |= self._map_writer.on_response(request, response, now)
             else:
-                self._reaper.answered(request.name, now)
+                self._reaper.on_response(request.name, now)
         self._follow(now)
 
     def _follow(self, now: float) -> None:
@@ -571,8 +571,8 @@ class Ring:
         self._is_leaving, self._held = True, {}
         self._lock.release()
 
-    def standing(self, now: float) -> ElectionStatus:
-        mine, is_usable = self._lock.standing(now), self._membership.is_usable
+    def status(self, now: float) -> ElectionStatus:
+        mine, is_usable = self._lock.status(now), self._membership.is_usable
         is_ending = mine.state is ElectionState.STOPPED and not self._is_over
         # Avoid `dataclasses.replace`, which would cost more than the rest of a renewal.
         return ElectionStatus(

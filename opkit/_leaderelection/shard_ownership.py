@@ -115,7 +115,7 @@ class ShardOwnership(Protocol):
     def count(self, kind: str) -> int:
         """Return the number of shards of a kind that this replica owns."""
 
-    def follow(self, standing: ElectionStatus) -> Callable[[str], OwnershipChange]:
+    def follow(self, status: ElectionStatus) -> Callable[[str], OwnershipChange]:
         """Apply an election status, and return a function that gives the resulting change for each kind."""
 
 
@@ -142,10 +142,10 @@ class Slots:
     def count(self, kind: str) -> int:
         return len(self._held.get(kind, _NOTHING))
 
-    def follow(self, standing: ElectionStatus) -> Callable[[str], OwnershipChange]:
-        before, self._held = self._held, standing.shares or {}
+    def follow(self, status: ElectionStatus) -> Callable[[str], OwnershipChange]:
+        before, self._held = self._held, status.shares or {}
         if self.known is not None:
-            known, self.given = self.known, _given(standing) or self.given
+            known, self.given = self.known, _given(status) or self.given
             self._held = {kind: slots & known.get(kind, _NOTHING) for kind, slots in self._held.items()}
         after = self._held
 
@@ -157,16 +157,16 @@ class Slots:
         return change
 
 
-def _given(standing: ElectionStatus) -> Mapping[str, frozenset[int]] | None:
+def _given(status: ElectionStatus) -> Mapping[str, frozenset[int]] | None:
     """
     Return the shards that the map assigns to this replica, whether or not their previous owners have released them.
 
     Return `None` if the replica is not in the map. It is then joining or leaving, and keeps its caches.
     """
-    ring = standing.ring
+    ring = status.ring
     if ring is None:
         return None
-    name = next((name for name, one in ring.members.items() if one.process == standing.identity), None)
+    name = next((name for name, one in ring.members.items() if one.process == status.identity), None)
     if name is None:
         return None
     return {kind: ring.share(name, kind) for kind in ring.members[name].serves}
@@ -193,8 +193,8 @@ class ScopeOwnership:
     def count(self, kind: str) -> int:
         return int(self._is_held)
 
-    def follow(self, standing: ElectionStatus) -> Callable[[str], OwnershipChange]:
-        self._is_held = standing.state in (ElectionState.LEADING, ElectionState.SUSPECT)
+    def follow(self, status: ElectionStatus) -> Callable[[str], OwnershipChange]:
+        self._is_held = status.state in (ElectionState.LEADING, ElectionState.SUSPECT)
         before, self._known = self._known, {}
         return lambda kind: OwnershipChange(
             True, lambda raw: self.has(kind, raw) and not before.get(identity(raw), False)

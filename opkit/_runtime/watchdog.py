@@ -53,13 +53,13 @@ class Watchdog:
         *,
         limit: float = LIMIT,
         pause: float = _PAUSE,
-        patience: Callable[[], float | None] = lambda: None,
+        shutdown_timeout: Callable[[], float | None] = lambda: None,
         give_up: Callable[[str], None] = lambda who: None,
     ) -> None:
         self._loop = loop
         self._limit = limit
         self._pause = pause
-        self._patience = patience
+        self._shutdown_timeout = shutdown_timeout
         self._give_up = give_up
         self._watched = threading.get_ident()
         self._turned = threading.Event()
@@ -96,8 +96,8 @@ class Watchdog:
             if until is not None and time.monotonic() >= until:
                 self._give_up(self._blocking())
                 return
-            if until is None and (patience := self._patience()) is not None:
-                until = time.monotonic() + patience
+            if until is None and (shutdown_timeout := self._shutdown_timeout()) is not None:
+                until = time.monotonic() + shutdown_timeout
 
     def _frames(self) -> list[FrameType]:
         return list(_frames_in_loop(sys._current_frames().get(self._watched)))

@@ -297,7 +297,7 @@ class Coordinator:
         )
         return min(dues, default=None)
 
-    def lanes(self) -> Iterable[ControllerQueue]:
+    def queues(self) -> Iterable[ControllerQueue]:
         """Return all controller queues, in the order of their registration."""
         return list(self._queues)
 

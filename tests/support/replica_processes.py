@@ -113,9 +113,9 @@ class Site:
     def pair(self):
         """A leader and a standby, both ready."""
         both = [self.start("first"), self.start("second")]
-        eventually(lambda: any(one.said("This replica leads") for one in both), 30)
-        eventually(lambda: any(one.said("This replica stands by") for one in both), 30)
-        return sorted(both, key=lambda one: not one.said("This replica leads"))
+        eventually(lambda: any(one.said("Acquired leader lease") for one in both), 30)
+        eventually(lambda: any(one.said("Waiting for leader lease") for one in both), 30)
+        return sorted(both, key=lambda one: not one.said("Acquired leader lease"))
 
     def close(self):
         for replica in self._replicas:
@@ -175,7 +175,7 @@ class Promises:
         leader.send(signal.SIGSTOP)
         site.moment(standby, "a has written")
         leader.send(signal.SIGCONT)
-        eventually(lambda: leader.said(f"stands by: {standby.name}_"), 10)
+        eventually(lambda: leader.said(f"held by {standby.name}_"), 10)
         time.sleep(0.7)  # longer than its run had left
         assert site.configmap("written")["data"] == {"by": standby.name}
         assert leader.process.poll() is None and standby.process.poll() is None

@@ -50,42 +50,48 @@ class AtWork:
         """As metrics and `opkit check` call it."""
         self.now = now
         # Its own, and that of its delete handler.
-        self._lanes = [lane for lane in room.coordinator.lanes() if lane.stats is controller.stats]
+        self._lanes = [
+            controller_queue
+            for controller_queue in room.coordinator.queues()
+            if controller_queue.stats is controller.stats
+        ]
         self.running = {
             request.key: request
-            for lane, request in room.coordinator.running_requests()
-            if lane.stats is controller.stats
+            for controller_queue, request in room.coordinator.running_requests()
+            if controller_queue.stats is controller.stats
         }
         """What runs, by the object's UID."""
 
     def counts(self) -> tuple[int, int]:
         """How many requests are due, and how many are scheduled."""
-        waiting = sum(len(lane.queue) for lane in self._lanes)
-        waiting -= sum(lane.queue.get(key) is not None for lane in self._lanes for key in self.running)
-        due = sum(len(self._due(lane)) for lane in self._lanes)
+        waiting = sum(len(controller_queue.queue) for controller_queue in self._lanes)
+        waiting -= sum(
+            controller_queue.queue.get(key) is not None for controller_queue in self._lanes for key in self.running
+        )
+        due = sum(len(self._due(controller_queue)) for controller_queue in self._lanes)
         return due, waiting - due
 
     def depth(self) -> int:
         """How many requests are due, those too that wait for the end of a run of the same object."""
-        waiting = (lane.queue.get(key) for lane in self._lanes for key in self.running)
+        waiting = (controller_queue.queue.get(key) for controller_queue in self._lanes for key in self.running)
         return self.counts()[0] + sum(one is not None and one.due <= self.now for one in waiting)
 
     def scheduled(self) -> collections.Counter[frozenset[Trigger]]:
         """What is not due yet, by its triggers. One look at each request, so made to be quick."""
         found: collections.Counter[frozenset[Trigger]] = collections.Counter()
-        for lane in self._lanes:
-            triggers = list(map(_triggers, lane.queue.waiting()))
+        for controller_queue in self._lanes:
+            triggers = list(map(_triggers, controller_queue.queue.waiting()))
             others = [one for one in triggers if one is not RESYNC_ONLY]
             found.update(others)
             found[RESYNC_ONLY] += len(triggers) - len(others)
-            found.subtract(one.triggers for one in self._due(lane))
-            behind = filter(None, map(lane.queue.get, self.running))
+            found.subtract(one.triggers for one in self._due(controller_queue))
+            behind = filter(None, map(controller_queue.queue.get, self.running))
             found.subtract(one.triggers for one in behind if one.due <= self.now)
         return found
 
-    def _due(self, lane: ControllerQueue) -> list[Request]:
+    def _due(self, controller_queue: ControllerQueue) -> list[Request]:
         """What waits in a lane though it is due, for a slot, a lock or a gate; without what waits behind own runs."""
-        queue, now = lane.queue, self.now
+        queue, now = controller_queue.queue, self.now
         if not isinstance(queue, InMemoryQueue):
             return [one for one in queue.waiting() if one.due <= now and one.key not in self.running]
         held = filter(None, map(queue.get, self.room.coordinator.held()))
@@ -93,7 +99,7 @@ class AtWork:
 
     def request(self, uid: str) -> Request | None:
         """What runs or waits for an object."""
-        waiting = (lane.queue.get(uid) for lane in self._lanes)
+        waiting = (controller_queue.queue.get(uid) for controller_queue in self._lanes)
         return self.running.get(uid) or next(filter(None, waiting), None)
 
     def state_of(self, request: Request) -> ObjectState:
@@ -108,14 +114,14 @@ class AtWork:
         if state is ObjectState.FAILING:
             return list(self.controller.results.failing)
         if state is ObjectState.DUE:
-            return [request.key for lane in self._lanes for request in self._due(lane)]
+            return [request.key for controller_queue in self._lanes for request in self._due(controller_queue)]
         return [*self.controller.store, *self._farewells()]
 
     def _farewells(self) -> Iterator[str]:
         """Objects that are gone, and whose delete handler is to be told."""
-        for lane in self._lanes:
-            if lane is not self.controller.lane:
-                yield from (request.key for request in lane.queue.waiting())
+        for controller_queue in self._lanes:
+            if controller_queue is not self.controller.controller_queue:
+                yield from (request.key for request in controller_queue.queue.waiting())
         yield from (uid for uid in self.running if uid not in self.controller.store)
 
     def body(self, uid: str) -> Raw | None:

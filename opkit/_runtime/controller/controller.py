@@ -216,8 +216,8 @@ class Controller:
         self._reports_refusals = runtime.observer.wants("on_refusal")
         self._shares = runtime.lead.shares
         self._loops = LoopDetector(self._now)
-        self.lane = make_controller_queue(self, self._serve, shared.resource, runtime, shared.kind)
-        self._coordinator.join(self.lane)
+        self.controller_queue = make_controller_queue(self, self._serve, shared.resource, runtime, shared.kind)
+        self._coordinator.join(self.controller_queue)
         self._deletions = self._make_delete_queue() if plan.delete is not None else None
 
     def _make_results(self) -> Results:
@@ -364,7 +364,7 @@ class Controller:
 
     def add(self, request: Request, now: float) -> bool:
         """Pass a request to the coordinator, and return whether it was accepted."""
-        added = self._coordinator.add(self.lane, request)
+        added = self._coordinator.add(self.controller_queue, request)
         due_in = request.due - now if request.due > now else 0.0  # a conflict strategy may have delayed it
         self._observer.on_request(
             request.key, self.name, request.triggers, added or "discarded", due_in, request.attempt
@@ -406,7 +406,7 @@ class Controller:
         self._forget(change.uid)
 
     def _forget(self, uid: str) -> None:
-        self.lane.queue.cancel(uid)
+        self.controller_queue.queue.cancel(uid)
         self.results.forget(uid)
         self.predicates.forget(uid)
         self._loops.forget(uid)

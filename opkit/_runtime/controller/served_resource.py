@@ -389,7 +389,7 @@ class ServedResource:
     def waiting(self) -> Iterator[tuple[Controller, Request]]:
         """Yield each queued request with its controller."""
         for controller in self.controllers:
-            for request in controller.lane.queue.waiting():
+            for request in controller.controller_queue.queue.waiting():
                 yield controller, request
 
     def invalid(self) -> set[str]:

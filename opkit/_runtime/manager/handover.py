@@ -52,7 +52,7 @@ class ShardHandover:
         self._grace = grace
         self._gave_up = gave_up
         self._epoch = 0
-        self._standing = ElectionStatus()
+        self._status = ElectionStatus()
         self._map: str | None = None
         self._acknowledged: tuple[str | None, frozenset[int]] | None = None
         self._served: Iterable[ServedResource] = ()
@@ -60,16 +60,16 @@ class ShardHandover:
         """The active runs in shards that another replica now owns."""
         self._timer: asyncio.TimerHandle | None = None
 
-    def follow(self, standing: ElectionStatus, served: Iterable[ServedResource]) -> None:
+    def follow(self, status: ElectionStatus, served: Iterable[ServedResource]) -> None:
         """Release lost shards, take over new ones, and acknowledge the shard map."""
-        if standing.epoch != self._epoch:
-            self._epoch, self._acknowledged = standing.epoch, None  # nothing is acknowledged yet in a new epoch
-        self._standing, self._map, self._served = standing, standing.map, list(served)
+        if status.epoch != self._epoch:
+            self._epoch, self._acknowledged = status.epoch, None  # nothing is acknowledged yet in a new epoch
+        self._status, self._map, self._served = status, status.map, list(served)
         self._divide()
-        self._measure(is_waiting=bool(standing.awaited))
+        self._measure(is_waiting=bool(status.awaited))
 
     def _divide(self) -> None:
-        change_of = self.shares.follow(self._standing)
+        change_of = self.shares.follow(self._status)
         for one in self._served:
             change = change_of(one.resource.kind_name)
             if change.has_lost:

@@ -46,7 +46,7 @@ class LeadershipManager:
     def __init__(self, lead: LeaderState, give_up: GiveUp | None = None) -> None:
         self.lead = lead
         self._give_up = give_up
-        self._standing: ElectionStatus | None = None
+        self._status: ElectionStatus | None = None
         self._since = 0.0
         self._loop = asyncio.get_running_loop()
         self.failure: asyncio.Future[None] = self._loop.create_future()
@@ -63,56 +63,56 @@ class LeadershipManager:
         """Set the components to start and stop."""
         self._runtime, self._watches = runtime, watches
 
-    def on_status(self, standing: ElectionStatus) -> None:
+    def on_status(self, status: ElectionStatus) -> None:
         """
         Receive an election status, from any thread.
 
         Its expiry time applies immediately. Any other change is processed in the operator's event loop.
         """
-        self.lead.extend(standing.epoch, standing.valid_until)
-        before, self._latest_status = self._latest_status, standing
-        if before is None or _significant_fields(before) != _significant_fields(standing):
+        self.lead.extend(status.epoch, status.valid_until)
+        before, self._latest_status = self._latest_status, status
+        if before is None or _significant_fields(before) != _significant_fields(status):
             with contextlib.suppress(RuntimeError):  # the loop is closed
-                self._loop.call_soon_threadsafe(self._follow, standing)
+                self._loop.call_soon_threadsafe(self._follow, status)
 
-    def _follow(self, standing: ElectionStatus) -> None:
+    def _follow(self, status: ElectionStatus) -> None:
         """Start, pause or stop work according to an election status."""
-        is_ours = standing.state in (ElectionState.LEADING, ElectionState.SUSPECT)
-        before, self._standing = self._standing, standing
-        if before is None or before.state is not standing.state:
+        is_ours = status.state in (ElectionState.LEADING, ElectionState.SUSPECT)
+        before, self._status = self._status, status
+        if before is None or before.state is not status.state:
             self._since = self.lead.now()
         if self._is_over:
             return
-        if self.lead.is_open and not (is_ours and before is not None and standing.epoch == before.epoch):
+        if self.lead.is_open and not (is_ours and before is not None and status.epoch == before.epoch):
             self._log(logging.WARNING, "Lost leadership; stopping all runs.")
             self.lose()
-        if standing.state is ElectionState.LEADING:
+        if status.state is ElectionState.LEADING:
             if not self.lead.is_open:
-                if not standing.identity:
+                if not status.identity:
                     self._log(logging.INFO, "Acquired leadership from the custom elector.")
                 elif self.sharing is None:
-                    self._log(logging.INFO, "Acquired leader lease as %s.", standing.identity)
+                    self._log(logging.INFO, "Acquired leader lease as %s.", status.identity)
                 else:
-                    self._log(logging.INFO, "Joined the shard ring as %s.", standing.identity)
-                self.gain(standing.epoch, standing.term)
+                    self._log(logging.INFO, "Joined the shard ring as %s.", status.identity)
+                self.gain(status.epoch, status.term)
             elif self._is_in_doubt:
                 self._log(logging.INFO, "Renewed the Lease; resuming work.")
                 self._resume()
-        elif standing.state is ElectionState.SUSPECT and self.lead.is_open and not self._is_in_doubt:
+        elif status.state is ElectionState.SUSPECT and self.lead.is_open and not self._is_in_doubt:
             self._log(logging.WARNING, "Failed to renew the Lease; pausing runs and writes until it is renewed.")
             self._interrupt()
-        elif standing.state is ElectionState.STANDBY and standing.holder:
+        elif status.state is ElectionState.STANDBY and status.holder:
             if self.sharing is None:
-                self._log(logging.INFO, "Waiting for leader lease, held by %s.", standing.holder)
-            self._check_holder(standing)
+                self._log(logging.INFO, "Waiting for leader lease, held by %s.", status.holder)
+            self._check_holder(status)
         if self.sharing is not None:
-            self.sharing.follow(standing, self._watches or ())
-            if standing.ring is not None and standing.map is not None and standing.map.isdigit():
-                self.lead.term = int(standing.map)  # increases with every reassignment of shards
+            self.sharing.follow(status, self._watches or ())
+            if status.ring is not None and status.map is not None and status.map.isdigit():
+                self.lead.term = int(status.map)  # increases with every reassignment of shards
 
-    def _check_holder(self, standing: ElectionStatus) -> None:
+    def _check_holder(self, status: ElectionStatus) -> None:
         """Warn if the Lease stays with a holder that is not an opkit replica, or that has this replica's name."""
-        name, holder = standing.identity.rpartition("_")[0], standing.holder
+        name, holder = status.identity.rpartition("_")[0], status.holder
         if self._runtime is None or (_OURS.fullmatch(holder) and holder.rpartition("_")[0] != name):
             return
         why = (
@@ -146,17 +146,17 @@ class LeadershipManager:
 
     def owner(self, kind: str, raw: Raw) -> ShardMember | None:
         """Return the replica that owns an object, or `None` if that is unknown."""
-        standing = self._latest_status
-        if standing is None:
+        status = self._latest_status
+        if status is None:
             return None
         if self.sharing is None:
             from opkit._core.sharding import ShardMember  # lazy: most operators have no election
 
-            return ShardMember(standing.holder) if standing.holder else None
-        if standing.ring is None:
+            return ShardMember(status.holder) if status.holder else None
+        if status.ring is None:
             return None
-        name = standing.ring.owner(self.sharing.shares.slot(raw), kind)
-        return standing.ring.members[name] if name is not None else None
+        name = status.ring.owner(self.sharing.shares.slot(raw), kind)
+        return status.ring.members[name] if name is not None else None
 
     async def seek(self, served: ServedResource, name: str, namespace: str | None) -> ShardMember | None:
         """
@@ -258,6 +258,6 @@ class LeadershipManager:
             self._runtime.invoker.stop_runs()
 
 
-def _significant_fields(standing: ElectionStatus) -> tuple[object, ...]:
+def _significant_fields(status: ElectionStatus) -> tuple[object, ...]:
     """Return the fields of an election status that a plain renewal does not change."""
-    return standing.state, standing.epoch, standing.holder, standing.map, standing.shares
+    return status.state, status.epoch, status.holder, status.map, status.shares

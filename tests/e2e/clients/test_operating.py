@@ -17,7 +17,9 @@ from tests.support.client import eventually
 
 from . import programs
 
-BLOCKS = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/operations/troubleshooting.md").read_text(), re.DOTALL | re.MULTILINE)
+BLOCKS = re.findall(
+    r"^```sh\n(.*?)^```$", (ROOT / "docs/operations/troubleshooting.md").read_text(), re.DOTALL | re.MULTILINE
+)
 START = shlex.split(BLOCKS[0].replace("\\\n", ""))
 # Those that ask for a Deployment need a cluster in which the operator runs.
 COMMANDS = [line for block in BLOCKS[1:] for line in block.splitlines() if "deploy/" not in line]
@@ -38,7 +40,7 @@ def environment(tmp_path_factory):
         started = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=output, stderr=output)
         stack.callback(started.wait, 30)
         stack.callback(started.terminate)
-        eventually(lambda: "Everything is listed" in log.read_text(), 30)
+        eventually(lambda: "Caches synced" in log.read_text(), 30)
         kubeconfig = re.search(r"KUBECONFIG=(\S+)", log.read_text())[1]
         yield {**environment, "KUBECONFIG": kubeconfig, "PORT": port, "OPERATOR": str(started.pid)}
 

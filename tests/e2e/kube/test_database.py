@@ -136,7 +136,7 @@ def restart_without_permissions(s):
     with s.operator(may_fail=True):
         eventually(lambda: s.log.read_text().count("NotSynced") >= 2)
         s.grant()
-        eventually(lambda: "Everything is listed" in s.log.read_text(), 60)
+        eventually(lambda: "Caches synced" in s.log.read_text(), 60)
         s.change("users", "Starting", image="postgres:17.2")
 
 

@@ -14,7 +14,9 @@ import pytest
 from tests.support import ROOT
 from tests.support.client import Api
 
-BLOCKS = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/operations/deploying.md").read_text(), re.DOTALL | re.MULTILINE)
+BLOCKS = re.findall(
+    r"^```sh\n(.*?)^```$", (ROOT / "docs/operations/deploying.md").read_text(), re.DOTALL | re.MULTILINE
+)
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/webapp-operator-system/deployments"
 

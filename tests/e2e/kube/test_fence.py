@@ -90,12 +90,12 @@ class Shop:
         answer = self.write(api)
         return answer.status == 403 and is_refused(ApiError.of_body(answer.body, http_status=403))
 
-    def tried(self, api, patience=1.0):
+    def tried(self, api, timeout=1.0):
         """What this pod is told when it tries the fence, as an operator does."""
-        return tried(api, self.name, patience)
+        return tried(api, self.name, timeout)
 
 
-def tried(api, namespace, patience=1.0):
+def tried(api, namespace, timeout=1.0):
     """What the fence for the Lease `web` says to this user."""
     info = kopf.ConnectionInfo(server=api.url, ca_path=api.certificate, token=api.token)
 
@@ -103,7 +103,7 @@ def tried(api, namespace, patience=1.0):
         cluster = RemoteCluster(logins=[lambda **_: info])
         await cluster.open()
         try:
-            return await refusal(cluster, "web", namespace, patience=patience)
+            return await refusal(cluster, "web", namespace, timeout=timeout)
         finally:
             await cluster.close()
 

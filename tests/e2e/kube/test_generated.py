@@ -124,7 +124,7 @@ def test_an_election_has_its_rights(site, mode, tmp_path):
     installed, log = Installed(site, SAMPLES / "webapp", *options), tmp_path / "log"
     assert "ClusterRole" not in {one["kind"] for one in installed.objects}
     with installed.at_work(tmp_path):
-        eventually(lambda: "Everything is listed" in log.read_text(), 30)
+        eventually(lambda: "Caches synced" in log.read_text(), 30)
         eventually(lambda: "update" in verbs(installed.requests)["coordination.k8s.io", "leases"])
     # Kubernetes 1.20 writes a watch to the audit log only when it ends.
     eventually(lambda: "watch" in verbs(installed.requests)["coordination.k8s.io", "leases"])

@@ -55,15 +55,15 @@ def test_a_leader_that_is_cut_off_is_followed_and_writes_nothing_afterwards(kube
         first = site.start(
             "first", copied(kube.kubeconfig, tmp_path / "by-road", server=f"https://127.0.0.1:{road.port}")
         )
-        eventually(lambda: first.said("This replica leads"), 30)
+        eventually(lambda: first.said("Acquired leader lease"), 30)
         second = site.start("second")
-        eventually(lambda: second.said("stands by"), 30)
+        eventually(lambda: second.said("Waiting for leader lease"), 30)
         site.ask("a", "writes", 0.3)
         site.moment(first, "a begins")
         road.cut(requests=way == "requests", replies=way == "replies")
         site.moment(second, "a has written")
         road.heal()
-        eventually(lambda: first.said("stands by: second_"), 20)
+        eventually(lambda: first.said("Waiting for leader lease, held by second_"), 20)
         time.sleep(0.5)
         assert site.configmap("written")["data"] == {"by": "second"}
         assert first.process.poll() is None
@@ -78,10 +78,10 @@ def test_an_api_server_that_is_away_for_longer_than_a_lease_changes_no_leader(ow
         site.moment(leader, "a 1")
         own_server.stop_apiserver(kill=True)
         api.close()
-        eventually(lambda: leader.said("nothing runs, and nothing is written, until it can"), 10)
+        eventually(lambda: leader.said("pausing runs and writes until it is renewed"), 10)
         time.sleep(DURATION)
         own_server.start_apiserver()
-        eventually(lambda: leader.said("the work goes on"), 30)
+        eventually(lambda: leader.said("Renewed the Lease; resuming work"), 30)
         site.ask("b", "quick", 1)
         site.moment(leader, "b 1")
         assert [what for _, _, what in site.notes()] == ["a 1", "b 1"]
@@ -99,5 +99,5 @@ def test_missing_rights_are_told_with_the_rule_to_add(kube, api, site, namespace
     assert replica.process.wait(30) == 1
     rule = "{apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, create, update, list, watch]}"
     assert replica.said(
-        f"has no right to get, create, update the Lease {namespace}/op: add to a Role"
+        f"permission to get, create, update the Lease {namespace}/op; add this rule to a Role"
     ) and replica.said(rule)

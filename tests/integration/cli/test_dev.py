@@ -166,7 +166,7 @@ def test_on_a_cluster_of_the_authors(develop):
         )
         assert "mine.py:1: OSError: not today" in project.said("Waiting for a change.")
         (project.folder / "mine.py").write_text(CONFIG_MAPS)
-        project.said("Everything is listed")
+        project.said("Caches synced")
         (version,) = project.versions()
         project.process.kill()
         project.process.wait(10)

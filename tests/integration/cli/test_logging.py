@@ -96,7 +96,7 @@ def test_a_line_says_which_run_it_is_about(said):
 
 def test_the_first_lines_say_what_is_served(said):
     """As soon as all of it is listed."""
-    assert "Everything is listed: configmaps (1)." in said()
+    assert "Caches synced: configmaps (1)." in said()
 
 
 def test_level_of_the_author_holds(said):
@@ -127,7 +127,7 @@ def test_what_is_off_on_purpose_stays_off(said):
     """A logger that the author has disabled isn't switched on by what configures the others."""
     config = (CONFIG % "INFO").replace("{", "{'disable_existing_loggers': False, ", 1)
     text = said(at_start=f"logging.getLogger('opkit.objects').disabled = True; logging.config.dictConfig({config})")
-    assert "WORDS" not in text and "Everything is listed" in text
+    assert "WORDS" not in text and "Caches synced" in text
 
 
 @pytest.mark.parametrize(

@@ -121,7 +121,11 @@ def kubeconfig_for(folder, server, token="wrong"):
         pytest.param(["handlers.py", "--page", "0.0.0.0:0"], "it needs --page-token FILE", id="open-page"),
         pytest.param(["handlers.py", "--page-name", "x"], "only work with --page ADDRESS", id="no-page"),
         pytest.param(["handlers.py", "--page-tls", "x"], "only work with --page ADDRESS", id="tls-of-no-page"),
-        pytest.param(["handlers.py", "--queue", "mysql://x"], "mysql:// is no queue: use postgresql://", id="no-queue"),
+        pytest.param(
+            ["handlers.py", "--queue", "mysql://x"],
+            "mysql:// is not a supported queue: use postgresql://",
+            id="no-queue",
+        ),
         pytest.param(["handlers.py", "--queue", "redis://x", "--until-idle"], "it can't be combined", id="idle-queue"),
         pytest.param(["handlers.py", "--no-such-flag"], "No such option", id="unknown-flag"),
     ],

@@ -72,7 +72,7 @@ class Field:
                 times=TIMES,
                 clock=self.clock,
                 random=random.Random(identity),
-                announce=lambda standing: told.append((self.loop.time(), standing)),
+                announce=lambda status: told.append((self.loop.time(), status)),
                 last_call=lambda: self.last_calls.append(self.loop.time()),
                 **options,
             )
@@ -86,7 +86,7 @@ class Field:
 
     def states(self, identity="a"):
         """What was announced, without repetitions."""
-        states = [standing.state for _, standing in self.told[identity]]
+        states = [status.state for _, status in self.told[identity]]
         return [state for number, state in enumerate(states) if number == 0 or state is not states[number - 1]]
 
     def advance(self, seconds):
@@ -245,8 +245,8 @@ def test_a_holder_without_renewals_is_in_doubt_by_the_clock(field):
     renewed = field.server.times("update")[-1]
     field.server.faults.fail("*").unreachable(1000)
     field.advance(30)
-    moment, standing = field.told["a"][-1]
-    assert standing.state is ElectionState.SUSPECT and moment == pytest.approx(renewed + TIMES.deadline)
+    moment, status = field.told["a"][-1]
+    assert status.state is ElectionState.SUSPECT and moment == pytest.approx(renewed + TIMES.deadline)
     assert field.last_calls == [pytest.approx(renewed + TIMES.duration - 1)]
 
 

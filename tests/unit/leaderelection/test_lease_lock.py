@@ -68,7 +68,7 @@ def test_a_name_in_the_lease_proves_nothing(replica_group):
     first = replica_group.leader
     replica_group.edit(renewTime="2030-01-01T00:00:00.000000Z")
     replica_group.run(0.2)
-    assert first.standing().state is ElectionState.STANDBY
+    assert first.status().state is ElectionState.STANDBY
 
 
 def test_who_finds_another_holder_has_lost_at_once_and_takes_nothing_back(replica_group):
@@ -79,26 +79,26 @@ def test_who_finds_another_holder_has_lost_at_once_and_takes_nothing_back(replic
 
 
 def test_labels_and_fields_of_others_survive_and_do_no_harm(replica_group):
-    first, epoch = replica_group.leader, replica_group.leader.standing().epoch
+    first, epoch = replica_group.leader, replica_group.leader.status().epoch
     body = {**replica_group.lease, "spec": {**replica_group.lease["spec"], "strategy": "OldestEmulationVersion"}}
     body["metadata"] = {**body["metadata"], "labels": {"team": "a"}}
     replica_group.server.write("MODIFIED", "op", body)
     replica_group.tell()
     replica_group.run(10)
     assert replica_group.leader is first
-    assert first.standing().epoch == epoch
+    assert first.status().epoch == epoch
     assert replica_group.lease["metadata"]["labels"] == {"team": "a"}
     assert replica_group.lease["spec"]["strategy"] == "OldestEmulationVersion"
 
 
 def test_a_write_whose_answer_was_lost_is_known_again(replica_group):
-    first, epoch = replica_group.leader, replica_group.leader.standing().epoch
+    first, epoch = replica_group.leader, replica_group.leader.status().epoch
     replica_group.cut(first, requests=False)
     replica_group.run(TIMES.period * 1.2)
     replica_group.cut(first, requests=False, replies=False)
     replica_group.run(TIMES.deadline)
     assert replica_group.leader is first
-    assert first.standing().epoch == epoch
+    assert first.status().epoch == epoch
 
 
 # For how long.
@@ -109,35 +109,35 @@ def test_a_renewal_counts_from_its_sending_however_late_the_answer_is():
     keeper = keepers(TIMES)(World().random)
     keeper.listed([], 0)
     (request,) = keeper.tick(due := keeper.due(), START)
-    keeper.answered(request, {**request.body, "metadata": {"name": "op", "resourceVersion": "1"}}, due + 0.9)
-    assert keeper.standing(due + 0.9).valid_until == due + TIMES.deadline
-    assert keeper.standing(due + 0.9).lease_end == due + TIMES.duration
+    keeper.on_response(request, {**request.body, "metadata": {"name": "op", "resourceVersion": "1"}}, due + 0.9)
+    assert keeper.status(due + 0.9).valid_until == due + TIMES.deadline
+    assert keeper.status(due + 0.9).lease_end == due + TIMES.duration
     (renewal,) = keeper.tick(due := keeper.due(), START)
-    keeper.answered(renewal, {**renewal.body, "metadata": {"name": "op", "resourceVersion": "2"}}, due + 4.9)
-    assert keeper.standing(due + 4.9).valid_until == due + TIMES.deadline
+    keeper.on_response(renewal, {**renewal.body, "metadata": {"name": "op", "resourceVersion": "2"}}, due + 4.9)
+    assert keeper.status(due + 4.9).valid_until == due + TIMES.deadline
 
 
 def test_a_process_that_was_stopped_knows_by_its_clock_that_it_may_do_nothing(replica_group):
     first = replica_group.leader
     first.pause(60)
     replica_group.run(59.9)
-    assert first.standing().state is ElectionState.SUSPECT
+    assert first.status().state is ElectionState.SUSPECT
     assert replica_group.leader is not first
     replica_group.run(5)
-    assert first.standing().state is ElectionState.STANDBY
+    assert first.status().state is ElectionState.STANDBY
 
 
 @pytest.mark.parametrize("seconds", [12, 40, 120])
 def test_an_outage_of_the_server_suspends_the_leader_and_gives_nobody_else_the_lead(seconds):
     replica_group = Town(3)
-    first, epoch = replica_group.leader, replica_group.leader.standing().epoch
+    first, epoch = replica_group.leader, replica_group.leader.status().epoch
     replica_group.cut_all()
     replica_group.run(seconds)
-    assert first.standing().state is ElectionState.SUSPECT
+    assert first.status().state is ElectionState.SUSPECT
     assert replica_group.leader is None
     replica_group.server.is_down = False
     assert replica_group.wait_for(lambda: replica_group.leader) < TIMES.longest_renewal
-    assert (replica_group.leader, first.standing().epoch) == (first, epoch)
+    assert (replica_group.leader, first.status().epoch) == (first, epoch)
 
 
 @pytest.mark.rule("11.6")
@@ -148,7 +148,7 @@ def test_who_is_cut_off_stops_before_another_one_begins(replica_group):
     assert replica_group.wait_for(lambda: replica_group.leader) >= TIMES.duration - TIMES.deadline - TIMES.period
     replica_group.cut(first, requests=False, replies=False)
     replica_group.run(10)
-    assert first.standing().state is ElectionState.STANDBY
+    assert first.status().state is ElectionState.STANDBY
 
 
 # Who is next.
@@ -158,7 +158,7 @@ def test_a_lease_that_is_given_back_is_taken_at_once(replica_group):
     first = replica_group.leader
     first.stop()
     assert replica_group.wait_for(lambda: replica_group.leader is replica_group.processes[1]) < 0.3
-    assert first.standing().state is ElectionState.STOPPED
+    assert first.status().state is ElectionState.STOPPED
 
 
 def test_a_holder_that_is_silent_is_succeeded_after_the_time_that_its_own_record_says(replica_group):
@@ -184,17 +184,17 @@ def test_who_starts_elsewhere_waits_for_the_whole_duration():
 
 
 def test_each_turn_is_counted_and_has_a_greater_term(replica_group):
-    terms = [replica_group.leader.standing().term]
+    terms = [replica_group.leader.status().term]
     transitions = replica_group.lease["spec"]["leaseTransitions"]
     replica_group.join(replica_group.make)
     replica_group.leader.stop()
     replica_group.run(1)
-    terms.append(replica_group.leader.standing().term)
+    terms.append(replica_group.leader.status().term)
     assert replica_group.lease["spec"]["leaseTransitions"] == transitions + 1
     replica_group.leader.kill()
     replica_group.delete()
     replica_group.run(20)
-    terms.append(replica_group.leader.standing().term)
+    terms.append(replica_group.leader.status().term)
     assert terms == sorted(set(terms))
 
 
@@ -216,11 +216,11 @@ def test_the_lease_of_a_ring_is_not_taken_before_its_last_member_has_left(replic
 
 
 def test_a_leader_whose_lease_is_deleted_creates_it_anew_and_goes_on(replica_group):
-    first, epoch = replica_group.leader, replica_group.leader.standing().epoch
+    first, epoch = replica_group.leader, replica_group.leader.status().epoch
     replica_group.delete()
     replica_group.run(0.3)
     assert replica_group.leader is first
-    assert first.standing().epoch == epoch
+    assert first.status().epoch == epoch
 
 
 def test_a_lease_that_vanishes_is_not_free(replica_group):
@@ -238,9 +238,9 @@ def test_a_creation_that_is_carried_out_late_does_not_count():
     keeper = keepers(TIMES)(World().random)
     keeper.listed([], 0)
     (request,) = keeper.tick(due := keeper.due(), START)
-    keeper.answered(request, ApiError.of(0), due + 5)
+    keeper.on_response(request, ApiError.of(0), due + 5)
     keeper.saw("ADDED", {**request.body, "metadata": {"name": "op", "resourceVersion": "9"}}, due + 6)
-    assert keeper.standing(due + 6).state is ElectionState.STANDBY
+    assert keeper.status(due + 6).state is ElectionState.STANDBY
     assert keeper.due() >= due + 6 + TIMES.duration
 
 
@@ -275,7 +275,7 @@ def test_without_the_right_to_write_the_lead_is_lost_by_itself_and_tried_on(repl
     sent = requests_of(first)
     replica_group.server.carry_out = lambda request: ApiError.of(403)
     replica_group.run(TIMES.deadline + 0.1)
-    assert first.standing().state is ElectionState.SUSPECT
+    assert first.status().state is ElectionState.SUSPECT
     assert len(sent) <= 6
     replica_group.server.carry_out = carry_out
     replica_group.run(TIMES.period * 1.3)

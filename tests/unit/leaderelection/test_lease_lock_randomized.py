@@ -51,7 +51,7 @@ class Fates(RuleBasedStateMachine):
             request, _ = self.open.pop()
             answer = self.server.carry_out(request)
             self.learn(answer)
-            self.keeper.answered(request, answer, self.now)
+            self.keeper.on_response(request, answer, self.now)
 
     @rule()
     def tick(self):
@@ -92,7 +92,7 @@ class Fates(RuleBasedStateMachine):
         entry = next(one for one in self.open if one[1] is not None)
         self.open.remove(entry)
         self.learn(entry[1])
-        self.keeper.answered(*entry, self.now)
+        self.keeper.on_response(*entry, self.now)
 
     @precondition(lambda self: self.open)
     @rule(status=st.sampled_from([0, 0, 403, 409, 404, 429, 500, 503]))
@@ -102,7 +102,7 @@ class Fates(RuleBasedStateMachine):
             self.lost.append(request)
         elif isinstance(answer, dict):
             status = 0  # a server does not refuse what it has carried out
-        self.keeper.answered(request, ApiError.of(status), self.now)
+        self.keeper.on_response(request, ApiError.of(status), self.now)
 
     # The watch.
 
@@ -116,7 +116,7 @@ class Fates(RuleBasedStateMachine):
 
     @rule()
     def list_anew(self):
-        self.keeper.lost_sight(self.now)
+        self.keeper.on_watch_error(self.now)
         self.shown = len(self.server.log)
         for body in self.server.bodies.values():
             self.learn(body)
@@ -160,10 +160,10 @@ class Fates(RuleBasedStateMachine):
 
     @invariant()
     def works_only_after_a_young_renewal(self):
-        standing = self.keeper.standing(self.now)
-        if standing.state is ElectionState.LEADING:
+        status = self.keeper.status(self.now)
+        if status.state is ElectionState.LEADING:
             assert self.proven
-            assert self.now < standing.valid_until <= max(self.proven) + TIMES.deadline
+            assert self.now < status.valid_until <= max(self.proven) + TIMES.deadline
 
     @invariant()
     def asks_for_nothing_without_end(self):

@@ -81,7 +81,7 @@ def test_who_leaves_hands_over_at_once(replica_group):
     replica_group.processes[0].stop(drain=2)
     assert replica_group.until_whole() < 2
     replica_group.run(3)
-    assert replica_group.processes[0].standing().state is ElectionState.STOPPED
+    assert replica_group.processes[0].status().state is ElectionState.STOPPED
     assert len(replica_group.map.members) == 2
 
 
@@ -92,12 +92,12 @@ def test_the_part_of_a_dead_member_is_taken_after_its_lease_has_ended(replica_gr
 
 def test_who_was_taken_for_dead_has_nothing_and_joins_as_somebody_else(replica_group):
     first = replica_group.processes[0]
-    identity = first.standing().identity
+    identity = first.status().identity
     first.pause(60)
     replica_group.run(60.01)
     assert not first.work()
     assert replica_group.until_whole() < 10
-    assert first.standing().identity != identity
+    assert first.status().identity != identity
 
 
 def test_an_outage_of_the_server_changes_no_parts(replica_group):
@@ -195,7 +195,7 @@ def test_one_leader_follows_a_ring_that_was_killed_when_its_leases_are_deleted(r
         process.kill()
     replica_group.run(60)
     assert not single.work()
-    assert single.standing().holder == "a ring of replicas"
+    assert single.status().holder == "a ring of replicas"
     for name in sorted(replica_group.server.bodies):
         replica_group.delete(name)
     replica_group.run(TIMES.duration + 1)

@@ -163,19 +163,19 @@ class Process:
     def is_cut(self):
         return self.cuts_requests or self.cuts_replies or self.world.server.is_down
 
-    def standing(self):
-        return self.elector.standing(self.now)
+    def status(self):
+        return self.elector.status(self.now)
 
     def work(self):
         """What it may work on at this moment: everything, slots, or nothing."""
         if not self.is_alive or self.is_paused:
             return frozenset()
-        standing = self.standing()
-        if standing.state is not ElectionState.LEADING:
+        status = self.status()
+        if status.state is not ElectionState.LEADING:
             return frozenset()
-        if standing.shares is None:
+        if status.shares is None:
             return frozenset({"everything"})
-        return frozenset(self._running) | standing.shares.get(RESOURCE, frozenset())
+        return frozenset(self._running) | status.shares.get(RESOURCE, frozenset())
 
     # What goes wrong.
 
@@ -214,14 +214,14 @@ class Process:
 
     def _turn(self):
         """What follows from what has happened."""
-        self._act(self.standing())
+        self._act(self.status())
         for request in self.elector.tick(self.now, START + datetime.timedelta(seconds=self.world.now)):
             self._send(request)
-        standing = self.standing()
-        if standing.state is ElectionState.STOPPED:
+        status = self.status()
+        if status.state is ElectionState.STOPPED:
             self.is_alive = False
         self.world.judge(self)
-        due = min(self.elector.due(), standing.valid_until if standing.valid_until > self.now else float("inf"))
+        due = min(self.elector.due(), status.valid_until if status.valid_until > self.now else float("inf"))
         if due < float("inf") and due != self._wake:
             self._wake = due
             self.world.at((due - self.now) / self.rate, self._ring, due)
@@ -231,19 +231,19 @@ class Process:
             self._wake = None
             self._do(lambda: None)
 
-    def _act(self, standing):
+    def _act(self, status):
         """What the operator does when something is taken from it: it lets runs end, and says so."""
-        held = standing.shares.get(RESOURCE, frozenset()) if standing.shares else frozenset()
+        held = status.shares.get(RESOURCE, frozenset()) if status.shares else frozenset()
         lost, self._held = self._held - held, held
-        if standing.epoch != self._turn_number:
-            self._turn_number = standing.epoch
+        if status.epoch != self._turn_number:
+            self._turn_number = status.epoch
             self._running.clear()  # whatever ran in the turn before has ended with it
         for slot in sorted(lost):
             if drain := self.world.random.choice(self.drains):
                 self._running[slot] = True
                 self.world.at(drain, self._do, self._end_run, slot)
-        if standing.map is not None and standing.map != self._acted_on:
-            self._acted_on = standing.map
+        if status.map is not None and status.map != self._acted_on:
+            self._acted_on = status.map
             self.world.at(self.world.random.choice((0.0, 0.0, 0.3)), self._do, self._report)
 
     def _end_run(self, slot):
@@ -273,7 +273,7 @@ class Process:
     def _answer(self, request, answer):
         if request not in self._answered:
             self._answered.add(request)
-            self.elector.answered(request, answer, self.now)
+            self.elector.on_response(request, answer, self.now)
 
     def _connect(self):
         """Begin to watch: a list first."""
@@ -308,7 +308,7 @@ class Process:
             self._do(self._see, news)
 
     def _lose_sight(self):
-        self.elector.lost_sight(self.now)
+        self.elector.on_watch_error(self.now)
 
     def _see(self, news):
         for type_, body in news:

@@ -35,12 +35,12 @@ class Workshop:
     started: list = dataclasses.field(default_factory=list)
     ended: list = dataclasses.field(default_factory=list)
     outcome: object = None
-    lanes: dict = dataclasses.field(default_factory=dict)
+    queues: dict = dataclasses.field(default_factory=dict)
 
     def lane(self, name, urgent=False, queue=InMemoryQueue):
         lane = ControllerQueue(name, queue(), lambda request: self.serve(name, request), urgent=urgent)
         self.coordinator.join(lane)
-        self.lanes[name] = lane
+        self.queues[name] = lane
         return lane
 
     async def serve(self, name, request):
@@ -529,7 +529,7 @@ def test_any_history_keeps_the_promises(history, limit, seed, outcome):
     """Never two runs of one object, never more than the budget, and each object runs after its last event."""
     loop = VirtualLoop(seed)
     shop = make(loop, limit=limit, takes=lambda key: 0.5 + "uvwxyz".index(key) / 3)
-    lanes = {name: shop.lane(name) for name in "ab"}
+    queues = {name: shop.lane(name) for name in "ab"}
     requeued = collections.Counter()
 
     def again(request):
@@ -541,7 +541,7 @@ def test_any_history_keeps_the_promises(history, limit, seed, outcome):
     shop.outcome = again
     last = {}
     for name, key, pause, delay in history:
-        shop.add(lanes[name], key, delay)
+        shop.add(queues[name], key, delay)
         last[name, key] = loop.time()
         loop.run_until(loop.time() + pause)
     loop.run_until(loop.time() + 1000)

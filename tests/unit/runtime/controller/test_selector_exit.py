@@ -85,11 +85,11 @@ class Room:
     def is_wanted(self, raw):
         return "wanted" in raw["metadata"]["labels"]
 
-    def join(self, lane):
-        self.lane = lane
+    def join(self, controller_queue):
+        self.controller_queue = controller_queue
 
-    def add(self, lane, request):
-        assert lane is self.lane
+    def add(self, controller_queue, request):
+        assert controller_queue is self.controller_queue
         self.waiting.append(request)
 
     def attached(self, raw):
@@ -105,7 +105,7 @@ class Room:
         async def main():
             later = []
             while self.waiting:
-                later.append(await self.lane.serve(self.waiting.pop(0)))
+                later.append(await self.controller_queue.serve(self.waiting.pop(0)))
             return [request for request in later if request is not None]
 
         return asyncio.run(main())

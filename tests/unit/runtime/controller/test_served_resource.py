@@ -39,7 +39,7 @@ class Controller:
         self.results = types.SimpleNamespace(failing={})
         shared.controllers.append(self)
         self.waiting = []
-        self.lane = types.SimpleNamespace(queue=types.SimpleNamespace(waiting=lambda: self.waiting))
+        self.controller_queue = types.SimpleNamespace(queue=types.SimpleNamespace(waiting=lambda: self.waiting))
         self.told, self.scheduled, self.asked, self.goodbyes = [], [], [], set()
         self.accepts = True
         self.secondaries = types.SimpleNamespace(invalidate=lambda: None)
