@@ -57,7 +57,6 @@ def compile_handler(declaration: Declaration, role: Role, problems: Problems) ->
         clients=signature.clients,
         typed=signature.typed,
         takes_all=signature.takes_all,
-        reads_rest=signature.reads_rest,
         is_global=_is_global(function),
     )
 
