@@ -1,21 +1,22 @@
 """
-The errors that opkit raises, and the two that handlers raise to steer it.
+Define the errors that opkit raises, and the two that handlers raise to control retries.
 
     OpkitError
-    ├── RegistrationError    the declarations are wrong: every problem at once
-    ├── CredentialsError     no way into a cluster was found
-    ├── ForgottenAwait       a handler did not await what it called, so nothing was done
-    ├── LeadershipLost       another replica works, and something here does not end
-    ├── InvalidObject        an object does not fit the types of its class
-    ├── BacklogError         the engine of a shared queue refuses its address, password or version
-    │   └── BacklogUnavailable   it can't be reached: to be tried again
+    ├── RegistrationError    the declarations are invalid; lists all problems
+    ├── CredentialsError     no usable cluster credentials were found
+    ├── ForgottenAwait       a handler did not await an API call, so it was not sent
+    ├── LeadershipLost       leadership was lost and a handler did not stop
+    ├── InvalidObject        an object failed validation against its class
+    ├── StartupError         a startup handler failed, or the settings are invalid
+    ├── BacklogError         the shared queue backend has a wrong address, password or version
+    │   └── BacklogUnavailable   the backend is unreachable; the operation can be retried
     ├── NotSynced            a secondary resource has not been listed yet; also a TemporaryError
-    └── ApiError             the API server refused, or did not answer
+    └── ApiError             an API request failed
         ├── Forbidden  NotFound  Conflict  AlreadyExists  AlreadyOwned  Invalid  TooManyRequests
-        └── Unreachable      no answer: the request may or may not have been carried out
+        └── Unreachable      no response; the request may or may not have been processed
 
-    TemporaryError           raised by handlers: fail now, come back after a delay of your own
-    PermanentError           raised by handlers: fail without retry until the object changes
+    TemporaryError           raised by handlers: retry, optionally after a given delay
+    PermanentError           raised by handlers: do not retry until the object changes
 """
 
 from __future__ import annotations
@@ -26,12 +27,25 @@ from typing import Any
 
 
 class OpkitError(Exception):
-    """The base of all errors that opkit itself raises."""
+    """
+    Serve as the base class of all errors that opkit raises.
+
+    ```python
+    assert issubclass(opkit.NotFound, opkit.OpkitError)
+    ```
+    """
 
 
 @dataclasses.dataclass(order=True, unsafe_hash=True, slots=True)
 class Problem:
-    """One thing that is wrong with the declarations, and where it is written (no file: nowhere in particular)."""
+    """
+    Describe one problem in the declarations. `file` is empty if the problem has no source location.
+
+    ```python
+    problem = opkit.Problem("handlers.py", 12, "order must be an integer")
+    assert str(problem) == "handlers.py:12: order must be an integer"
+    ```
+    """
 
     file: str
     line: int
@@ -42,7 +56,16 @@ class Problem:
 
 
 class RegistrationError(OpkitError):
-    """The declarations can't be compiled; `problems` holds every problem at once, in the order of the files."""
+    """
+    Report that the declarations can't be compiled. `problems` lists all problems, sorted by file and line.
+
+    ```python
+    try:
+        opkit.Registry().compile()
+    except opkit.RegistrationError as error:
+        assert "no handlers" in error.problems[0].message
+    ```
+    """
 
     def __init__(self, problems: Iterable[Problem]) -> None:
         self.problems = tuple(sorted(problems))
@@ -50,30 +73,83 @@ class RegistrationError(OpkitError):
 
 
 class CredentialsError(OpkitError):
-    """No credentials for a cluster were found, or the cluster refused all of them."""
+    """
+    Report that no cluster credentials were found, or that the cluster rejected all of them.
+
+    ```python
+    async def serve(operator):
+        try:
+            await operator.run()
+        except opkit.CredentialsError as error:
+            print(f"check your kubeconfig: {error}")
+    ```
+    """
 
 
 class ForgottenAwait(OpkitError):
-    """A handler called a method of `cluster` and did not await it, so nothing was done."""
+    """
+    Report that a handler called a `cluster` method without `await`, so the request was never sent.
+
+    ```python
+    async def reconcile(name, cluster):
+        cluster.delete("configmaps", name)  # the run fails with ForgottenAwait
+    ```
+    """
 
 
 class LeadershipLost(OpkitError):
-    """Another replica may work by now, and a handler of this one does not end. Only the end of the process helps."""
+    """
+    Report that leadership was lost and a handler did not stop. The process must exit.
+
+    ```python
+    import os
+
+
+    async def serve(operator):
+        try:
+            await operator.run()
+        except opkit.LeadershipLost:
+            os._exit(70)
+    ```
+    """
 
 
 class BacklogError(OpkitError):
-    """The engine of a shared queue can't be used as it is; the message says what to do."""
+    """
+    Report that the backend of a shared queue is misconfigured or unsupported. The message gives the fix.
+
+    ```python
+    def check_version(version):
+        if version < 2:
+            raise opkit.backlog.BacklogError("the queue server is too old; upgrade it to version 2")
+    ```
+    """
 
 
 class BacklogUnavailable(BacklogError):
-    """The engine of a shared queue does not answer. What was asked for may or may not have been done."""
+    """
+    Report that the backend of a shared queue did not respond. The operation may or may not have happened.
+
+    ```python
+    async def send(connection, command):
+        try:
+            return await connection.execute(command)
+        except OSError as error:
+            raise opkit.backlog.BacklogUnavailable(str(error)) from error
+    ```
+    """
 
 
 class InvalidObject(OpkitError):
     """
-    An object does not fit the types of its class.
+    Report that an object failed validation against its typed class.
 
-    `errors` are pairs of path and message, as in `("spec.replicas", "Input should be less than or equal to 100")`.
+    `errors` holds pairs of path and message.
+
+    ```python
+    error = opkit.InvalidObject([("spec.replicas", "Input should be less than or equal to 100")])
+    assert error.errors[0][0] == "spec.replicas"
+    ```
     """
 
     def __init__(self, errors: Iterable[tuple[str, str]]) -> None:
@@ -86,16 +162,34 @@ class InvalidObject(OpkitError):
 
 
 class StartupError(OpkitError):
-    """A startup handler failed for good, or invalid settings: the operator does not start."""
+    """
+    Report that the operator can't start, because a startup handler failed or the settings are invalid.
+
+    ```python
+    async def serve(operator):
+        try:
+            await operator.run()
+        except opkit.StartupError as error:
+            print(f"cannot start: {error}")
+    ```
+    """
 
 
 class ApiError(OpkitError):
     """
-    A request to the API server failed.
+    Report a failed request to the API server.
 
-    `status` is the HTTP status (0 if there was no response), `reason` the machine-readable reason of the
-    Kubernetes Status (`NotFound`, `Conflict`, ...; may be empty), `message` its human-readable message, `details`
-    its details, and `retry_after` the number of seconds that the server asked to wait, if any.
+    `status` is the HTTP status, or 0 if there was no response. `reason` (such as `NotFound`; may be empty), `message`
+    and `details` come from the Kubernetes Status. `retry_after` is the delay in seconds that the server requested, if
+    any.
+
+    ```python
+    async def reconcile(name, cluster):
+        try:
+            await cluster.get("secrets", name)
+        except opkit.ApiError as error:
+            return opkit.failure(f"HTTP {error.status}: {error.message}")
+    ```
     """
 
     status: int
@@ -138,7 +232,7 @@ class ApiError(OpkitError):
         details: Mapping[str, Any] | None = None,
         retry_after: float | None = None,
     ) -> ApiError:
-        """Make the error of the most specific class for this status and reason."""
+        """Return an error of the most specific class for this status and reason."""
         cls: type[ApiError] = _BY_STATUS.get(status, ApiError)
         if status == 409 and reason == "AlreadyExists":
             cls = AlreadyExists
@@ -152,7 +246,7 @@ class ApiError(OpkitError):
 
     @staticmethod
     def of_body(body: Any, *, http_status: int, retry_after: float | None = None) -> ApiError:
-        """Make the error from a decoded answer, which is a Kubernetes Status or, from proxies, anything else."""
+        """Return the error for a decoded response body: a Kubernetes Status, or any content from a proxy."""
         if not isinstance(body, Mapping) or body.get("kind") != "Status":
             return ApiError.of(http_status, message="" if body is None else str(body)[:256], retry_after=retry_after)
         given = body.get("details")
@@ -170,71 +264,132 @@ class ApiError(OpkitError):
 
 
 class Forbidden(ApiError):
-    """403: the credentials are valid, but lack the permission."""
+    """
+    Report HTTP 403: the credentials are valid, but lack the RBAC permission.
+
+    ```python
+    assert isinstance(opkit.ApiError.of(403), opkit.Forbidden)
+    ```
+    """
 
     status, reason = 403, "Forbidden"
 
 
 class NotFound(ApiError):
-    """404: the object does not exist. This includes objects of a kind whose CRD is not installed."""
+    """
+    Report HTTP 404: the object does not exist, or the CRD of its kind is not installed.
+
+    ```python
+    async def reconcile(spec, cluster):
+        try:
+            await cluster.get("secrets", spec["secretName"])
+        except opkit.NotFound:
+            return opkit.failure("the Secret does not exist yet", requeue_after=30)
+    ```
+    """
 
     status, reason = 404, "NotFound"
 
     @property
     def is_about_an_object(self) -> bool:
         """
-        Whether the server says that it has no object of this name.
+        Return whether the server reported a missing object rather than an unknown path.
 
-        Otherwise it does not know the path at all, which while it starts also happens for what it will serve.
+        A server that is starting can also return 404 for a path that it will serve later.
         """
         return bool(self.details.get("name"))
 
 
 class Conflict(ApiError):
-    """409: the object has changed since it was read, or a precondition failed."""
+    """
+    Report HTTP 409: the object has changed since it was read, or a precondition failed.
+
+    ```python
+    assert isinstance(opkit.ApiError.of(409, "Conflict"), opkit.Conflict)
+    ```
+    """
 
     status, reason = 409, "Conflict"
 
 
 class AlreadyExists(ApiError):
-    """409: an object with this name already exists."""
+    """
+    Report HTTP 409: an object with this name already exists.
+
+    ```python
+    async def ensure(cluster, manifest):
+        try:
+            await cluster.create(manifest)
+        except opkit.AlreadyExists:
+            pass
+    ```
+    """
 
     status, reason = 409, "AlreadyExists"
 
 
 class AlreadyOwned(ApiError):
-    """409: the object that was written with `owner=` is controlled by another object, and was left unchanged."""
+    """
+    Report that an object written with `owner=` already has another controller, and was left unchanged (409).
+
+    ```python
+    async def apply_child(cluster, body, manifest):
+        try:
+            await cluster.apply(manifest, owner=body)
+        except opkit.AlreadyOwned as error:
+            raise opkit.PermanentError(error.message) from error
+    ```
+    """
 
     status, reason = 409, "AlreadyOwned"
 
 
 class Invalid(ApiError):
-    """422: the server rejected the content of the object."""
+    """
+    Report HTTP 422: the object failed the server's validation.
+
+    ```python
+    assert isinstance(opkit.ApiError.of(422), opkit.Invalid)
+    ```
+    """
 
     status, reason = 422, "Invalid"
 
 
 class TooManyRequests(ApiError):
-    """429: the server is overloaded; `retry_after` says how long to wait."""
+    """
+    Report HTTP 429: the server is throttling requests. `retry_after` is the delay in seconds.
+
+    ```python
+    error = opkit.ApiError.of(429, retry_after=5)
+    assert isinstance(error, opkit.TooManyRequests) and error.retry_after == 5
+    ```
+    """
 
     status, reason = 429, "TooManyRequests"
 
 
 class Unreachable(ApiError):
-    """There was no response. The request may or may not have been carried out."""
+    """
+    Report that the server did not respond. The request may or may not have been processed.
+
+    ```python
+    assert opkit.Unreachable("connection reset").status == 0
+    ```
+    """
 
     status, reason = 0, "Unreachable"
 
 
 def not_leading(*, in_doubt: bool) -> ApiError:
-    """The refusal of a write by opkit itself. If the lead is only `in_doubt`, it may be sent a little later."""
+    """Return the error for a write that opkit blocks on a non-leader. If `in_doubt`, it can be retried soon."""
     if in_doubt:
-        return Unreachable("nothing is written until the Lease can be renewed", reason=_NOT_LEADING)
+        return Unreachable("writes are paused until the Lease is renewed", reason=_NOT_LEADING)
     return Forbidden("this process is no longer the leader, so it must not write", reason=_NOT_LEADING)
 
 
 def is_not_leading(error: BaseException | None) -> bool:
-    """Whether a write was not sent, because another replica may be at work."""
+    """Return whether opkit blocked a write because another replica may be the leader."""
     return isinstance(error, ApiError) and error.reason == _NOT_LEADING
 
 
@@ -247,9 +402,15 @@ _BY_STATUS: dict[int, type[ApiError]] = {
 
 class TemporaryError(Exception):
     """
-    Raised by a handler: this run failed and should be retried.
+    Fail the current run and request a retry.
 
-    The retry comes after exactly `delay` seconds, or else after the retry policy's delay.
+    The retry happens after exactly `delay` seconds, or after the retry policy's backoff if `delay` is `None`.
+
+    ```python
+    def reconcile(status):
+        if not status.get("endpoint"):
+            raise opkit.TemporaryError("the database is still starting", delay=10)
+    ```
     """
 
     def __init__(self, message: str = "", delay: float | None = None) -> None:
@@ -258,44 +419,62 @@ class TemporaryError(Exception):
 
 
 class NotSynced(OpkitError, TemporaryError):
-    """Raised by `secondary()` until a list of the resource succeeds. The object is reconciled when it does."""
+    """
+    Report that `secondary()` was called before the resource was listed. The object is reconciled once it is.
+
+    ```python
+    def reconcile(secondary, patch):
+        try:
+            patch.status["pods"] = len(secondary("pods"))
+        except opkit.NotSynced:
+            patch.status["pods"] = None
+    ```
+    """
 
 
 class PermanentError(Exception):
-    """Raised by a handler: this run failed and should not be retried until the object changes."""
+    """
+    Fail the current run without a retry until the object changes.
+
+    ```python
+    def reconcile(spec):
+        if spec["engine"] not in ("postgres", "mysql"):
+            raise opkit.PermanentError(f"unsupported engine {spec['engine']}")
+    ```
+    """
 
 
 def is_temporary(error: BaseException | None) -> bool:
-    """opkit's TemporaryError, or kopf's: they mean the same."""
+    """Return whether an error is opkit's or kopf's `TemporaryError`."""
     return _is_named(error, "TemporaryError")
 
 
 def is_permanent(error: BaseException | None) -> bool:
-    """opkit's PermanentError, or kopf's: they mean the same."""
+    """Return whether an error is opkit's or kopf's `PermanentError`."""
     return _is_named(error, "PermanentError")
 
 
 def _is_named(error: BaseException | None, name: str) -> bool:
-    # By name, so that kopf need not be imported to know its errors: whoever raises one has imported it.
+    # Compare by name, to avoid importing kopf.
     return any(
         cls.__name__ == name and cls.__module__.partition(".")[0] in ("opkit", "kopf") for cls in type(error).__mro__
     )
 
 
-# Characters of a failure that are kept: there are many objects, and many decisions about each.
+# The maximum stored length of an error message. Several are kept for each object.
 _LONGEST = 4096
 
 
 def shortened(text: str) -> str:
-    """The beginning of a text of anybody, if it is too long to be kept."""
+    """Truncate a message to the maximum stored length."""
     return text if len(text) <= _LONGEST else f"{text[: _LONGEST - 1]}…"
 
 
 def describe(error: BaseException) -> str:
-    """An error in one line, which is not too long."""
+    """Return an error's type and first line, truncated if needed."""
     kind = type(error).__name__
     try:
         text = str(error).strip().splitlines()
-    except Exception as failure:  # the author's own class, which must not fail the runtime
-        return f"{kind} (its text raised {type(failure).__name__})"
+    except Exception as failure:  # a user-defined `__str__` must not crash the runtime
+        return f"{kind} (str() raised {type(failure).__name__})"
     return shortened(f"{kind}: {text[0]}") if text else kind

@@ -1,20 +1,7 @@
 """
-Typed resources: what `@opkit.resource` classes are made of, and the definitions that they become.
+Export the markers and types that control the CRD schema of a typed resource.
 
-    objects      `opkit.Object`, and how its parts are read
-    markers      what Kubernetes knows of a field and Python's types don't say
-    texts        spans of time and quantities, as manifests have them
-    columns      what `kubectl get` shows, and `kubectl scale`
-    definition   classes -> the body of a CustomResourceDefinition
-    structural   the JSON schema of a type -> the dialect of the API server
-    unions       one schema for a value that may be of several types
-    changes      the merge patch from a stored object to a model
-    json_schemas what pydantic says of types, and what a JSON schema can't say
-    factories    which default factories are constant
-    models       values of types, read and written
-
-Authors import the markers and types from here. pydantic comes with the extra `models`, and is imported when the
-first typed class is compiled.
+They need pydantic, which the `models` extra installs. It is imported when the first typed class is compiled.
 """
 
 from __future__ import annotations
@@ -56,7 +43,7 @@ _TEXTS = ("Duration", "Quantity")
 
 
 def __getattr__(name: str) -> Any:
-    # Operators without typed resources load none of this.
+    # Import lazily, so that operators without typed resources start faster.
     if name not in __all__:
         raise AttributeError(f"module 'opkit.schema' has no attribute {name!r}")
     return getattr(importlib.import_module(f"opkit._core.crd.{'string_types' if name in _TEXTS else 'markers'}"), name)

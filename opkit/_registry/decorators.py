@@ -1,10 +1,8 @@
 """
-The decorators: what authors write above their functions.
+Define the public decorators.
 
-Each notes what it was given and where it stands, and returns the function unchanged. None raises for what an
-author wrote: the compiler tells all problems together.
-
-The decorator of typed classes, which tells what resource their objects are.
+Each decorator records its arguments and source location, and returns the function or class. Invalid arguments raise
+nothing here: the compiler reports all problems together.
 """
 
 from __future__ import annotations
@@ -17,7 +15,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from opkit._core.api.body import Body
 from opkit._core.config.settings import ReconcileStrategy
-from opkit._core.crd.objects import Object, equip
+from opkit._core.crd.objects import Object, bind_resource
 from opkit._core.reconcile.retry import Retry
 from opkit._registry.declarations.declarations import (
     FROM_SETTINGS,
@@ -31,10 +29,10 @@ from opkit._registry.declarations.declarations import (
     FromSettings,
     Mistake,
     PermissionDeclaration,
-    Place,
     PollDeclaration,
     ReconcileDeclaration,
     SecondaryDeclaration,
+    SourceLocation,
     calling_frame,
     local_names,
 )
@@ -53,7 +51,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 Seconds = float | datetime.timedelta
 ResourceWord = str | type[Object]
-"""One of the words of a decorator, or a typed class in their place."""
+"""One part of a resource name in a decorator, or a typed class."""
 ResourceName = ResourceWord | tuple[str, ...]
 """A resource in an option: `"deployments"`, `("apps", "v1", "deployments")`, or a typed class."""
 
@@ -62,7 +60,7 @@ UpdateFilter = Filter | Callable[[Body, Body], object]
 DeleteFilter = Filter | Callable[[Body], object] | Callable[[Body, bool], object]
 
 
-# What people who come from kopf try first, and what they find instead.
+# Options of kopf's decorators, with their opkit equivalents.
 _KNOWN_ELSEWHERE = {
     "labels": "label_selector=",
     "annotations": "generic= with a filter",
@@ -72,38 +70,38 @@ _KNOWN_ELSEWHERE = {
     "errors": "opkit.PermanentError for errors that should not be retried",
     "id": "controller=",
     "optional": "@opkit.delete, or @opkit.finalizer for a cleanup that must succeed",
-    "group": "positional words, as in ('example.com', 'v1', 'webapps')",
-    "version": "positional words, as in ('example.com', 'v1', 'webapps')",
-    "plural": "positional words, as in ('example.com', 'v1', 'webapps')",
-    "kind": "positional words, as in ('example.com', 'v1', 'WebApp')",
+    "group": "positional arguments, as in ('example.com', 'v1', 'webapps')",
+    "version": "positional arguments, as in ('example.com', 'v1', 'webapps')",
+    "plural": "positional arguments, as in ('example.com', 'v1', 'webapps')",
+    "kind": "positional arguments, as in ('example.com', 'v1', 'WebApp')",
 }
 
 
-# How those are called whose words are no resource to reconcile.
+# Example arguments for decorators that do not name a reconciled resource.
 _EXAMPLES = {"rbac": "('secrets', verbs=['get'])"}
 
 
 def forgiving(decorator: Callable[P, R]) -> Callable[P, R]:
-    """Make a wrong call of a decorator a problem among others, rather than an error amid an import."""
+    """Wrap a decorator so that an invalid call is recorded as a problem instead of failing the import."""
     parameters = inspect.signature(decorator).parameters
     options = [name for name, parameter in parameters.items() if parameter.kind is parameter.KEYWORD_ONLY]
-    takes_words = len(options) < len(parameters)
-    example = _EXAMPLES.get(decorator.__name__, "('example.com', 'v1', 'webapps')" if takes_words else "()")
-    takes_classes = takes_words and decorator.__name__ != "resource"  # which stands above one
+    takes_resource = len(options) < len(parameters)
+    example = _EXAMPLES.get(decorator.__name__, "('example.com', 'v1', 'webapps')" if takes_resource else "()")
+    takes_classes = takes_resource and decorator.__name__ != "resource"  # @opkit.resource decorates a class
 
     @functools.wraps(decorator)
     def call(*args: Any, **kwargs: Any) -> Any:
         registry = registry_of(kwargs.get("registry"))
-        # Used without parentheses, a decorator is given the function itself.
+        # Without parentheses, the decorator receives the function itself.
         if len(args) == 1 and not kwargs and callable(args[0]) and not (takes_classes and isinstance(args[0], type)):
             _mistake(registry, f"@opkit.{decorator.__name__} needs parentheses: @opkit.{decorator.__name__}{example}")
             return args[0]
-        if args and not takes_words:
-            _mistake(registry, f"@opkit.{decorator.__name__} takes options by name only, not {args[0]!r}")
+        if args and not takes_resource:
+            _mistake(registry, f"@opkit.{decorator.__name__} takes only keyword arguments, not {args[0]!r}")
             args = ()
         for name in [name for name in kwargs if name not in options]:
             _mistake(registry, _unknown_option(decorator.__name__, name, options))
-            # Told, and otherwise left out: the declaration stands, so that what belongs to it is not told to lack it.
+            # Keep the declaration, so that its finalizers and filters do not report a missing handler.
             del kwargs[name]
         return decorator(*args, **{**kwargs, "registry": registry})
 
@@ -130,28 +128,35 @@ def reconcile(
     on_invalid: Callable[..., Any] | None = None,
     registry: Registry | None = None,
 ) -> Callable[[F], F]:
-    """The function is the reconcile handler of one controller: it brings about what the object asks for.
+    """
+    Register a reconcile handler, which moves an object toward its desired state.
+
+    Each reconcile handler defines one controller. Options that you omit come from the settings.
 
     - `controller`: the controller's name, unique within the resource (default: the function's name).
-    - `label_selector`, `field_selector`: which objects to reconcile, in Kubernetes' syntax; the two can't be combined.
-    - `on_add`: a filter for additions, `(body)`. This and the next three apply on top of the filters declared for the
-      resource.
+    - `label_selector`, `field_selector`: the objects to reconcile, in Kubernetes syntax. The two can't be combined.
+    - `on_add`: a filter for additions, `(body)`. This and the next three apply in addition to the filters declared for
+      the resource.
     - `on_update`: a filter for updates, `(new, old)`.
     - `on_delete`: a filter for deletions, `(body)` or `(body, final_state_unknown)`.
     - `generic`: a filter for events of any kind, `(body)`.
-    - `when`: a condition on the object, checked before every run, whatever triggered it. While it is false, only
+    - `when`: a condition on the object, checked before every run regardless of its trigger. While it is false, only
       finalizers are called; a change that makes it true triggers a run.
-    - `default_filters`: false turns the default filters off, so that only your own filters judge updates.
+    - `default_filters`: `False` disables the default filters, so that only your own filters apply to updates.
     - `strategy`: which updates the default filters accept.
-    - `owns`: secondary resources with owner references to this one: their events reconcile the owner.
-    - `retry`: how failures are retried.
+    - `owns`: secondary resources with owner references to this one. Their events reconcile the owner.
+    - `retry`: the retry policy for failed runs.
     - `timeout`: the time limit for one run, in seconds; `None` means no limit.
-    - `resync`: seconds after the last run until the object is reconciled again without a change; `None` turns it off.
-    - `on_invalid`: called in place of the function for an object that does not fit the function's types, with `errors`
-      and without types of its own.
-    - `registry`: the registry to declare it in, for programs with more than one operator.
+    - `resync`: seconds after the last run until an unchanged object is reconciled again; `None` disables resync.
+    - `on_invalid`: a handler to call instead when the object fails validation against the function's types. It can
+      request `errors`.
+    - `registry`: the registry to use, for programs with more than one operator.
 
-    Options that are not given come from the settings.
+    ```python
+    @opkit.reconcile("example.com", "v1", "webapps", label_selector="tier=frontend")
+    async def reconcile(spec, patch):
+        patch.status["url"] = f"https://{spec['host']}"
+    ```
     """
     return _declaring(ReconcileDeclaration, locals())
 
@@ -160,12 +165,19 @@ def reconcile(
 def delete(
     *resource: ResourceWord, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]:
-    """The function is called after an object is gone, but this is not guaranteed.
+    """
+    Register a handler that is called after an object is deleted, on a best-effort basis.
 
-    For a cleanup that must happen before an object is deleted, use a finalizer.
+    Deletions that happen while the operator is down are missed. For cleanup that must happen, use a finalizer.
 
-    - `controller`: the controller that this delete handler belongs to, if the resource has several.
-    - `registry`: the registry to declare it in.
+    - `controller`: the controller that this handler belongs to, if the resource has several.
+    - `registry`: the registry to use.
+
+    ```python
+    @opkit.delete("example.com", "v1", "webapps")
+    def log_deletion(name, reason, logger):
+        logger.info("%s is gone (%s)", name, reason)
+    ```
     """
     return _declaring(DeleteDeclaration, locals())
 
@@ -178,14 +190,21 @@ def finalizer(
     order: int = 0,
     registry: Registry | None = None,
 ) -> Callable[[F], F]:
-    """The function is a cleanup that must succeed before an object can be deleted.
+    """
+    Register a finalizer: a cleanup handler that must succeed before an object can be deleted.
 
-    To wait for something, return `opkit.success(requeue_after=...)`: the finalizer stays and is called again.
+    To wait for something, return `opkit.success(requeue_after=...)`. The finalizer then stays and is called again.
 
     - `name`: the finalizer's name (default: `<group>/<function-name>`; required for the core group).
-    - `when`: a condition that selects the objects that need it.
-    - `order`: finalizers are called in ascending order, those with the same number in the order of their declaration.
-    - `registry`: the registry to declare it in.
+    - `when`: a condition that selects the objects that need the finalizer.
+    - `order`: finalizers are called in ascending order, and in declaration order if the numbers are equal.
+    - `registry`: the registry to use.
+
+    ```python
+    @opkit.finalizer("example.com", "v1", "webapps", name="example.com/remove-route")
+    async def remove_route(name, cluster):
+        await cluster.delete("configmaps", f"route-{name}", namespace="gateway")
+    ```
     """
     return _declaring(FinalizerDeclaration, locals())
 
@@ -200,16 +219,24 @@ def secondary(
     generic: BodyFilter | None = None,
     registry: Registry | None = None,
 ) -> Callable[[F], F]:
-    """The function maps a secondary object to the primary objects that depend on it.
+    """
+    Register a function that maps a secondary object to the primary objects that depend on it.
 
-    It returns a name (in the namespace of the secondary object), a pair (namespace, name), or an iterable of these.
+    The function returns a name (in the secondary object's namespace), a `(namespace, name)` pair, or an iterable of
+    these.
 
     - `of`: the primary resource.
     - `on_add`: a filter for additions, `(body)`. There are no default filters.
     - `on_update`: a filter for updates, `(new, old)`.
     - `on_delete`: a filter for deletions, `(body)` or `(body, final_state_unknown)`.
     - `generic`: a filter for events of any kind, `(body)`.
-    - `registry`: the registry to declare it in.
+    - `registry`: the registry to use.
+
+    ```python
+    @opkit.secondary("configmaps", of="webapps")
+    def webapps_using(labels):
+        return [labels["example.com/webapp"]] if "example.com/webapp" in labels else []
+    ```
     """
     return _declaring(SecondaryDeclaration, locals())
 
@@ -222,52 +249,98 @@ def poll(
     each: bool = False,
     registry: Registry | None = None,
 ) -> Callable[[F], F]:
-    """The function polls external state; objects whose value has changed are reconciled.
+    """
+    Register a function that polls external state. Objects whose polled value changes are reconciled.
 
-    It returns a mapping from primary objects (a name, or a pair of namespace and name) to values.
+    The function returns a mapping from primary objects (a name or a `(namespace, name)` pair) to values.
 
     - `of`: the primary resource.
     - `interval`: seconds between calls.
     - `each`: if true, the function is called for each object and returns that object's value.
-    - `registry`: the registry to declare it in.
+    - `registry`: the registry to use.
+
+    ```python
+    import socket
+
+
+    @opkit.poll(of="webapps", interval=60, each=True)
+    def address(spec):
+        return socket.gethostbyname(spec["host"])
+    ```
     """
     return _declaring(PollDeclaration, locals())
 
 
 @forgiving
 def startup(*, registry: Registry | None = None) -> Callable[[F], F]:
-    """The function is called once, before the first event. It may change the `settings`, which are frozen afterwards.
+    """
+    Register a handler that is called once, before the first event.
 
-    - `registry`: the registry to declare it in.
+    The handler may change `settings`, which are frozen afterwards.
+
+    - `registry`: the registry to use.
+
+    ```python
+    @opkit.startup()
+    def configure(settings):
+        settings.parallel.limit = 20
+    ```
     """
     return _declaring(ActivityDeclaration, locals(), activity=Activity.STARTUP)
 
 
 @forgiving
 def shutdown(*, registry: Registry | None = None) -> Callable[[F], F]:
-    """The function is called once, after the last event.
+    """
+    Register a handler that is called once, after the last event.
 
-    - `registry`: the registry to declare it in.
+    - `registry`: the registry to use.
+
+    ```python
+    @opkit.shutdown()
+    async def close_session(memo):
+        await memo.session.close()
+    ```
     """
     return _declaring(ActivityDeclaration, locals(), activity=Activity.SHUTDOWN)
 
 
 @forgiving
 def login(*, registry: Registry | None = None) -> Callable[[F], F]:
-    """The function returns credentials, as in kopf. It replaces the built-in ways to log in.
-    It is not called with `--kubeconfig`, `--context` or `--embedded`, or by `opkit dev` without `--cluster`.
+    """
+    Register a handler that returns cluster credentials, as in kopf. It replaces the built-in authentication.
 
-    - `registry`: the registry to declare it in.
+    The handler is not called with `--kubeconfig`, `--context` or `--embedded`, or by `opkit dev` without `--cluster`.
+
+    - `registry`: the registry to use.
+
+    ```python
+    import os
+
+
+    @opkit.login()
+    def login():
+        import kopf
+
+        return kopf.ConnectionInfo(server=os.environ["API_URL"], token=os.environ["API_TOKEN"])
+    ```
     """
     return _declaring(ActivityDeclaration, locals(), activity=Activity.LOGIN)
 
 
 @forgiving
 def probe(*, id: str | None = None, registry: Registry | None = None) -> Callable[[F], F]:
-    """The function's result is shown by the liveness endpoint.
+    """
+    Register a handler whose result is included in the response of the liveness endpoint.
 
-    - `id`: the name of the result (default: the function's name).
-    - `registry`: the registry to declare it in.
+    - `id`: the key of the result (default: the function's name).
+    - `registry`: the registry to use.
+
+    ```python
+    @opkit.probe(id="version")
+    def version():
+        return "1.4.2"
+    ```
     """
     return _declaring(ActivityDeclaration, locals(), activity=Activity.PROBE)
 
@@ -281,25 +354,31 @@ def rbac(
     namespace: str | None = None,
     registry: Registry | None = None,
 ) -> Callable[[F], F]:
-    """Declares what handlers need to be allowed, for `opkit generate rbac`.
+    """
+    Declare an RBAC permission that handlers need, for `opkit generate rbac`.
 
-    It takes the plural of a resource, also with a subresource: `opkit.rbac("pods/eviction", verbs=["create"])`; or a
-    typed class. It may
-    stand above a handler, which it leaves as it is. What controllers reconcile, own and watch is known without it.
+    Pass the plural of a resource, optionally with a subresource, or a typed class. Call it on its own or use it as a
+    decorator, which leaves the handler unchanged. Permissions for reconciled, owned and watched resources are added
+    automatically.
 
-    - `verbs`: what they do with it, as in `["get", "list"]`.
-    - `group`: the API group; the core group by default.
-    - `names`: the objects that it is limited to.
-    - `namespace`: the namespace that it is limited to (default: all that the operator serves).
-    - `registry`: the registry to declare it in.
+    - `verbs`: the verbs to allow, as in `["get", "list"]`.
+    - `group`: the API group (default: the core group).
+    - `names`: restrict the permission to objects with these names.
+    - `namespace`: restrict the permission to this namespace (default: all that the operator watches).
+    - `registry`: the registry to use.
+
+    ```python
+    opkit.rbac("pods/eviction", verbs=["create"])
+    opkit.rbac("secrets", verbs=["get"], names=["registry-token"], namespace="shop")
+    ```
     """
     options = {"resource": resource, "verbs": verbs, "group": group, "names": names, "namespace": namespace}
-    registry_of(registry).add(PermissionDeclaration(function=None, place=Place.of_caller(), options=options))
+    registry_of(registry).add(PermissionDeclaration(function=None, place=SourceLocation.of_caller(), options=options))
     return lambda function: function
 
 
 def event_filter(kind: FilterKind) -> Callable[..., Callable[[F], F]]:
-    """The declaring side of `opkit.filter.add`, `.update`, `.delete` and `.generic`."""
+    """Return the registering form of `opkit.filter.add`, `.update`, `.delete` or `.generic`."""
 
     def declare(
         *resource: ResourceWord, controller: str | None = None, registry: Registry | None = None
@@ -312,13 +391,12 @@ def event_filter(kind: FilterKind) -> Callable[..., Callable[[F], F]]:
 
 def _declaring(form: type[Declaration], given: dict[str, Any], **fixed: Any) -> Callable[[F], F]:
     """
-    What a decorator gives: it makes a declaration of the function below it.
+    Return a decorator that records its function as a declaration of type `form`.
 
-    `given` are the decorator's own arguments, as `locals()` has them in its first line: so an option is spelled in its
-    signature, and nowhere else on the way to the compiler.
+    `given` is the public decorator's `locals()`, so that each option is listed only in its signature.
     """
-    # Here, where the decorator stands above us in the stack; in `decorate` it would be the function's line.
-    place, local = Place.of_caller(), local_names(calling_frame())
+    # Inside `decorate`, the stack would point at the function's line instead of the decorator's.
+    place, local = SourceLocation.of_caller(), local_names(calling_frame())
     registry = given["registry"]
     words = {"resource": given["resource"]} if "resource" in given else {}
     options = {name: value for name, value in given.items() if name not in ("resource", "registry", *fixed)}
@@ -338,12 +416,12 @@ def registry_of(given: Any) -> Registry:
 
 
 def _mistake(registry: Registry, message: str) -> None:
-    registry.add_mistake(Mistake(message=message, place=Place.of_caller()))
+    registry.add_mistake(Mistake(message=message, place=SourceLocation.of_caller()))
 
 
 def _unknown_option(decorator: str, name: str, options: list[str]) -> str:
     message = f"@opkit.{decorator} has no option {name!r}"
-    import difflib  # only mistakes need it
+    import difflib  # only needed for invalid calls
 
     close = difflib.get_close_matches(name, options, n=1)
     if name in _KNOWN_ELSEWHERE:
@@ -369,22 +447,39 @@ def resource(
     selectable: Iterable[str] = (),
     registry: Registry | None = None,
 ) -> Callable[[T], T]:
-    """The class says what the objects of a custom resource hold; its definition is made of it.
+    """
+    Declare a custom resource. opkit generates its CRD from the class.
+
+    Pass the group, version and plural, and decorate a subclass of `opkit.Object`.
 
     - `kind`: the kind (default: the class's name).
-    - `singular`: the singular (default: the kind in lower case).
+    - `singular`: the singular name (default: the kind in lower case).
     - `short_names`: short names for kubectl, as in `["wa"]`.
-    - `categories`: the groups that kubectl lists it with, as in `["all"]`.
-    - `namespaced`: whether its objects live in namespaces.
-    - `columns`: what `kubectl get` shows, each an `opkit.column(...)`; the age comes last by itself.
-    - `scale`: an `opkit.scale(...)`, to let `kubectl scale` and autoscalers set the replicas.
-    - `served`: whether the API server offers this version.
-    - `storage`: whether it is the version that is stored; with several versions, exactly one is.
-    - `deprecated`: what kubectl warns of when this version is used; true for a general text.
-    - `selectable`: paths of fields that field selectors may use, as in `[".spec.image"]` (Kubernetes 1.31).
-    - `registry`: the registry to declare it in, for programs with more than one operator.
+    - `categories`: the kubectl categories that include the resource, as in `["all"]`.
+    - `namespaced`: whether the resource is namespaced.
+    - `columns`: printer columns for `kubectl get`, each an `opkit.column(...)`. An Age column is appended.
+    - `scale`: an `opkit.scale(...)`, which enables the scale subresource.
+    - `served`: whether the API server serves this version.
+    - `storage`: whether this is the storage version. Exactly one version must be.
+    - `deprecated`: the deprecation warning for this version, or `True` for the default warning.
+    - `selectable`: field paths that field selectors may use, as in `[".spec.image"]` (Kubernetes 1.31).
+    - `registry`: the registry to use, for programs with more than one operator.
+
+    ```python
+    import pydantic
+
+
+    class WebAppSpec(pydantic.BaseModel):
+        image: str
+        replicas: int = 1
+
+
+    @opkit.resource("example.com", "v1", "webapps", short_names=["wa"])
+    class WebApp(opkit.Object):
+        spec: WebAppSpec
+    ```
     """
-    place, frame = Place.of_caller(), calling_frame()
+    place, frame = SourceLocation.of_caller(), calling_frame()
     scope = frame.f_globals, local_names(frame)
     words = resource
     options = {
@@ -405,8 +500,8 @@ def resource(
         declaration = ClassDeclaration(function=cls, place=place, options=options, resource=words)
         registry_of(registry).add(declaration)
         if isinstance(cls, type) and issubclass(cls, Object):
-            equip(cls, words, scope)
-            # Whoever names the class means its definition, too, whatever registry it stands in.
+            bind_resource(cls, words, scope)
+            # Any registry that refers to the class also needs its CRD.
             cls.__opkit_declaration__ = declaration
         return cls
 

@@ -1,9 +1,4 @@
-"""
-The registry: the declarations in the order in which they were made.
-
-Takes declarations, gives them back, or a plan of them. Never judges, never calls a handler, never touches
-the network.
-"""
+"""Store declarations in order, and compile them on request."""
 
 from __future__ import annotations
 
@@ -18,9 +13,20 @@ from opkit._registry.plan.plan import Plan
 
 class Registry:
     """
-    The declarations of one operator.
+    Hold the declarations of one operator.
 
-    Decorators use the process-wide default registry unless they are given `registry=`.
+    Decorators use the process-wide default registry unless you pass `registry=`.
+
+    ```python
+    registry = opkit.Registry()
+
+
+    @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
+    def reconcile(spec): ...
+
+
+    plan = registry.compile()
+    ```
     """
 
     def __init__(self) -> None:
@@ -29,27 +35,27 @@ class Registry:
 
     @property
     def declarations(self) -> tuple[Declaration, ...]:
-        """All declarations, in order."""
+        """Return all declarations, in order."""
         return tuple(self._declarations)
 
     @property
     def mistakes(self) -> tuple[Mistake, ...]:
-        """What the decorators could not make a declaration of."""
+        """Return the invalid decorator calls."""
         return tuple(self._mistakes)
 
     def add(self, declaration: Declaration) -> None:
-        """Take a declaration as it is."""
+        """Add a declaration without validating it."""
         self._declarations.append(declaration)
 
     def add_mistake(self, mistake: Mistake) -> None:
-        """Take note of a mistake, to be told at compile time with all others."""
+        """Record an invalid decorator call, to be reported at compile time."""
         self._mistakes.append(mistake)
 
     def compile(self, settings: Settings | None = None) -> Plan:
         """
         Compile all declarations into a plan.
 
-        Raises `RegistrationError` with every problem at once. Can be called again, also after more declarations.
+        Raises `RegistrationError` with all problems. It can be called again, also after adding declarations.
         """
         return compile_plan(self.declarations, self.mistakes, settings)
 
@@ -71,5 +77,5 @@ _default = Registry()
 
 
 def default_registry() -> Registry:
-    """The registry that decorators use when they are given none."""
+    """Return the registry that decorators use when `registry=` is omitted."""
     return _default

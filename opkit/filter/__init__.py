@@ -1,10 +1,12 @@
 """
-Event filters: which events of an object are worth a reconciliation.
+Filter the events that trigger a reconcile.
+
+Filters are synchronous, take positional arguments, and return true to accept an event:
 
     add(body)   update(new, old)   delete(body) or delete(body, final_state_unknown)   generic(body)
 
-Positional, synchronous; true means accept. Each of the four is a decorator of two uses. Bare, it turns a
-function into a filter value, to be composed with `&`, `|`, `~` and given to a controller:
+Without arguments, each decorator turns a function into a `Filter`. Combine filters with `&`, `|` and `~`, and pass them
+to a controller:
 
     @opkit.filter.update
     def image_changed(new, old):
@@ -12,14 +14,12 @@ function into a filter value, to be composed with `&`, `|`, `~` and given to a c
 
     @opkit.reconcile("webapps", on_update=image_changed & ~opkit.filter.generic(is_paused))
 
-With a resource, it declares a filter for all controllers of that resource, or only the named one, and returns
-the function unchanged:
+With a resource, the decorator registers the filter for all controllers of that resource, or only for the named one, and
+returns the function unchanged:
 
     @opkit.filter.generic("example.com", "v1", "webapps", controller="dns")
     def is_public(body):
         return body.spec.get("public", False)
-
-The values that they make are those of `opkit._registry.predicates.expressions`.
 """
 
 # This must stay a package: the former distribution `opkit` installed one here, which pip leaves in place and which
@@ -45,7 +45,15 @@ def add(function: Callable[[Body], object], /) -> Filter: ...
 @overload
 def add(*resource: str, controller: str | None = None, registry: Registry | None = None) -> Callable[[F], F]: ...
 def add(*args: Any, **options: Any) -> Any:
-    """Filters additions, including those of the first list: `(body) -> bool`."""
+    """
+    Filter additions, including the objects of the initial list: `(body) -> bool`.
+
+    ```python
+    @opkit.filter.add("example.com", "v1", "webapps")
+    def is_new(body):
+        return not body.status
+    ```
+    """
     return _filter(FilterKind.ADD, args, options)
 
 
@@ -54,7 +62,19 @@ def update(function: Callable[[Body, Body], object], /) -> Filter: ...
 @overload
 def update(*resource: str, controller: str | None = None, registry: Registry | None = None) -> Callable[[F], F]: ...
 def update(*args: Any, **options: Any) -> Any:
-    """Filters updates that the default filters have accepted: `(new, old) -> bool`."""
+    """
+    Filter the updates that passed the default filters: `(new, old) -> bool`.
+
+    ```python
+    @opkit.filter.update
+    def image_changed(new, old):
+        return new.spec.get("image") != old.spec.get("image")
+
+
+    @opkit.reconcile("example.com", "v1", "webapps", on_update=image_changed)
+    def reconcile(spec): ...
+    ```
+    """
     return _filter(FilterKind.UPDATE, args, options)
 
 
@@ -64,9 +84,15 @@ def delete(function: Callable[[Body], object] | Callable[[Body, bool], object], 
 def delete(*resource: str, controller: str | None = None, registry: Registry | None = None) -> Callable[[F], F]: ...
 def delete(*args: Any, **options: Any) -> Any:
     """
-    Filters deletions: `(body) -> bool` or `(body, final_state_unknown) -> bool`.
+    Filter deletions: `(body) -> bool` or `(body, final_state_unknown) -> bool`.
 
     The second argument is true if the deletion was not observed, so the last known body may be outdated.
+
+    ```python
+    @opkit.filter.delete("example.com", "v1", "webapps")
+    def was_observed(body, final_state_unknown):
+        return not final_state_unknown
+    ```
     """
     return _filter(FilterKind.DELETE, args, options)
 
@@ -76,7 +102,17 @@ def generic(function: Callable[[Body], object], /) -> Filter: ...
 @overload
 def generic(*resource: str, controller: str | None = None, registry: Registry | None = None) -> Callable[[F], F]: ...
 def generic(*args: Any, **options: Any) -> Any:
-    """Filters events of any kind: `(body) -> bool`; for updates, the new body. Combines with any kind."""
+    """
+    Filter events of any kind: `(body) -> bool`, with the new body for updates.
+
+    A generic filter can be combined with a filter of any kind.
+
+    ```python
+    @opkit.filter.generic("example.com", "v1", "webapps")
+    def is_public(body):
+        return body.spec.get("public", False)
+    ```
+    """
     return _filter(FilterKind.GENERIC, args, options)
 
 

@@ -1,7 +1,7 @@
 """
-Arguments: all names that functions of an author may ask for, with what they are given.
+List the arguments that a handler can request by name.
 
-The one list of them: signatures are read by it, runs are made for it, and `docs/reference.md` is checked against it.
+Signature checks, the runtime and the generated reference all use this list.
 """
 
 from __future__ import annotations
@@ -11,25 +11,25 @@ import enum
 from collections.abc import Mapping
 
 
-class Group(enum.Enum):
-    """What an argument belongs to, and so who may ask for it."""
+class ArgumentGroup(enum.Enum):
+    """Classify an argument, which determines the handlers that can request it."""
 
     OBJECT = "the object"
     OPERATOR = "the operator"
     RUN = "the run"
     API = "the API"
-    DELETE = "the end of the object"
-    INVALID = "what does not fit"
+    DELETE = "the deletion"
+    INVALID = "the validation failure"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Argument:
-    """One name; `type` is what an author may annotate it with."""
+    """Describe one handler argument. `type` is the annotation to use for it."""
 
     name: str
     type: str
     meaning: str
-    group: Group
+    group: ArgumentGroup
 
 
 _ALL = (
@@ -38,71 +38,86 @@ _ALL = (
         "opkit.Body",
         "The whole object: a dict with shortcuts such as `body.spec` and `body.name`. "
         "One parameter with a name of your choice receives it too, as in `def reconcile(webapp)`.",
-        Group.OBJECT,
+        ArgumentGroup.OBJECT,
     ),
-    Argument("spec", "dict[str, Any]", "Its `spec`; empty if there is none.", Group.OBJECT),
+    Argument("spec", "dict[str, Any]", "The object's `spec`; empty if there is none.", ArgumentGroup.OBJECT),
     Argument(
         "status",
         "dict[str, Any]",
-        "Its last known `status`; empty if there is none. To change it, use `patch.status`.",
-        Group.OBJECT,
+        "The object's last known `status`; empty if there is none. To change it, use `patch.status`.",
+        ArgumentGroup.OBJECT,
     ),
-    Argument("meta", "opkit.Meta", "Its `metadata`: a dict with shortcuts such as `meta.labels`.", Group.OBJECT),
-    Argument("name", "str", "Its name.", Group.OBJECT),
-    Argument("namespace", "str | None", "Its namespace; `None` for cluster-scoped kinds.", Group.OBJECT),
-    Argument("uid", "str", "Its UID, which is unique even among objects with the same name.", Group.OBJECT),
-    Argument("labels", "dict[str, str]", "Its labels; empty if there are none.", Group.OBJECT),
-    Argument("annotations", "dict[str, str]", "Its annotations; empty if there are none.", Group.OBJECT),
-    Argument("resource", "opkit.Resource", "Its resource: group, version, plural, kind.", Group.OBJECT),
+    Argument(
+        "meta",
+        "opkit.Meta",
+        "The object's `metadata`: a dict with shortcuts such as `meta.labels`.",
+        ArgumentGroup.OBJECT,
+    ),
+    Argument("name", "str", "The object's name.", ArgumentGroup.OBJECT),
+    Argument(
+        "namespace", "str | None", "The object's namespace; `None` for cluster-scoped kinds.", ArgumentGroup.OBJECT
+    ),
+    Argument(
+        "uid", "str", "The object's UID, which differs for a recreated object with the same name.", ArgumentGroup.OBJECT
+    ),
+    Argument("labels", "dict[str, str]", "The object's labels; empty if there are none.", ArgumentGroup.OBJECT),
+    Argument(
+        "annotations", "dict[str, str]", "The object's annotations; empty if there are none.", ArgumentGroup.OBJECT
+    ),
+    Argument(
+        "resource",
+        "opkit.Resource",
+        "The object's API resource: group, version, plural and kind.",
+        ArgumentGroup.OBJECT,
+    ),
     Argument(
         "patch",
         "opkit.Patch",
         "Changes to write to the object after the run: `patch.spec`, `patch.status`, "
         "`patch.metadata`. Sent as a merge patch, even after a failure, unless it would change nothing.",
-        Group.RUN,
+        ArgumentGroup.RUN,
     ),
-    Argument("attempt", "int", "1 for the first run, plus one for each failure in a row.", Group.RUN),
-    Argument("retry", "int", "`attempt - 1`, for handlers written for kopf.", Group.RUN),
+    Argument("attempt", "int", "1 for the first run, plus one for each consecutive failure.", ArgumentGroup.RUN),
+    Argument("retry", "int", "`attempt - 1`, for handlers written for kopf.", ArgumentGroup.RUN),
     Argument(
         "trigger",
         "frozenset[opkit.Trigger]",
         "What triggered the run. For logs only: a level-triggered handler must not depend on it.",
-        Group.RUN,
+        ArgumentGroup.RUN,
     ),
     Argument(
         "now",
         "datetime.datetime",
         "The current time in UTC, from the operator's clock, which is virtual in tests.",
-        Group.RUN,
+        ArgumentGroup.RUN,
     ),
     Argument(
         "term",
         "int | None",
-        "A number that is greater than that of every replica that has led before, to refuse "
-        "what comes late from one of them. `None` without a leader election.",
-        Group.RUN,
+        "A fencing token, to reject writes from a former leader: it is greater than that of every "
+        "earlier leader. `None` without leader election.",
+        ArgumentGroup.RUN,
     ),
     Argument(
         "requeue",
         "opkit.Requeue",
         "`requeue(after=60)` requests another run of this object, or of the object "
         "with the given `name`; it returns whether the request was accepted.",
-        Group.RUN,
+        ArgumentGroup.RUN,
     ),
     Argument(
         "event",
         "opkit.Event",
         '`event(reason, message, type="Normal")` posts a Kubernetes Event about the '
         "object. It never waits for the server and never fails the run.",
-        Group.RUN,
+        ArgumentGroup.RUN,
     ),
     Argument(
         "conditions",
         "opkit.Conditions",
-        'The conditions in its `status`: `conditions.set("Ready", True, '
-        '"AllReplicasReady", "2 of 2 replicas are ready")`, `get`, `is_true`, `remove`. Sent after the run, '
-        "with `patch`.",
-        Group.RUN,
+        'The conditions in the status of the object: `conditions.set("Ready", True, "AllReplicasReady", '
+        '"2 of 2 replicas are ready")`, `get`, `is_true`, `remove`. Sent after the run, with `patch`.',
+        ArgumentGroup.RUN,
     ),
     Argument(
         "secondary",
@@ -110,49 +125,51 @@ _ALL = (
         '`secondary("deployments")` returns copies of the '
         "secondary objects of this object, including the operator's own writes; with a typed class, its "
         "objects. Raises `opkit.NotSynced` until the resource has been listed.",
-        Group.RUN,
+        ArgumentGroup.RUN,
     ),
     Argument(
         "cluster",
         "opkit.Cluster, or opkit.BlockingCluster in a plain def",
-        "The API server: `get`, `list`, "
-        "`create`, `apply`, `patch`, `patch_status`, `replace`, `delete`, `attach_finalizer`, "
-        "`detach_finalizer`.",
-        Group.API,
+        "The API client: `get`, `list`, `create`, `apply`, `patch`, `patch_status`, `replace`, `delete`, "
+        "`attach_finalizer`, `detach_finalizer`.",
+        ArgumentGroup.API,
     ),
     Argument(
         "stopping",
         "opkit.Stopping",
         "Becomes true when the function should end early: on shutdown, a timeout or "
         "lost leadership. A plain `def` can't be cancelled, so it should check this or wait on it.",
-        Group.API,
+        ArgumentGroup.API,
     ),
     Argument(
         "memo",
         "opkit.Memo",
-        "A place for your own values, one per object, in memory only. It starts as a copy of the operator's memo.",
-        Group.OPERATOR,
+        "In-memory storage for your own values, one per object. It starts as a copy of the operator's memo.",
+        ArgumentGroup.OPERATOR,
     ),
     Argument(
         "logger",
         "logging.Logger or logging.LoggerAdapter",
         "A logger whose lines name the object and the controller.",
-        Group.OPERATOR,
+        ArgumentGroup.OPERATOR,
     ),
-    Argument("settings", "opkit.Settings", "The settings; startup handlers may change them.", Group.OPERATOR),
+    Argument("settings", "opkit.Settings", "The settings; startup handlers may change them.", ArgumentGroup.OPERATOR),
     Argument(
-        "reason", "opkit.DeleteReason", "Why the object is gone: `DELETED`, `LEFT_SELECTOR` or `UNKNOWN`.", Group.DELETE
+        "reason",
+        "opkit.DeleteReason",
+        "Why the object is gone: `DELETED`, `LEFT_SELECTOR` or `UNKNOWN`.",
+        ArgumentGroup.DELETE,
     ),
     Argument(
         "errors",
         "tuple[tuple[str, str], ...]",
-        "What does not fit the types of the reconcile handler: pairs of path and message.",
-        Group.INVALID,
+        "The validation errors for the reconcile handler's types, as pairs of path and message.",
+        ArgumentGroup.INVALID,
     ),
 )
 
 ARGUMENTS: Mapping[str, Argument] = {one.name: one for one in _ALL}
 
 
-def names(*groups: Group) -> frozenset[str]:
+def names(*groups: ArgumentGroup) -> frozenset[str]:
     return frozenset(one.name for one in _ALL if one.group in groups)

@@ -27,7 +27,7 @@ class Kept:
 
     always: frozenset[str]
     without_value: frozenset[str]
-    """Those that keep their default when opkit's value is `None`."""
+    """The arguments that keep their default when opkit's value is `None`."""
 
 
 def kept_arguments(function: Callable[..., Any]) -> Kept:
@@ -97,7 +97,7 @@ def parameters_of(function: Callable[..., Any]) -> list[inspect.Parameter] | Non
     if sys.version_info >= (3, 14):
         import annotationlib
 
-        # Names that are only imported for type checkers must not keep a handler from being read.
+        # Tolerate annotations whose names are imported only for type checkers.
         options["annotation_format"] = annotationlib.Format.FORWARDREF
     try:
         return list(inspect.signature(function, **options).parameters.values())

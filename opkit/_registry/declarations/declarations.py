@@ -1,9 +1,4 @@
-"""
-Declarations: what a decorator was given, word for word, and where it stands.
-
-Frozen values without any judgement: whatever an author wrote is kept as it is, right or wrong, until the
-compiler looks at all of them together.
-"""
+"""Record the arguments and source location of each decorator, unvalidated, for the compiler."""
 
 from __future__ import annotations
 
@@ -18,15 +13,15 @@ from opkit._registry.predicates.expressions import FilterKind
 
 
 @dataclasses.dataclass(frozen=True, order=True, slots=True)
-class Place:
-    """A line in a file of the author's."""
+class SourceLocation:
+    """Identify a line in the user's source code."""
 
     file: str
     line: int
 
     @classmethod
-    def of_caller(cls) -> Place:
-        """The line outside opkit that called into it: there stands the decorator."""
+    def of_caller(cls) -> SourceLocation:
+        """Return the location of the decorator that the user is calling."""
         frame = calling_frame()
         return cls(frame.f_code.co_filename, frame.f_lineno)
 
@@ -35,8 +30,8 @@ class Place:
 
 
 def calling_frame() -> types.FrameType:
-    """The frame outside opkit that called into it."""
-    # Not by `inspect.stack()`, which reads the source of every frame on the way.
+    """Return the innermost stack frame outside opkit's decorators."""
+    # `inspect.stack()` would read the source of every frame.
     frame = sys._getframe(1)
     while frame.f_back is not None and _is_ours(frame.f_globals.get("__name__", "")):
         frame = frame.f_back
@@ -44,7 +39,7 @@ def calling_frame() -> types.FrameType:
 
 
 def local_names(frame: types.FrameType) -> dict[str, Any]:
-    """The local names of a function at this moment; none of a module."""
+    """Return a copy of a frame's local variables, or an empty dict at module level."""
     return dict(frame.f_locals) if frame.f_locals is not frame.f_globals else {}
 
 
@@ -53,7 +48,7 @@ def _is_ours(module: str) -> bool:
 
 
 class Activity(enum.StrEnum):
-    """What is called for the operator, not for an object."""
+    """Name the operator-level handlers, which are called without an object."""
 
     STARTUP = "startup"
     SHUTDOWN = "shutdown"
@@ -62,7 +57,7 @@ class Activity(enum.StrEnum):
 
 
 class FromSettings(enum.Enum):
-    """The default of options for which `None` means something else."""
+    """Mark an option as unset where `None` has its own meaning."""
 
     FROM_SETTINGS = "from settings"
 
@@ -72,14 +67,14 @@ FROM_SETTINGS: Final = FromSettings.FROM_SETTINGS
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class Declaration:
-    """A function that was decorated."""
+    """Record one decorated function."""
 
     function: Any
-    place: Place
+    place: SourceLocation
     options: Mapping[str, Any] = dataclasses.field(default_factory=dict)
-    """All options of the decorator, as the author gave them, of whatever type, or their defaults. Attributes too."""
+    """The decorator's options, unvalidated and including defaults. They can also be read as attributes."""
     local: Mapping[str, Any] = dataclasses.field(default_factory=dict, repr=False)
-    """The names around the function, if it stands in another one: annotations may use them."""
+    """The local variables of the enclosing function, if any, which annotations may refer to."""
 
     def __getattr__(self, name: str) -> Any:
         try:
@@ -90,56 +85,56 @@ class Declaration:
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class ResourceDeclaration(Declaration):
-    """One that names a resource, by the positional arguments of its decorator."""
+    """Record a decorator whose positional arguments name a resource."""
 
     resource: tuple[Any, ...]
 
 
 class ReconcileDeclaration(ResourceDeclaration):
-    """A reconcile handler, and with it a controller."""
+    """Record a reconcile handler, which defines a controller."""
 
 
 class ClassDeclaration(ResourceDeclaration):
-    """A class of typed objects, which is its `function`."""
+    """Record a typed class, which is stored in `function`."""
 
 
 class DeleteDeclaration(ResourceDeclaration):
-    """A delete handler."""
+    """Record a delete handler."""
 
 
 class FinalizerDeclaration(ResourceDeclaration):
-    """A finalizer's cleanup."""
+    """Record a finalizer handler."""
 
 
 class SecondaryDeclaration(ResourceDeclaration):
-    """A mapper from secondary objects to primary ones."""
+    """Record a mapper from secondary objects to primary objects."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class FilterDeclaration(ResourceDeclaration):
-    """A filter of the resource's events."""
+    """Record an event filter for a resource."""
 
     kind: FilterKind
 
 
 class PollDeclaration(Declaration):
-    """A poll of outside state."""
+    """Record a function that polls external state."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class ActivityDeclaration(Declaration):
-    """A startup, shutdown, login or probe handler."""
+    """Record a startup, shutdown, login or probe handler."""
 
     activity: Activity
 
 
 class PermissionDeclaration(Declaration):
-    """What the handlers need to be allowed. Belongs to no function."""
+    """Record an RBAC permission from `@opkit.rbac`. Its `function` is `None`."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class Mistake:
-    """A decorator called in a way that it does not know: found at once, told with all other problems."""
+    """Record an invalid decorator call, so that it is reported with the other problems at compile time."""
 
     message: str
-    place: Place
+    place: SourceLocation

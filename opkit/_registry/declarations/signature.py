@@ -1,18 +1,8 @@
 """
-Signatures: what a function asks for by the names of its parameters.
+Inspect handler signatures to find the arguments, typed models and clients that they request.
 
-Takes a function and the role in which it was declared, gives what it wants to be passed and what is wrong
-with it. Never calls it, and never imports a client library: those are recognised by name.
-
-Annotations: what they are as objects, and which of them ask for a client of another library.
-
-Takes the annotation of a parameter, as an object or as text. Never imports a client library: an author who annotates
-with one has imported it, or wrote its name.
-
-Typed arguments: parameters whose annotation is a model of the author's.
-
-Takes a parameter's annotation and what the handler is for; gives how its value is read, or what is wrong. pydantic is
-imported only to check a TypedDict.
+Handlers are never called here. Client libraries are recognized by name without being imported, and pydantic is imported
+only to check a TypedDict.
 """
 
 from __future__ import annotations
@@ -29,11 +19,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from opkit._core.crd.objects import Object, is_model
-from opkit._registry.declarations.arguments import Group, names
+from opkit._registry.declarations.arguments import ArgumentGroup, names
 from opkit._registry.declarations.binding import bound_names, keeps_default, parameters_of
 from opkit._registry.predicates.expressions import FilterKind, FunctionFilter, function_name
 
-# The class, where it lives, and how a person would write it.
+# The client class of each library: its name and its full import path.
 _CLIENTS = {
     "kubernetes": ("ApiClient", "kubernetes.client.ApiClient"),
     "pykube": ("HTTPClient", "pykube.HTTPClient"),
@@ -42,9 +32,9 @@ _CLIENTS = {
 
 def client_library(annotation: Any) -> tuple[str | None, str | None]:
     """
-    Tell the client library that an evaluated annotation asks for, as (`"kubernetes"` or `"pykube"`, None).
+    Return the client library that an annotation requests, and an error message, either of which may be `None`.
 
-    (None, None) when it asks for none; (None, what is wrong) when it names another part of such a library.
+    The library is `"kubernetes"` or `"pykube"`. It is an error to name any other class of these libraries.
     """
     for choice in _choices(annotation):
         if isinstance(choice, str):
@@ -63,24 +53,23 @@ def client_library(annotation: Any) -> tuple[str | None, str | None]:
 
 def evaluated(annotation: Any, function: Any, local: Mapping[str, Any]) -> Any:
     """
-    An annotation as an object; as its text, if that can't be evaluated.
+    Evaluate a string annotation, or return the string if that fails.
 
-    `local` are the names of the function in which the annotated one stands, if it stands in one.
+    `local` holds the variables of the enclosing function, if any.
     """
     text = getattr(annotation, "__forward_arg__", annotation)
     if not isinstance(text, str):
         return annotation
     try:
-        # The author's own expression, in the author's own module, as `inspect.signature(eval_str=True)` does.
+        # Evaluate in the user's module, as `inspect.signature(eval_str=True)` does.
         return eval(text, getattr(inspect.unwrap(function), "__globals__", {}), dict(local))
     except Exception:
-        # Names imported for type checkers only, a docstring's prose, operators that a class lacks: annotations need
-        # not run, and type checkers report those that don't. The name has to do.
+        # Annotations need not be valid at runtime, for example with imports under TYPE_CHECKING. Fall back to the name.
         return text
 
 
 def _choices(annotation: Any) -> list[Any]:
-    """The parts of a union, or of text that looks like one; otherwise the annotation alone."""
+    """Return the members of a union, which may be a string, or else the annotation itself."""
     origin = typing.get_origin(annotation)
     if origin is typing.Annotated:
         return _choices(typing.get_args(annotation)[0])
@@ -92,7 +81,7 @@ def _choices(annotation: Any) -> list[Any]:
 
 
 def _of_text(text: str) -> tuple[str, str]:
-    """The library and the class that a dotted name stands for, as far as words can tell."""
+    """Guess the library and class from a dotted name."""
     first, _, name = text.strip("'\"").rpartition(".")
     for library, (wanted, _) in _CLIENTS.items():
         if first.partition(".")[0] == library or name == wanted:
@@ -104,39 +93,39 @@ logger = logging.getLogger("opkit.operator")
 
 _PARTS = ("spec", "status")
 
-# Arguments that are a part of the object, but none that a model could describe.
+# Object arguments that can't be annotated with a model.
 _PLAIN = frozenset({"body", "meta", "labels", "annotations"})
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class TypedArgument:
-    """How the value of a parameter is read from the object."""
+    """Describe how a typed parameter is read from the object."""
 
     parameter: str
     part: str
-    """The part of the object that it receives; empty for the whole object."""
+    """The top-level field that the parameter receives; empty for the whole object."""
     type: Any
-    """What it is read as. For the whole object, its class."""
+    """The type to validate the value as."""
     cls: type[Object] | None = None
-    """The class that the part belongs to, if the resource was named by one."""
+    """The typed class that the field belongs to, if known."""
     may_lack: bool = False
-    """Whether it receives `None` in place of what does not fit."""
+    """Whether the parameter receives `None` if validation fails."""
     takes_none: bool = False
-    """Whether the annotation allows for `None`."""
+    """Whether the annotation allows `None`."""
 
 
-class Misfit(ValueError):
-    """An annotation that can't be served; the text completes `handler() has the parameter 'x' `."""
+class AnnotationError(ValueError):
+    """Report an unsupported annotation. The message continues `handler() has the parameter 'x' `."""
 
 
 def typed_argument(
     parameter: str, annotation: Any, cls: type[Object] | None, *, is_known: bool, is_lenient: bool
 ) -> TypedArgument | None:
     """
-    Read the annotation of a parameter; None if it asks for no type of the author's.
+    Interpret a parameter's annotation. Returns `None` if it is not a model, and raises `AnnotationError` if invalid.
 
-    `cls` is the class by which the resource was named. `is_known` tells that the parameter is an argument of opkit's
-    own. `is_lenient` tells that the function is also called for objects that don't fit. Raises `Misfit`.
+    `cls` is the typed class that names the resource, if any. `is_known` means that the parameter is a built-in argument
+    or has a default. `is_lenient` means that the handler is also called for objects that fail validation.
     """
     wanted, has_none = _without_none(annotation)
     if cls is None and is_model(wanted) and issubclass(wanted, dict):
@@ -146,30 +135,30 @@ def typed_argument(
             return None
     if isinstance(wanted, type) and issubclass(wanted, Object):
         if cls is not None and wanted is not cls:
-            raise Misfit(f"annotated with {wanted.__name__}, but is called for objects of {cls.__name__}")
+            raise AnnotationError(f"annotated with {wanted.__name__}, but is called for objects of {cls.__name__}")
         found = TypedArgument(parameter, "", wanted, wanted, is_lenient, has_none)
     elif (part := _part(parameter, cls)) is not None and (cls is not None or is_model(wanted)):
         if cls is not None and not _is_for(wanted, cls, part):
-            _refuse_other(wanted, cls, part)
+            _reject_other_model(wanted, cls, part)
             return None
         found = TypedArgument(parameter, part, wanted, cls, is_lenient or part == "status", has_none)
     elif is_model(wanted) and (parameter in _PLAIN or not is_known):
-        raise Misfit(
-            f"annotated with {wanted.__name__}; models are for 'spec' and 'status', an opkit.Object for the whole"
+        raise AnnotationError(
+            f"annotated with {wanted.__name__}; use a model for 'spec' or 'status', and an opkit.Object "
+            "for the whole object"
         )
     else:
         return None
     if is_lenient and not has_none:
         name = getattr(wanted, "__name__", str(wanted))
-        raise Misfit(
-            f"annotated with {name}: make it `{name} | None`, since it is also called for objects that don't fit, and"
-            " receives None for them"
+        raise AnnotationError(
+            f"annotated with {name}: make it `{name} | None`, because it receives None for objects that fail validation"
         )
     return found
 
 
 def joined(found: Iterable[TypedArgument]) -> tuple[TypedArgument, ...]:
-    """The same, where parts of an object that is given as a whole are the very ones that stand in it."""
+    """Link typed parts to the class of a whole-object parameter, so that both share the same values."""
     found = tuple(found)
     wholes = [one.type for one in found if not one.part]
     return tuple(
@@ -194,32 +183,34 @@ def _can_validate(parameter: str, typed_dict: type) -> bool:
 
 
 def _part(parameter: str, cls: type[Object] | None) -> str | None:
-    """The part of an object that a parameter is named after."""
+    """Return the top-level field that a parameter is named after, or `None`."""
     return parameter if parameter in _PARTS or (cls is not None and parameter in cls.__opkit_parts__) else None
 
 
 def _is_for(wanted: Any, cls: type[Object], part: str) -> bool:
-    """Whether an annotation is the one that the class has for this part."""
+    """Return whether an annotation equals the class's own annotation for this field."""
     if part not in cls.__opkit_parts__:
         return False
     try:
         return bool(wanted == _without_none(cls.__opkit_parts__[part].form)[0])
     except TypeError:
-        return True  # its annotation can't be read, which is told where the class stands
+        return True  # the invalid annotation is reported at the class
 
 
-def _refuse_other(wanted: Any, cls: type[Object], part: str) -> None:
-    """Raise `Misfit` for a model that is not the one of the class; anything else means the plain dict."""
+def _reject_other_model(wanted: Any, cls: type[Object], part: str) -> None:
+    """Raise `AnnotationError` for a model other than the class's own. Other annotations get the plain dict."""
     if isinstance(wanted, str):
-        raise Misfit(f"annotated with {wanted}, which is not defined when the handlers run: import it for them, too")
+        raise AnnotationError(
+            f"annotated with {wanted}, which is not defined at runtime: import it outside of `if TYPE_CHECKING`"
+        )
     if is_model(wanted):
         has = cls.__opkit_parts__.get(part)
-        what = f"is {getattr(has.form, '__name__', has.form)}" if has is not None else "is not there"
-        raise Misfit(f"annotated with {wanted.__name__}, but {part} {what} in {cls.__name__}")
+        what = f"is {getattr(has.form, '__name__', has.form)}" if has is not None else "is not defined"
+        raise AnnotationError(f"annotated with {wanted.__name__}, but {part} {what} in {cls.__name__}")
 
 
 def _without_none(annotation: Any) -> tuple[Any, bool]:
-    """An annotation without its `| None`, and whether there was one."""
+    """Remove `| None` from an annotation, and return the rest and whether it was present."""
     if typing.get_origin(annotation) in (typing.Union, types.UnionType):
         others = [one for one in typing.get_args(annotation) if one is not type(None)]
         if len(others) == 1:
@@ -229,7 +220,7 @@ def _without_none(annotation: Any) -> tuple[Any, bool]:
 
 _EDGE_TRIGGERED = frozenset({"old", "new", "diff", "type"})
 
-# What people who come from kopf or other frameworks try, and what they find instead.
+# Argument names from kopf and other frameworks, with a hint for each.
 _KNOWN_ELSEWHERE = {
     "param": "handlers take no custom parameters: use functools.partial, or a parameter with a default",
     "started": "'attempt' counts the attempts, and times can be kept in the status",
@@ -256,19 +247,19 @@ _KNOWN_ELSEWHERE = {
     "metadata": "did you mean 'meta'?",
 }
 
-# How alike a name must be to a known one to be taken for a slip.
+# The minimum similarity for treating a name as a typo of a known argument.
 _ALIKE = 0.7
 
-# Ends a chain of `__wrapped__` that leads back to itself.
+# Guards against cycles of `__wrapped__`.
 _MAX_LAYERS = 100
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class ObjectWords:
+class ObjectNames:
     """
-    The words that mean an object of a declaration's resource; `shown` are those to tell a person.
+    Hold the parameter names that can refer to an object of a resource.
 
-    `cls` is the typed class that the resource was named by, if it was.
+    `shown` is the name to suggest in messages. `cls` is the typed class that names the resource, if any.
     """
 
     resource: str
@@ -281,53 +272,57 @@ class ObjectWords:
 
 
 class Role(enum.Enum):
-    """In what role a function was declared; the value is what problems call it."""
+    """Name the role of a handler. The value is used in error messages."""
 
     RECONCILE = "reconcile handler"
-    INVALID = "handler of objects that don't fit"
+    INVALID = "handler for invalid objects"
     FINALIZER = "finalizer"
     DELETE = "delete handler"
     SECONDARY = "mapper of secondary objects"
     POLL = "poll"
-    POLL_EACH = "poll of each object"
+    POLL_EACH = "per-object poll"
     ACTIVITY = "startup, shutdown, login or probe handler"
 
     @property
     def known(self) -> frozenset[str]:
-        """The names of arguments that are passed in this role."""
+        """Return the names of the arguments that are available in this role."""
         return _KNOWN[self]
 
     @property
     def has_object(self) -> bool:
-        """Whether there is an object that a parameter of another name could receive."""
+        """Return whether the handler is called for an object."""
         return self not in (Role.POLL, Role.ACTIVITY)
 
     @property
     def is_lenient(self) -> bool:
-        """Whether it is also called for objects that do not fit their types: nothing may be held up by them."""
+        """Return whether the handler is also called for objects that fail validation."""
         return self is not Role.RECONCILE
 
     @property
     def has_clients(self) -> bool:
-        """Whether a client of another library can be asked for: not before there is a connection, nor per event."""
+        """Return whether third-party clients are available. They are not in mappers, or before connecting."""
         return self not in (Role.SECONDARY, Role.ACTIVITY)
 
 
 _KNOWN = {
-    Role.RECONCILE: names(Group.OBJECT, Group.OPERATOR, Group.RUN, Group.API),
-    Role.INVALID: names(Group.OBJECT, Group.OPERATOR, Group.RUN, Group.API, Group.INVALID),
-    Role.FINALIZER: names(Group.OBJECT, Group.OPERATOR, Group.RUN, Group.API),
-    Role.DELETE: names(Group.OBJECT, Group.OPERATOR, Group.RUN, Group.API, Group.DELETE),
-    Role.SECONDARY: names(Group.OBJECT, Group.OPERATOR),
-    Role.POLL: names(Group.OPERATOR, Group.API),
-    Role.POLL_EACH: names(Group.OBJECT, Group.OPERATOR, Group.API),
-    Role.ACTIVITY: names(Group.OPERATOR),
+    Role.RECONCILE: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API),
+    Role.INVALID: names(
+        ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API, ArgumentGroup.INVALID
+    ),
+    Role.FINALIZER: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API),
+    Role.DELETE: names(
+        ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API, ArgumentGroup.DELETE
+    ),
+    Role.SECONDARY: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR),
+    Role.POLL: names(ArgumentGroup.OPERATOR, ArgumentGroup.API),
+    Role.POLL_EACH: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.API),
+    Role.ACTIVITY: names(ArgumentGroup.OPERATOR),
 }
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Signature:
-    """What a function wants. With `problems`, each one sentence, the rest says as much as could be told."""
+    """Describe the arguments that a handler requests. If there are `problems`, the other fields may be incomplete."""
 
     is_async: bool = False
     arguments: frozenset[str] = frozenset()
@@ -339,26 +334,26 @@ class Signature:
 
 
 def read_signature(
-    function: Any, role: Role, words: ObjectWords | None = None, local: Mapping[str, Any] = types.MappingProxyType({})
+    function: Any, role: Role, words: ObjectNames | None = None, local: Mapping[str, Any] = types.MappingProxyType({})
 ) -> Signature:
     """
-    Read what a handler asks for, and find what is wrong with it.
+    Inspect a handler's signature and collect its problems.
 
-    One required parameter of an unknown name receives the object. A warning is logged if the name looks like a mistake
-    and is not one of the `words` for the object. `local` are the names of the enclosing function, if there is one.
+    One required parameter with an unknown name receives the object. A warning is logged if that name looks like a
+    mistake and is not in `words`. `local` holds the variables of the enclosing function, if any.
     """
     if not callable(function):
         return Signature(problems=(f"{function!r} is not a function",))
     name = function_name(function)
     form = _form(function)
     problems = [f"{name}() is {form}; a {role.value} must be a plain or an async function"] if form else []
-    # It is asked inside of the stream, where nothing may wait.
+    # Mappers are called inside the watch loop, which must not wait.
     if role is Role.SECONDARY and is_async(function):
         problems.append(f"{name}() is async; a {role.value} is called for each event and must be synchronous")
     parameters = parameters_of(function)
     if parameters is None:
         return Signature(problems=(*problems, f"the parameters of {name}() can't be read; wrap it in a def"))
-    reading = _Reading(function, role, words, local)
+    reading = _SignatureReader(function, role, words, local)
     for parameter in parameters:
         reading.take(parameter)
     problems += reading.finish()
@@ -374,7 +369,7 @@ def read_signature(
 
 
 def filter_problems(part: FunctionFilter) -> list[str]:
-    """What is wrong with a function that is to be a filter: each one sentence."""
+    """Return the problems with a filter function's signature."""
     function, name = part.function, part.name
     call = {FilterKind.UPDATE: "(new, old)", FilterKind.DELETE: "(body) or (body, final_state_unknown)"}.get(
         part.kind, "(body)"
@@ -385,7 +380,7 @@ def filter_problems(part: FunctionFilter) -> list[str]:
     try:
         signature = inspect.signature(function)
     except (TypeError, ValueError):
-        return []  # a builtin without a readable signature: calling it will tell
+        return []  # a builtin without a signature; errors appear when it is called
     counts = {FilterKind.UPDATE: (2,), FilterKind.DELETE: (1, 2)}.get(part.kind, (1,))
     if any(_binds(signature, count) for count in counts):
         return []
@@ -393,7 +388,7 @@ def filter_problems(part: FunctionFilter) -> list[str]:
 
 
 def is_async(function: Any) -> bool:
-    """Whether calling the function gives a coroutine."""
+    """Return whether calling the function returns a coroutine."""
     plain = _plain(function)
     return inspect.iscoroutinefunction(plain) or inspect.iscoroutinefunction(type(plain).__call__)
 
@@ -416,7 +411,7 @@ def _layers(function: Any) -> Iterator[Any]:
 
 
 def _plain(function: Any) -> Any:
-    """The function inside partials, static methods and bound methods."""
+    """Unwrap partials, static methods and bound methods."""
     while True:
         if isinstance(function, functools.partial):
             function = function.func
@@ -427,14 +422,14 @@ def _plain(function: Any) -> Any:
 
 
 def source_of(function: Any) -> tuple[str, int] | None:
-    """The file and the first line of a function, decorators included; None where there is no source."""
+    """Return a function's file and first line, including decorators, or `None` if it has no source."""
     plain = inspect.unwrap(_plain(function))
     code = getattr(plain, "__code__", None) or getattr(type(plain).__call__, "__code__", None)
     return (code.co_filename, code.co_firstlineno) if code is not None else None
 
 
 def _form(function: Any) -> str | None:
-    """What it is instead of a function, if its call would not run its body."""
+    """Describe a callable that is a class or a generator, or return `None` for an ordinary function."""
     plain = _plain(function)
     if inspect.isclass(plain):
         return "a class"
@@ -443,10 +438,10 @@ def _form(function: Any) -> str | None:
     return None
 
 
-class _Reading:
-    """The reading of one signature, a parameter at a time."""
+class _SignatureReader:
+    """Inspect one signature, a parameter at a time."""
 
-    def __init__(self, function: Any, role: Role, words: ObjectWords | None, local: Mapping[str, Any]) -> None:
+    def __init__(self, function: Any, role: Role, words: ObjectNames | None, local: Mapping[str, Any]) -> None:
         self.function = function
         self.words = words
         self.local = local
@@ -464,16 +459,16 @@ class _Reading:
         if parameter.kind is parameter.VAR_KEYWORD:
             self.takes_all = True
         elif parameter.kind is parameter.VAR_POSITIONAL:
-            pass  # handlers are called by name: nothing will be in it
+            pass  # stays empty, because handlers are called with keyword arguments
         elif parameter.name in self.bound:
-            pass  # the user's value stays, whatever the name and the annotation are
+            pass  # a value bound by the user always takes precedence
         elif parameter.kind is parameter.POSITIONAL_ONLY:
             self._problem(f"has the positional-only parameter {parameter.name!r}; arguments are passed by name")
         elif not self._take_annotation(parameter):
             self._take_name(parameter)
 
     def _take_annotation(self, parameter: inspect.Parameter) -> bool:
-        """Take a parameter by its annotation; whether that says what it wants."""
+        """Handle a parameter by its annotation, and return whether the annotation was recognized."""
         if parameter.annotation is parameter.empty:
             return False
         annotation = evaluated(parameter.annotation, [*_layers(self.function)][-1], self.local)
@@ -486,7 +481,7 @@ class _Reading:
         cls = self.words.cls if self.words is not None else None
         try:
             found = typed_argument(parameter.name, annotation, cls, is_known=is_known, is_lenient=self.role.is_lenient)
-        except Misfit as error:
+        except AnnotationError as error:
             self._problem(f"has the parameter {parameter.name!r} {error}")
             return True
         if found is not None:
@@ -509,13 +504,12 @@ class _Reading:
             self.arguments.append(name)
         elif name in _EDGE_TRIGGERED and self.role is not Role.ACTIVITY:
             self._problem(
-                f"asks for {name!r}, but reconciliation is level-triggered: it is called with the object as"
-                " it is now, whatever happened, and must not depend on what has changed; to run only on certain"
-                " changes, use @opkit.filter.update"
+                f"asks for {name!r}, but reconciliation is level-triggered: a handler gets the current "
+                "object and must not depend on what has changed; to run only on certain changes, use "
+                "@opkit.filter.update"
             )
-        # A default says that the function can do without.
         elif optional:
-            pass  # the author's own: left to its default
+            pass  # the user's own parameter keeps its default
         elif name == "reason" and self.role.has_object:
             self._problem("asks for 'reason', which only delete handlers have")
         elif name in ("self", "cls") and self.role.has_object:
@@ -532,9 +526,9 @@ class _Reading:
             return None
         if name in _KNOWN_ELSEWHERE:
             return _KNOWN_ELSEWHERE[name]
-        import difflib  # few handlers need it
+        import difflib  # rarely needed
 
-        # With another first letter it is more likely another word: `item` is not a misspelled `term`.
+        # Require the same first letter: `item` is not a misspelled `term`.
         candidates = sorted(known for known in self.role.known if known[0] == name[0].lower())
         close = difflib.get_close_matches(name.lower(), candidates, n=1, cutoff=_ALIKE)
         return f"did you mean {close[0]!r}?" if close else None
@@ -552,7 +546,7 @@ class _Reading:
             self._check_object_name(self.others[0], self.words)
         return self.problems
 
-    def _check_object_name(self, name: str, words: ObjectWords) -> None:
+    def _check_object_name(self, name: str, words: ObjectNames) -> None:
         """Warn about a parameter that receives the object, but is probably meant for something else."""
         if name in words:
             return

@@ -1,16 +1,4 @@
-"""
-Loading: handlers from files, folders and modules become a registry.
-
-    commands      what stands on a command line becomes a registry    <- start here
-    source_files  which files a path stands for, and whose a module is
-    isolation     the modules of one load, kept apart from all others in `sys.modules`
-    imported      what an operator consists of where a test has imported it already
-    kopf_handlers what was registered with kopf instead
-    refused       what an API server would refuse of the definitions of typed classes
-    errors        an author's error as one line that names the author's own line
-
-Tests load by the same means (`opkit.testing._sources`), and run modules again for a restart (`opkit.testing._rerun`).
-"""
+"""Load handlers from files, directories and modules into a registry."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""
-Commands: what stands on a command line, files, folders and names of modules, becomes a registry of what they declare.
-
-Never serves anything, and never lets an author's error through as it is: it becomes a `LoadError`.
-"""
+"""Load the files, directories and modules named on the command line. Errors in user code become `LoadError`."""
 
 from __future__ import annotations
 
@@ -21,21 +17,21 @@ from opkit._registry.loader.source_files import file_of, files_of, handlers_here
 from opkit._registry.registry import Registry
 from opkit.errors import Problem
 
-# What the last command has loaded. The next one in this process runs it again, and would find nothing otherwise.
+# The previous load. Its modules must be dropped first, or importing them again would register nothing.
 _last: Load | None = None
 
 
 def load(paths: Iterable[str | os.PathLike[str]], modules: Iterable[str] = ()) -> Registry:
     """
-    Load files, folders and modules, in this order, into a new registry.
+    Load files, directories and modules, in this order, into a new registry.
 
-    The folder of each file is put on `sys.path`, as Python does for a script; for modules, the current one
-    is. Of a folder, `handlers.py` is loaded; without one, its package; without that, all its Python files but
-    tests. Without any, the `handlers.py` of the current folder is meant. Raises `LoadError` for the first that fails,
-    and when nothing at all is declared.
+    Each file's directory is added to `sys.path`, as for a script; for modules, the working directory is added. For a
+    directory, the first of these that exists is loaded: `handlers.py`, `__init__.py`, or all Python files except tests.
+    Without arguments, `./handlers.py` is loaded. Raises `LoadError` for the first source that fails, or if nothing is
+    declared.
     """
     global _last
-    sources: list[Path | str] = [*files_of(paths), *modules]  # all are looked up before anything is run
+    sources: list[Path | str] = [*files_of(paths), *modules]  # resolve all paths before running any file
     sources = sources or [handlers_here()]
     forget_last()
     _last = Load()
@@ -46,17 +42,17 @@ def load(paths: Iterable[str | os.PathLike[str]], modules: Iterable[str] = ()) -
 
 
 def left_to_kopf() -> str | None:
-    """What the last `load` has registered with kopf instead, in one line."""
+    """Return a one-line hint if the last `load` registered kopf handlers."""
     return kopf_handlers.hint(_last.modules.values()) if _last is not None else None
 
 
 def loaded_files() -> list[str]:
-    """The files of the author's that the last `load` has run."""
+    """Return the user's files that the last `load` executed."""
     return sorted({file for module in (_last.modules.values() if _last else ()) if (file := file_of(module))})
 
 
 def forget_last() -> None:
-    """Forget the modules of the last `load`: what comes next finds neither them nor their folders."""
+    """Remove the modules and directories of the last `load` from `sys.modules` and `sys.path`."""
     global _last
     if _last is not None:
         _last.drop()
@@ -65,10 +61,10 @@ def forget_last() -> None:
 
 def run(sources: Sequence[Path | str], load: Load) -> tuple[Registry, list[str]]:
     """
-    Run files, and modules by their names, in this order; gives what they declare, and their names as modules.
+    Execute files and modules in order, and return their registry and module names.
 
-    Modules are looked for in the current folder, then wherever else Python looks. Raises `LoadError` for the first that
-    fails; nothing of what was run is left then.
+    Modules are searched in the working directory first. If a source fails, all modules of the load are dropped and
+    `LoadError` is raised.
     """
     try:
         with load.alone(), Registry().as_default() as registry:
@@ -86,20 +82,20 @@ def _run_file(file: Path, load: Load) -> str:
     stem, folder = (file.parent.name, file.parent.parent) if is_package else (file.stem, file.parent)
     for name, module in load.modules.items():
         if file_of(module) == str(file):
-            return name  # another one of the handler files has imported it
+            return name  # already imported by another handler file
     with load.looking_into(folder), told_at_the_authors_line(str(file)):
         name = _free_name(stem, load)
         loader = SourceFileLoader(name, str(file))
         spec = importlib.util.spec_from_file_location(name, file, loader=loader)
-        assert spec is not None  # only without a loader it could be
-        # As after an import: the handlers' globals are found in here, and tests can patch them by this name.
+        assert spec is not None  # `None` only without a loader
+        # Register the module as an import would, so that tests can patch it by name.
         sys.modules[name] = module = importlib.util.module_from_spec(spec)
         loader.exec_module(module)
     return name
 
 
 def _free_name(stem: str, load: Load) -> str:
-    """The file's own name as a module, or one with a number where a library has it, or another one of the files."""
+    """Return a module name for a file, with a numeric suffix if its stem is already taken."""
     name, number = stem, 1
     while name in load.modules or name in sys.modules or name in sys.stdlib_module_names:
         number += 1
@@ -117,7 +113,7 @@ def _run_module(name: str, load: Load) -> str:
             importlib.import_module(name)
         except ModuleNotFoundError as error:
             if error.name is None or not f"{name}.".startswith(f"{error.name}."):
-                raise  # it is there, and what it imports is not
+                raise  # the module exists, but one of its imports does not
             message = f"no such module: {name} (looked for {error.name})"
             raise LoadError(Problem("", 0, message), is_usage=True) from error
     return name

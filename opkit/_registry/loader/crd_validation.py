@@ -1,16 +1,11 @@
-"""
-Refused: what an API server would refuse of the definitions that typed classes make.
-
-Takes a registry; gives its plan, or problems at the lines of the classes. Asks the rules of the simulated server, so it
-needs no network.
-"""
+"""Validate generated CRDs offline, with the rules of the embedded API server."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from opkit._core.api.body import clone
-from opkit._registry.declarations.declarations import Place
+from opkit._registry.declarations.declarations import SourceLocation
 from opkit._registry.plan.crds import declared_classes
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resources import named
@@ -20,9 +15,9 @@ from opkit.errors import Problem, RegistrationError
 
 def checked_plan(registry: Registry) -> Plan:
     """
-    Compile a registry for people who want to know whether it would do on a cluster.
+    Compile a registry and validate its CRDs.
 
-    Raises `RegistrationError` with every problem, also for definitions that an API server would refuse.
+    Raises `RegistrationError` with all problems, including CRDs that an API server would reject.
     """
     plan = registry.compile()
     if plan.definitions and (problems := list(_problems(registry, plan))):
@@ -31,10 +26,10 @@ def checked_plan(registry: Registry) -> Plan:
 
 
 def _problems(registry: Registry, plan: Plan) -> Iterator[Problem]:
-    # Not before there is a definition: these rules are a good part of a server.
+    # Imported lazily, because it loads much of the API server.
     from opkit._apiserver.crd_validation import crd
 
-    places: dict[str, Place] = {}
+    places: dict[str, SourceLocation] = {}
     for one in declared_classes(registry.declarations):
         selector = named(one.function)
         places.setdefault(f"{selector.name}.{selector.group}", one.place)
@@ -42,5 +37,5 @@ def _problems(registry: Registry, plan: Plan) -> Iterator[Problem]:
         name = body["metadata"]["name"]
         crd.complete(body, None)
         for cause in crd.causes(body, None):
-            text = f"the API server refuses the definition of {name}: {cause.field}: {cause.message}"
+            text = f"the API server would reject the CRD {name}: {cause.field}: {cause.message}"
             yield Problem(places[name].file, places[name].line, text)

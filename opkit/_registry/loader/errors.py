@@ -1,9 +1,4 @@
-"""
-Errors: why handlers can't be loaded, in one line that names the author's own line.
-
-Takes an author's exception, gives a `LoadError`. Never shows a line of opkit's or of a library where there is one of
-the author's.
-"""
+"""Convert import failures into one-line errors that point at the user's own code."""
 
 from __future__ import annotations
 
@@ -25,10 +20,10 @@ LIBRARIES = tuple(os.path.join(_PATHS[name], "") for name in ("stdlib", "platstd
 
 class LoadError(OpkitError):
     """
-    Handlers can't be loaded.
+    Report that handlers can't be loaded.
 
-    `problem` says where and what; `is_usage` whether the caller named something that does not exist.
-    The author's own error, if there is one, is the cause (`__cause__`).
+    `problem` has the location and message. `is_usage` is true if a path or module name was wrong. `__cause__` is the
+    exception from user code, if any.
     """
 
     def __init__(self, problem: Problem, *, is_usage: bool = False) -> None:
@@ -38,7 +33,7 @@ class LoadError(OpkitError):
 
 
 def nothing_in(sources: Iterable[object], instead: str | None = None) -> LoadError:
-    """The error for sources that declare nothing; `instead` says what they do."""
+    """Return the error for sources without handlers. `instead` describes the kopf handlers that they contain."""
     if instead is not None:
         return LoadError(Problem("", 0, f"no opkit handlers: {instead}"))
     named = ", ".join(short_path(str(one)) if isinstance(one, Path) else str(one) for one in sources)
@@ -47,7 +42,7 @@ def nothing_in(sources: Iterable[object], instead: str | None = None) -> LoadErr
 
 @contextlib.contextmanager
 def told_at_the_authors_line(imported: str) -> Iterator[None]:
-    """Turn what an author's file or module raises in the block into a `LoadError`. An interruption comes through."""
+    """Convert exceptions from user code into `LoadError`. `KeyboardInterrupt` propagates."""
     try:
         yield
     except LoadError:
@@ -60,7 +55,7 @@ def _problem(error: BaseException, imported: str) -> Problem:
     if isinstance(error, SyntaxError) and error.filename:
         message = _with_line(f"{type(error).__name__}: {error.msg}", error.text)
         return Problem(short_path(error.filename), error.lineno or 0, message)
-    frames = _author_frames(error)
+    frames = _user_frames(error)
     if isinstance(error, OSError) and error.filename == imported and not frames:
         return Problem(short_path(imported), 0, f"can't be read: {error.strerror}")
     what = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
@@ -75,14 +70,14 @@ def _problem(error: BaseException, imported: str) -> Problem:
 
 
 def _with_line(what: str, line: str | None) -> str:
-    """The message on one line, with the author's line behind it."""
+    """Join a message and the offending source line into one line."""
     what = " ".join(what.split())
     return f"{what}, in `{line.strip()}`" if line and line.strip() else what
 
 
-def _author_frames(error: BaseException) -> list[tuple[str, int]]:
-    """The lines in an author's own files that led to an error, the innermost last."""
+def _user_frames(error: BaseException) -> list[tuple[str, int]]:
+    """Return the user's lines in a traceback, innermost last."""
     frames = [(one.filename, one.lineno or 0) for one in traceback.extract_tb(error.__traceback__)]
     frames = [(file, line) for file, line in frames if not file.startswith(("<", OURS))]
-    # Handlers may be an installed package: then its lines lie among those of libraries, and all count.
+    # If the handlers are an installed package, their frames look like library frames, so keep all of them.
     return [(file, line) for file, line in frames if not file.startswith(LIBRARIES)] or frames

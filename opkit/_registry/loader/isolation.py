@@ -1,8 +1,7 @@
 """
-Isolation: the modules of one load, kept apart from those of other loads and from namesakes in other folders.
+Isolate the modules of one load from other loads and from modules of the same name in other directories.
 
-Lets imports look into the folders of handlers first, and knows what was run. Never touches the modules of libraries;
-what somebody else has imported from the same folder is used as it is.
+Library modules are never replaced, and modules already imported from the same directory are reused.
 """
 
 from __future__ import annotations
@@ -17,41 +16,41 @@ from types import ModuleType
 
 from opkit._registry.loader.source_files import file_of, is_own, lies_in
 
-# Loads whose modules are in `sys.modules`. Of equal names the last one's are there.
+# The loads whose modules are in `sys.modules`. For duplicate names, the last load wins.
 _shown: list[Load] = []
 
 
 class Load:
-    """The modules of an author's that were run together, by name. They are in `sys.modules` until they are dropped."""
+    """Track the user modules that were loaded together. They stay in `sys.modules` until `drop` is called."""
 
     def __init__(self) -> None:
         self.modules: dict[str, ModuleType] = {}
         self._folders: list[Path] = []
         self._packages: set[str] = set()
-        # What its modules and their namesakes have pushed aside.
+        # Modules that were removed from `sys.modules` because of a name clash.
         self._hidden: dict[str, ModuleType] = {}
         _show([*_shown, self])
 
     def drop(self) -> None:
-        """Forget the modules; what had their names before has them again."""
+        """Remove this load's modules and restore the modules that they shadowed."""
         _show([load for load in _shown if load is not self])
 
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
-        """For a block, the modules of no other load are found. What is imported in it is of this one, too."""
+        """Hide all other loads within the block, and add the block's imports to this load."""
         others = list(_shown)
         _show([self])
         before = dict(sys.modules)
         try:
             yield
         finally:
-            if sys.modules != before:  # the injector enters for each event, and hardly any imports something
+            if sys.modules != before:  # fast path: the injector enters this for every event
                 self.take_since(before)
             _show(others)
 
     @contextlib.contextmanager
     def looking_into(self, folder: Path, package: str = "") -> Iterator[None]:
-        """For a block, let imports find what lies in this folder first; with `package`, only what has that name."""
+        """Search a directory first for imports within the block. `package` restricts this to one package."""
         with self.alone():
             if package:
                 self._packages.add(package)
@@ -62,8 +61,10 @@ class Load:
 
     def take_since(self, before: Mapping[str, ModuleType], declaring: Collection[str | None] = ()) -> None:
         """
-        Of what was imported since, take the author's own modules, those of packages that were asked for, and the files
-        that declare something: where these are not run again, the next load would find nothing.
+        Add the modules imported since `before` to this load.
+
+        This covers user modules, requested packages and the files in `declaring`. The next load must execute them
+        again, or it would register nothing.
         """
         for name, module in list(sys.modules.items()):
             if before.get(name) is not module and (
@@ -71,7 +72,7 @@ class Load:
             ):
                 self.modules[name] = module
         for name, module in self.modules.items():
-            if name not in sys.modules:  # a namesake was looked for, and has not come
+            if name not in sys.modules:  # hidden for a module of the same name, which was never imported
                 put_in(name, module)
 
     def _enter(self) -> None:
@@ -88,13 +89,13 @@ class Load:
             put_in(name, module)
         self._hidden.clear()
         for folder in self._folders:
-            with contextlib.suppress(ValueError):  # the author has removed it
+            with contextlib.suppress(ValueError):  # user code has removed it
                 sys.path.remove(str(folder))
 
     def _put_first(self, folder: Path) -> None:
-        importlib.invalidate_caches()  # a file may be younger than what is remembered of its folder
+        importlib.invalidate_caches()  # a file may be newer than the cached directory listing
         sys.path.insert(0, str(folder))
-        if not self._packages:  # packages are found by name, wherever they lie: no neighbours, no namesakes
+        if not self._packages:  # packages are found by name, so sibling files can't clash
             self._hide(namesakes(folder))
 
     def _hide(self, modules: Mapping[str, ModuleType]) -> None:
@@ -126,7 +127,7 @@ def import_library(name: str) -> None:
 
 
 def _show(loads: Sequence[Load]) -> None:
-    """Show these loads and no other, the last one first of all."""
+    """Make exactly these loads importable. Later loads take precedence."""
     if loads != _shown:
         for load in reversed(_shown):
             load._leave()
@@ -136,7 +137,7 @@ def _show(loads: Sequence[Load]) -> None:
 
 
 def put_in(name: str, module: ModuleType) -> None:
-    """Let imports find a module: in `sys.modules`, and as an attribute of its package."""
+    """Add a module to `sys.modules` and to its parent package."""
     sys.modules[name] = module
     package, _, child = name.rpartition(".")
     if package in sys.modules:
@@ -144,17 +145,17 @@ def put_in(name: str, module: ModuleType) -> None:
 
 
 def take_out(name: str, module: ModuleType) -> None:
-    """Let imports not find a module."""
+    """Remove a module from `sys.modules` and from its parent package."""
     if sys.modules.get(name) is module:
         del sys.modules[name]
     package, _, child = name.rpartition(".")
-    # `from package import module` is content with the attribute, and would import nothing.
+    # Otherwise `from package import module` would use the attribute and skip the import.
     if package in sys.modules and vars(sys.modules[package]).get(child) is module:
         del vars(sys.modules[package])[child]
 
 
 def namesakes(folder: Path) -> dict[str, ModuleType]:
-    """An author's own modules that have the name of something in this folder, but come from elsewhere."""
+    """Return the user modules from other directories that would shadow an entry of this directory."""
     files = os.listdir(folder) if folder.is_dir() else ()
     names = {name.removesuffix(".py") for name in files} & sys.modules.keys() - {"__main__", "conftest"}
     tops = {name for name in names if is_own(sys.modules[name]) and not lies_in(sys.modules[name], folder)}

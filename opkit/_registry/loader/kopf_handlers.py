@@ -1,8 +1,4 @@
-"""
-Kopf handlers: what modules have registered with kopf, which opkit does not run.
-
-Takes modules that were run; gives one line for whoever expects these handlers to be called. Never imports kopf.
-"""
+"""Detect handlers that were registered with kopf, which opkit does not run. kopf is never imported here."""
 
 from __future__ import annotations
 
@@ -19,7 +15,7 @@ _GUIDE = "docs/migrating-from-kopf.md"
 
 
 def hint(modules: Collection[ModuleType]) -> str | None:
-    """What to say of kopf's handlers in these modules; `None` if there are none."""
+    """Return a one-line hint about the kopf handlers in these modules, or `None` if there are none."""
     scopes = {id(vars(module)): module for module in modules}
     found = [scopes[id(scope)] for scope in _scopes() if id(scope) in scopes]
     if not found:
@@ -31,7 +27,7 @@ def hint(modules: Collection[ModuleType]) -> str | None:
 
 
 def _scopes() -> Iterator[Any]:
-    """The global variables around each function that is in kopf's default registry."""
+    """Yield the globals of each function in kopf's default registry."""
     kopf = sys.modules.get("kopf")
     registry = kopf.get_default_registry() if kopf is not None else None
     for part in vars(registry).values() if registry is not None else ():

@@ -1,8 +1,4 @@
-"""
-Source files: which Python files a path stands for, and where the source of a module lies.
-
-Takes paths and modules, gives files. Never imports anything.
-"""
+"""Resolve paths to Python files and locate the source of modules, without importing anything."""
 
 from __future__ import annotations
 
@@ -21,12 +17,12 @@ _INSTALLED = frozenset({"site-packages", "dist-packages"})
 
 
 def files_of(paths: Iterable[str | os.PathLike[str]]) -> list[Path]:
-    """The Python files that paths stand for. Raises `LoadError` where there are none."""
+    """Return the Python files for these paths. Raises `LoadError` if a path has none."""
     return [file for path in paths for file in _files(Path(path).absolute())]
 
 
 def handlers_here() -> Path:
-    """The file that is meant where none is named. Raises `LoadError` if it is not there."""
+    """Return `./handlers.py`, the default source. Raises `LoadError` if it does not exist."""
     path = Path("handlers.py").absolute()
     if not path.is_file():
         message = "name a file with handlers, or a module with -m: there is no handlers.py in this folder"
@@ -52,14 +48,14 @@ def _files(path: Path) -> Iterator[Path]:
 
 
 def file_of(module: object) -> str | None:
-    """The Python file of a module, as it says itself."""
-    # Not by `getattr`: objects in `sys.modules` that stand for modules may have an answer for any name.
+    """Return a module's `__file__`, or `None` for built-in and native modules."""
+    # Avoid `getattr`: proxy objects in `sys.modules` may return a value for any name.
     file = getattr(module, "__dict__", {}).get("__file__")
     return file if isinstance(file, str) and not file.endswith(_NATIVE) else None
 
 
 def source_of(module: object) -> ast.Module:
-    """A module's source as a tree; an empty one, where it is not there any more, or was never a file."""
+    """Parse a module's source. Returns an empty tree if the source is unavailable."""
     try:
         return ast.parse(Path(file_of(module) or os.devnull).read_bytes())
     except (OSError, SyntaxError, ValueError):
@@ -67,8 +63,8 @@ def source_of(module: object) -> ast.Module:
 
 
 def is_own(module: object) -> bool:
-    """Whether a module may be an author's own: from Python files (or a folder of them), and of no library."""
-    # The environment may lie in the author's folder, and another one's packages may be on the path.
+    """Return whether a module is user code: Python source outside opkit and installed libraries."""
+    # A virtual environment may be inside the project, and other environments may be on `sys.path`.
     places = _places(module)
     return bool(places) and not any(
         place.startswith((*LIBRARIES, OURS)) or not _INSTALLED.isdisjoint(Path(place).parts) for place in places
@@ -76,11 +72,11 @@ def is_own(module: object) -> bool:
 
 
 def lies_in(module: object, folder: Path) -> bool:
-    """Whether all of a module is in this folder or below."""
+    """Return whether a module is entirely inside a directory."""
     return all(Path(place).is_relative_to(folder) for place in _places(module))
 
 
 def _places(module: object) -> list[str]:
     file = file_of(module)
-    path = getattr(module, "__dict__", {}).get("__path__", ())  # of a package; one without `__init__.py` has only that
+    path = getattr(module, "__dict__", {}).get("__path__", ())  # a namespace package has no `__file__`
     return [os.path.abspath(place) for place in ([file] if file is not None else path)]

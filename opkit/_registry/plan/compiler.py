@@ -1,17 +1,7 @@
 """
-The compiler: from declarations to a plan, or every problem at once.
+Compile declarations into a `Plan`, or raise `RegistrationError` with all problems.
 
-Takes the declarations of a registry, gives a `Plan`, raises `RegistrationError`. A declaration with a problem still
-counts for the others, so that one mistake is told once. Never calls a handler, never touches the network.
-
-Metrics names: how each controller is called in metrics, where no resource stands beside its name.
-
-Takes the plans of resources; gives them with `metrics_name` filled in: the author's own `controller=`, or the resource,
-as in controller-runtime. Longer only where that would mean two controllers.
-
-Permissions: what `@opkit.rbac` was given, checked.
-
-Takes the options as the author gave them, gives a `Permission`. Raises `TypeError` or `ValueError` with one sentence.
+An invalid declaration still takes part in the other checks, so that one mistake is reported only once.
 """
 
 from __future__ import annotations
@@ -43,7 +33,7 @@ from opkit._registry.declarations.signature import Role
 from opkit._registry.plan import options, resources
 from opkit._registry.plan.crds import compile_definitions, declared_classes
 from opkit._registry.plan.functions import compile_handler
-from opkit._registry.plan.group import Group
+from opkit._registry.plan.group import ResourceGroup
 from opkit._registry.plan.parts import ControllerPlan, Handler, Permission, ResourcePlan
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.problems import Problems
@@ -54,7 +44,11 @@ from opkit.errors import Problem, RegistrationError
 
 
 def named_for_metrics(plans: Sequence[ResourcePlan]) -> tuple[ResourcePlan, ...]:
-    """The plans, in which each controller has a name of its own for metrics."""
+    """
+    Return the plans with a unique `metrics_name` for each controller.
+
+    The name is the user's `controller=` or, as in controller-runtime, the resource. It is qualified only on a clash.
+    """
     wishes = [[list(_candidates(plan, controller)) for controller in plan.controllers] for plan in plans]
     uses = collections.Counter(name for names in wishes for one in names for name in one)
     return tuple(
@@ -70,7 +64,7 @@ def named_for_metrics(plans: Sequence[ResourcePlan]) -> tuple[ResourcePlan, ...]
 
 
 def _candidates(plan: ResourcePlan, controller: ControllerPlan) -> Iterator[str]:
-    """Its possible names, the best first; the last one is its own."""
+    """Yield a controller's possible metric names, preferred first. The last one is always unique."""
     name, group = plan.resource.name.lower(), plan.resource.group
     if controller.metrics_name:
         yield controller.metrics_name
@@ -88,7 +82,7 @@ _VERB = re.compile(r"[a-z]+")
 
 _READING = "get, list or watch"
 
-# Words of HTTP and of people that no API server asks for. Others may be verbs of somebody's own.
+# Common mistakes for RBAC verbs. Other unknown verbs are allowed, because they may be custom.
 _NOT_VERBS = {
     "read": _READING,
     "view": _READING,
@@ -100,15 +94,15 @@ _NOT_VERBS = {
     "edit": "patch or update",
     "apply": "create and patch",
     "remove": "delete",
-    "all": "each verb",
+    "all": "an explicit list of verbs",
 }
 
-# An object has no name yet when it is created, and a whole collection has none.
+# RBAC can't restrict these verbs by resource name.
 _NAMELESS = ("create", "deletecollection")
 
 
 def permission(given: Mapping[str, Any]) -> Permission:
-    """The permission that a declaration asks for."""
+    """Validate the arguments of `@opkit.rbac`. Raises `TypeError` or `ValueError`."""
     words, group = given["resource"], given["group"]
     if len(words) == 1 and isinstance(words[0], type):
         selector = named(words)
@@ -119,45 +113,47 @@ def permission(given: Mapping[str, Any]) -> Permission:
     known = group_of(resource.partition("/")[0])
     if not group and known:
         raise ValueError(f'{resource} are not in the core group: add group="{known}"')
-    verbs = _words(given["verbs"], "verbs")
-    names = _words(given["names"], "names") if given["names"] is not None else ()
+    verbs = _string_list(given["verbs"], "verbs")
+    names = _string_list(given["names"], "names") if given["names"] is not None else ()
     _check_verbs(resource, verbs, names)
     namespace = given["namespace"]
     if namespace is not None and (not isinstance(namespace, str) or not _RESOURCE.fullmatch(namespace)):
-        raise TypeError(f"namespace must be the name of one, not {namespace!r}")
+        raise TypeError(f"namespace must be a valid namespace name, not {namespace!r}")
     return Permission(resource, verbs, group, names, namespace)
 
 
 def _resource(words: tuple[Any, ...]) -> str:
     if len(words) != 1 or not isinstance(words[0], str) or not _RESOURCE.fullmatch(words[0]):
-        said = repr(words[0]) if len(words) == 1 else f"{len(words)} words"
+        given = repr(words[0]) if len(words) == 1 else f"{len(words)} arguments"
         example = 'opkit.rbac("deployments", group="apps", verbs=["get"])'
-        raise TypeError(f"rbac needs the plural of a resource, as in {example}, not {said}")
+        raise TypeError(f"rbac needs the plural of a resource, as in {example}, not {given}")
     return words[0]
 
 
 def _check_verbs(resource: str, verbs: tuple[str, ...], names: tuple[str, ...]) -> None:
     for verb in verbs:
         if verb in _NOT_VERBS:
-            raise ValueError(f"{verb!r} is no verb of Kubernetes: use {_NOT_VERBS[verb]}")
+            raise ValueError(f"{verb!r} is not a Kubernetes verb: use {_NOT_VERBS[verb]}")
         if not _VERB.fullmatch(verb):
-            raise ValueError(f"{verb!r} is no verb: name each one, as in verbs=['get', 'list']")
+            raise ValueError(f"{verb!r} is not a verb: list each one, as in verbs=['get', 'list']")
         if names and verb in _NAMELESS:
-            raise ValueError(f"{verb} can't be limited to names: declare it for all {resource}, in an rbac of its own")
+            raise ValueError(
+                f"{verb} can't be limited to names: declare it for all {resource} in a separate opkit.rbac call"
+            )
 
 
-def _words(value: Any, what: str) -> tuple[str, ...]:
-    """Texts in alphabetical order, each once."""
+def _string_list(value: Any, what: str) -> tuple[str, ...]:
+    """Validate a list of strings and return it sorted, without duplicates."""
     words = [value] if isinstance(value, str) or not isinstance(value, Iterable) else list(value)
     if not words or isinstance(value, str) or not all(isinstance(word, str) and word for word in words):
-        raise TypeError(f"{what} must be a list of texts, not {value!r}")
+        raise TypeError(f"{what} must be a list of strings, not {value!r}")
     return tuple(sorted(set(words)))
 
 
-# Stands for a resource that can't be read, in what else is told about a declaration.
+# A placeholder for an invalid resource name, so that the rest of the declaration can be checked.
 _UNREADABLE = ResourceSelector("unreadable", group="unreadable")
 
-# What is of no use without a reconcile handler of its resource.
+# Declarations that need a reconcile handler for their resource, with their names in messages.
 _NOUNS: dict[type[Declaration], str] = {
     DeleteDeclaration: "delete handler",
     FilterDeclaration: "filter",
@@ -166,7 +162,7 @@ _NOUNS: dict[type[Declaration], str] = {
     PollDeclaration: "poll",
 }
 
-# What serves no resource that is reconciled, or is what others serve.
+# Declarations that do not depend on a reconcile handler.
 _APART = (ReconcileDeclaration, ActivityDeclaration, ClassDeclaration, PermissionDeclaration)
 
 
@@ -174,10 +170,10 @@ def compile_plan(
     declarations: tuple[Declaration, ...], mistakes: Iterable[Mistake], settings: Settings | None = None
 ) -> Plan:
     """
-    Compile all declarations of a registry; `mistakes` are what its decorators could not make one of.
+    Compile the declarations of a registry. `mistakes` are its invalid decorator calls.
 
-    `settings` decide what a plan may hold: a custom queue serves only one controller.
-    Raises `RegistrationError` with every problem.
+    `settings` restrict the plan: for example, a custom queue serves only one controller. Raises `RegistrationError`
+    with all problems.
     """
     compiler = _Compiler(declarations)
     for mistake in mistakes:
@@ -198,23 +194,23 @@ def _nothing_to_reconcile(declarations: tuple[Declaration, ...]) -> Problem:
 
 
 class _Compiler:
-    """One compilation: sorts the declarations by what they concern, and has each part compiled."""
+    """Group declarations by resource and compile each group."""
 
     def __init__(self, declarations: tuple[Declaration, ...]) -> None:
         self.problems = Problems()
         self._declarations = declarations
         self._named: dict[int, ResourceSelector] = {}
-        self._groups: list[Group] = []
-        self._strays: list[Group] = []
+        self._groups: list[ResourceGroup] = []
+        self._strays: list[ResourceGroup] = []
 
     def plan(self) -> Plan:
         self._name_resources()
         self._make_groups()
         for declaration in self._declarations:
-            # After the groups are made: what serves a resource may be declared above its reconcile handler.
+            # A second pass, because a finalizer or filter may be declared before its reconcile handler.
             if not isinstance(declaration, _APART):
                 self._place(declaration, self._primary(declaration))
-        # Their plans are thrown away. What is wrong inside of them is told on the way.
+        # Compile these groups only to report their problems.
         for strays in self._strays:
             strays.plan()
         definitions = compile_definitions(declared_classes(self._declarations), self.problems)
@@ -237,24 +233,24 @@ class _Compiler:
                     self._named[id(declaration)] = named
 
     def _make_groups(self) -> None:
-        """One group for each resource with a reconcile handler."""
+        """Create one group for each resource that has a reconcile handler."""
         reconciles = [one for one in self._declarations if isinstance(one, ReconcileDeclaration)]
         found = resources.distinct(self._named[id(one)] for one in reconciles if id(one) in self._named)
-        self._groups = [Group(resource, self.problems) for resource in found]
+        self._groups = [ResourceGroup(resource, self.problems) for resource in found]
         for declaration in reconciles:
             self._place(declaration, self._named.get(id(declaration)))
 
     def _place(self, declaration: Declaration, resource: ResourceSelector | None) -> None:
-        """Put a declaration into the group of the resource that it serves."""
+        """Add a declaration to the group of its primary resource."""
         group = self._group(resource, declaration) if resource is not None else None
         if group is None:
-            # What else is wrong with it is told all the same: by a group of which no plan is made.
-            group = Group(resource or _UNREADABLE, self.problems)
+            # Use a throwaway group, so that the declaration's other problems are still reported.
+            group = ResourceGroup(resource or _UNREADABLE, self.problems)
             self._strays.append(group)
         group.take(declaration, self._named.get(id(declaration), _UNREADABLE))
 
-    def _group(self, resource: ResourceSelector, declaration: Declaration) -> Group | None:
-        """The group of a resource; without exactly one, a problem."""
+    def _group(self, resource: ResourceSelector, declaration: Declaration) -> ResourceGroup | None:
+        """Return the group of a resource, or record a problem if there is not exactly one."""
         found = [group for group in self._groups if group.resource.may_equal(resource)]
         if len(found) == 1:
             return found[0]
@@ -264,12 +260,12 @@ class _Compiler:
         else:
             message = f"a {_NOUNS[type(declaration)]} for {resource}, which has no reconcile handler"
             served = ", ".join(str(group.resource) for group in self._groups)
-            message += f" (there are handlers for {served}; name the resource in the same words)" if served else ""
+            message += f" (there are handlers for {served}; spell the resource the same way)" if served else ""
         self.problems.add(declaration.place, message)
         return None
 
     def _primary(self, declaration: Declaration) -> ResourceSelector | None:
-        """The resource whose reconcile handler a declaration serves."""
+        """Return the primary resource that a declaration belongs to."""
         if isinstance(declaration, (SecondaryDeclaration, PollDeclaration)):
             return self.problems.attempt(declaration.place, options.resource, declaration.of, "of")
         return self._named.get(id(declaration))
@@ -295,7 +291,7 @@ class _Compiler:
             if isinstance(declaration, ActivityDeclaration) and declaration.activity is Activity.PROBE:
                 handler = compile_handler(declaration, Role.ACTIVITY, self.problems)
                 name = handler.name if declaration.id is None else declaration.id
-                # It becomes a key in the answer of the liveness endpoint.
+                # The name becomes a key in the liveness response.
                 self.problems.attempt(declaration.place, options.text, name, "id")
                 if name in found:
                     self.problems.add(declaration.place, f"there already is a probe {name!r}; name this one with id=")

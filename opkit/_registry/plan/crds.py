@@ -1,9 +1,4 @@
-"""
-The definitions of a plan: what typed classes make of custom resources.
-
-Takes the classes' declarations; gives the bodies of CustomResourceDefinitions, with notes for their author. What is
-wrong goes to the problems, at the line of the class.
-"""
+"""Compile typed classes into CRDs. Problems are reported at the line of the class."""
 
 from __future__ import annotations
 
@@ -23,19 +18,19 @@ MODELS_MISSING = "typed resources need pydantic: run `pip install pydantic`, or 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Definitions:
-    """The bodies, in the order in which their resources were first declared, and what is left out of them."""
+    """Hold the CRD manifests in declaration order, and notes on what they can't express."""
 
     bodies: tuple[dict[str, Any], ...] = ()
     notes: tuple[str, ...] = ()
 
 
 def has_models() -> bool:
-    """Whether typed classes can be compiled here."""
+    """Return whether pydantic is installed."""
     return importlib.util.find_spec("pydantic") is not None
 
 
 def declared_classes(declarations: Iterable[Declaration]) -> list[ClassDeclaration]:
-    """The typed classes among these declarations, and those by which others name their resources."""
+    """Return the typed classes that are declared here or referenced by other declarations."""
     found: dict[int, ClassDeclaration] = {}
     for declaration in declarations:
         if isinstance(declaration, ClassDeclaration):
@@ -50,7 +45,7 @@ def declared_classes(declarations: Iterable[Declaration]) -> list[ClassDeclarati
 
 
 def compile_definitions(declarations: Sequence[ClassDeclaration], problems: Problems) -> Definitions:
-    """Make the definitions of all typed classes."""
+    """Generate the CRDs of all typed classes."""
     if not declarations:
         return Definitions()
     if not has_models():
@@ -64,18 +59,18 @@ def compile_definitions(declarations: Sequence[ClassDeclaration], problems: Prob
     for (group, plural), (first, *_) in found.items():
         kind = str(_shared(first, "kind"))
         if (other := kinds.setdefault((group, kind), plural)) != plural:
-            problems.add(first.place, f"{other} of {group} are of the kind {kind} already: give another one by kind=")
+            problems.add(first.place, f"{other} in {group} already use the kind {kind}: choose another one with kind=")
     made = [_definition(group, plural, classes, problems) for (group, plural), classes in found.items()]
     notes = tuple(dict.fromkeys(note for one in made for note in one.notes))
     return Definitions(tuple(body for one in made for body in one.bodies), notes)
 
 
 def _named(declaration: ClassDeclaration) -> ResourceSelector:
-    """The resource of a class, with all its parts. Raises `TypeError`."""
+    """Return the fully qualified resource of a class. Raises `TypeError`."""
     cls = declaration.function
     if not isinstance(cls, type) or not issubclass(cls, Object):
         name = getattr(cls, "__name__", repr(cls))
-        raise TypeError(f"@opkit.resource stands above classes of opkit.Object, as in `class {name}(opkit.Object)`")
+        raise TypeError(f"@opkit.resource must decorate a subclass of opkit.Object, as in `class {name}(opkit.Object)`")
     named = ResourceSelector.parse(*declaration.resource)
     if not named.group or named.version is None or named.name != named.name.lower():
         raise TypeError(
@@ -86,13 +81,13 @@ def _named(declaration: ClassDeclaration) -> ResourceSelector:
 
 
 def _definition(group: str, plural: str, classes: Sequence[ClassDeclaration], problems: Problems) -> Definitions:
-    """The definition of one resource, with a version for each of its classes."""
-    # Not before there is a class: it brings pydantic.
+    """Generate the CRD of one resource, with one version per class."""
+    # Imported lazily, because it imports pydantic.
     from opkit._core.crd import builder
 
     _compare(plural, classes, problems)
     first = classes[0]
-    names = builder.Names(
+    names = builder.CrdNames(
         group=group,
         plural=plural,
         kind=str(_shared(first, "kind")),
@@ -107,7 +102,7 @@ def _definition(group: str, plural: str, classes: Sequence[ClassDeclaration], pr
         for problem in outline.problems:
             problems.add(one.place, problem)
         notes += outline.notes
-        version = _version(one, builder.Version, problems)
+        version = _version(one, builder.CrdVersion, problems)
         lost = [path for path in _paths(version) if builder.leads_nowhere(outline.schema, path)]
         notes += [f"{one.function.__name__}: {path} shows nothing, since there is no such field" for path in lost]
         versions.append((version, outline.schema))
@@ -115,7 +110,7 @@ def _definition(group: str, plural: str, classes: Sequence[ClassDeclaration], pr
 
 
 def _paths(version: Any) -> Iterator[str]:
-    """All that a version says by the paths of fields."""
+    """Yield the field paths used by a version's columns, selectable fields and scale subresource."""
     yield from (column.path for column in version.columns)
     yield from version.selectable
     if version.scale is not None:
@@ -143,35 +138,38 @@ def _version(one: ClassDeclaration, make: Callable[..., Any], problems: Problems
 
 
 def _all(one: ClassDeclaration, option: str, type_: type, problems: Problems) -> tuple[Any, ...]:
-    """An option that takes several of a kind."""
+    """Validate an option that is a list of `type_`."""
     value = one.options[option]
     given = tuple(value) if isinstance(value, Iterable) and not isinstance(value, str) else (value,)
     wrong = [item for item in given if not isinstance(item, type_)]
     if wrong or isinstance(value, str):
-        form = "texts" if type_ is str else f"opkit.{type_.__name__.lower()}(...)"
+        form = "strings" if type_ is str else f"opkit.{type_.__name__.lower()}(...)"
         problems.add(one.place, f"{option} must be a list of {form}, not {value!r}")
         return ()
     return given
 
 
 def _compare(plural: str, classes: Sequence[ClassDeclaration], problems: Problems) -> None:
-    """Find what the versions of a resource can't have together."""
+    """Report conflicts between the versions of a resource."""
     first, seen = classes[0], dict[str, ClassDeclaration]()
     for one in classes:
         version = str(ResourceSelector.parse(*one.resource).version)
         if (other := seen.setdefault(version, one)) is not one:
-            problems.add(one.place, f"{plural} {version} is {other.function.__name__} already ({other.place})")
+            problems.add(
+                one.place, f"{plural} {version} is already declared by {other.function.__name__} ({other.place})"
+            )
         for option in ("kind", "singular", "namespaced", "short_names", "categories"):
             if _shared(one, option) != _shared(first, option):
                 problems.add(one.place, f"versions of {plural} differ in {option}: give {option}= as at {first.place}")
     if len([one for one in classes if one.storage]) != 1:
         problems.add(
-            classes[-1].place, f"exactly one version of {plural} is the stored one: set storage=False for all others"
+            classes[-1].place,
+            f"exactly one version of {plural} must be the storage version: set storage=False for all others",
         )
 
 
 def _shared(one: ClassDeclaration, option: str) -> Any:
-    """What a class says of its resource, for all versions."""
+    """Return the effective value of an option that all versions must share."""
     kind = one.kind or one.function.__name__
     match option:
         case "kind":

@@ -1,4 +1,4 @@
-"""The author's functions in a plan: handlers with what they want to be passed, filters composed to one."""
+"""Compile the user's functions into the handlers and filters of a plan."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from typing import Any
 from opkit._registry.declarations.declarations import (
     Declaration,
     FilterDeclaration,
-    Place,
     PollDeclaration,
     ResourceDeclaration,
+    SourceLocation,
 )
 from opkit._registry.declarations.signature import (
-    ObjectWords,
+    ObjectNames,
     Role,
     Signature,
     filter_problems,
@@ -29,7 +29,7 @@ from opkit._registry.plan.problems import Problems
 from opkit._registry.plan.resource_names import natural, words_for
 from opkit._registry.predicates.expressions import Filter, FilterKind, function_name
 
-# The option of a decorator for each kind of filter.
+# The decorator option for each kind of filter.
 _OPTIONS = {
     FilterKind.ADD: "on_add",
     FilterKind.UPDATE: "on_update",
@@ -39,10 +39,10 @@ _OPTIONS = {
 
 
 def compile_handler(declaration: Declaration, role: Role, problems: Problems) -> Handler:
-    """Read what a handler wants. With problems, the result only stands in for it."""
+    """Compile a handler. If problems are recorded, the result is only a placeholder."""
     function, place = declaration.function, declaration.place
-    # By the words for the resource, a mistyped argument is told from the object under its own name.
-    signature = read_signature(function, role, _object_words(declaration), declaration.local)
+    # The resource's names distinguish a misspelled argument from a parameter that is meant for the object.
+    signature = read_signature(function, role, _object_names(declaration), declaration.local)
     for problem in (*signature.problems, *_typed_problems(signature, declaration)):
         problems.add(place, problem)
     file, line = source_of(function) or (place.file, place.line)
@@ -61,35 +61,35 @@ def compile_handler(declaration: Declaration, role: Role, problems: Problems) ->
     )
 
 
-def _object_words(declaration: Declaration) -> ObjectWords | None:
-    """The words for the object that a handler is called with; None without a resource that can be read."""
+def _object_names(declaration: Declaration) -> ObjectNames | None:
+    """Return the parameter names for a handler's object, or `None` if it has no valid resource."""
     named = _named_by(declaration)
     if named is None:
         return None
     try:
         selector = resources.named(named)
     except (TypeError, ValueError):
-        return None  # which is told elsewhere: names can't be judged by a resource that nobody knows
+        return None  # the invalid resource is reported elsewhere
     cls = named[0] if isinstance(named, tuple) and len(named) == 1 else named
-    return ObjectWords(str(selector), words_for(selector), natural(selector), cls if isinstance(cls, type) else None)
+    return ObjectNames(str(selector), words_for(selector), natural(selector), cls if isinstance(cls, type) else None)
 
 
 def _named_by(declaration: Declaration) -> Any:
-    """What names the resource of the objects that a handler is called for."""
+    """Return the decorator arguments that name the resource of a handler's object."""
     if isinstance(declaration, ResourceDeclaration):
         return declaration.resource
     return declaration.of if isinstance(declaration, PollDeclaration) else None
 
 
 def _typed_problems(signature: Signature, declaration: Declaration) -> Iterator[str]:
-    """What is wrong with the types that a handler asks for."""
+    """Yield the problems with a handler's typed parameters."""
     if not signature.typed:
         return
     name = function_name(declaration.function)
     if not has_models():
         yield f"{name}() is annotated with {_shown(signature.typed[0].type)}: {MODELS_MISSING}"
         return
-    # Not before there is a type: it brings pydantic.
+    # Imported lazily, because it imports pydantic.
     from opkit._core.crd import models
 
     for one in signature.typed:
@@ -99,15 +99,15 @@ def _typed_problems(signature: Signature, declaration: Declaration) -> Iterator[
             except TypeError as error:
                 yield f"{name}() is annotated with {_shown(one.type)}: {error}"
         elif not resources.named(one.type).may_equal(resources.named(_named_by(declaration))):
-            yield f"{name}() is annotated with {one.type.__name__}, which is a class for other objects"
+            yield f"{name}() is annotated with {one.type.__name__}, which is the class of another resource"
 
 
 def _shown(type_: Any) -> str:
     return getattr(type_, "__name__", str(type_))
 
 
-def compile_filter(value: Any, kind: FilterKind, what: str, place: Place, problems: Problems) -> Filter | None:
-    """Check a filter and each function in it."""
+def compile_filter(value: Any, kind: FilterKind, what: str, place: SourceLocation, problems: Problems) -> Filter | None:
+    """Validate a filter and each function in it."""
     found = problems.attempt(place, options.event_filter, value, kind, what)
     if found is not None:
         for part in found.parts():
@@ -117,24 +117,24 @@ def compile_filter(value: Any, kind: FilterKind, what: str, place: Place, proble
 
 
 def compile_filters(declaration: Declaration, declared: Iterable[FilterDeclaration], problems: Problems) -> Filters:
-    """All filters of a declaration: those of its resource in their order, then those in its options."""
+    """Combine a controller's filters: first those declared for the resource, then those in its options."""
     declared = list(declared)
     composed: dict[str, Filter | None] = {}
     for kind, option in _OPTIONS.items():
         found = [declared_filter(one, problems) for one in declared if one.kind is kind]
         found.append(compile_filter(declaration.options[option], kind, option, declaration.place, problems))
         present = [one for one in found if one is not None]
-        # The declared ones stand first, so they are asked first, and are named first in a refusal.
+        # Resource-level filters come first, so they are evaluated and reported first.
         composed[kind.value] = functools.reduce(operator.and_, present) if present else None
     return Filters(**composed)
 
 
 def declared_filter(declaration: FilterDeclaration, problems: Problems) -> Filter | None:
-    """The filter that stands under a decorator with a resource."""
+    """Compile a filter that was registered for a resource."""
     what = f"@opkit.filter.{declaration.kind}"
     return compile_filter(declaration.function, declaration.kind, what, declaration.place, problems)
 
 
 def _is_global(function: Any) -> bool:
-    """Whether a module's global of the function's name is this very function."""
+    """Return whether a function is bound to its own name in its module."""
     return globals_of(function).get(getattr(function, "__name__", "")) is function

@@ -1,8 +1,4 @@
-"""
-A group: all declarations that concern one resource, and the plan that they make.
-
-Takes declarations whose resource is known, gives a `ResourcePlan`; what is wrong goes to the problems.
-"""
+"""Compile the declarations of one resource into a `ResourcePlan`."""
 
 from __future__ import annotations
 
@@ -28,8 +24,8 @@ from opkit._registry.plan.problems import Problems
 from opkit._registry.predicates.expressions import FilterKind, function_name
 
 
-class Group:
-    """The declarations of one resource."""
+class ResourceGroup:
+    """Collect and compile the declarations of one resource."""
 
     def __init__(self, resource: ResourceSelector, problems: Problems) -> None:
         self.resource = resource
@@ -42,7 +38,7 @@ class Group:
         self.polls: list[PollDeclaration] = []
 
     def take(self, declaration: Declaration, resource: ResourceSelector) -> None:
-        """Take a declaration, which names that resource: this group's own, or one secondary to it."""
+        """Add a declaration. `resource` is the resource that it names, which for a mapper is the secondary one."""
         match declaration:
             case ReconcileDeclaration():
                 self.reconciles.append(declaration)
@@ -62,7 +58,7 @@ class Group:
         names = [self._name(declaration) for declaration in self.reconciles]
         filters = [one for one in self.filters if self._knows(one, f"filter.{one.kind}", names)]
         for one in self.filters:
-            # Also those for a controller that there is not: their own faults are told as well.
+            # Also check filters that name an unknown controller, to report their own problems.
             declared_filter(one, self.problems)
         deletes = self._delete_handlers(names)
         controllers = tuple(
@@ -90,7 +86,7 @@ class Group:
         return self.problems.attempt(declaration.place, options.text, declaration.controller, "controller") or default
 
     def _knows(self, declaration: FilterDeclaration | DeleteDeclaration, what: str, names: list[str]) -> bool:
-        """Whether the controller that is named exists. Without any, another problem is told elsewhere."""
+        """Return whether the named controller exists. A resource without controllers is reported elsewhere."""
         if declaration.controller is None or not names or declaration.controller in names:
             return True
         self.problems.add(
@@ -101,12 +97,12 @@ class Group:
         return False
 
     def _delete_handlers(self, names: list[str]) -> dict[str, Handler]:
-        """The delete handler of each controller that has one."""
+        """Return the delete handlers by controller name."""
         found: dict[str, DeleteDeclaration] = {}
         handlers: dict[str, Handler] = {}
         for declaration in self.deletes:
             handler = compile_handler(declaration, Role.DELETE, self.problems)
-            # That there is no reconcile handler, or not this one, is told elsewhere.
+            # A missing or unknown controller has already been reported.
             if not names or not self._knows(declaration, "delete", names):
                 continue
             if declaration.controller is None and len(names) > 1:
@@ -162,16 +158,16 @@ class Group:
         if not reconcile.typed:
             self.problems.add(
                 declaration.place,
-                f"on_invalid is for objects that don't fit the types of {reconcile.name}(), which asks for none",
+                f"on_invalid handles validation failures, but {reconcile.name}() has no typed parameters",
             )
         declaration = dataclasses.replace(declaration, function=declaration.on_invalid)
         return compile_handler(declaration, Role.INVALID, self.problems)
 
     def _find_duplicates(self, controllers: tuple[ControllerPlan, ...]) -> None:
-        """Two controllers of one name, or one handler twice over the same objects."""
+        """Report duplicate controller names, and handlers registered twice with the same selectors."""
         for index, (controller, declaration) in enumerate(zip(controllers, self.reconciles, strict=True)):
             for earlier, first in zip(controllers[:index], self.reconciles, strict=False):
-                # The same function under other selectors is meant: once for each part of the objects.
+                # Registering one function with different selectors is allowed.
                 if declaration.function == first.function and _selectors(controller) == _selectors(earlier):
                     self.problems.add(
                         declaration.place,
@@ -205,7 +201,7 @@ class Group:
             elif name is not None:
                 found[name] = declaration
                 finalizers.append(Finalizer(name=name, handler=handler, when=when, order=order))
-        # Sorting is stable: those of one order stay as they were declared.
+        # The sort is stable, so equal `order` values keep their declaration order.
         return tuple(sorted(finalizers, key=lambda finalizer: finalizer.order))
 
     def _secondary(self, resource: ResourceSelector, declaration: SecondaryDeclaration) -> Secondary:

@@ -1,8 +1,4 @@
-"""
-The options of decorators, one function each: what an author gave in, the checked value out.
-
-All raise `TypeError` or `ValueError` with one sentence that says what is expected.
-"""
+"""Validate decorator options. Each function returns the checked value, or raises `TypeError` or `ValueError`."""
 
 from __future__ import annotations
 
@@ -26,7 +22,7 @@ _FINALIZER = re.compile(r"(?=.{1,63}\Z)[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?"
 
 
 def text(value: Any, what: str) -> str:
-    """A name of the author's choice."""
+    """Validate a non-empty string."""
     if not isinstance(value, str) or not value.strip():
         raise TypeError(f"{what} must be a non-empty string, not {value!r}")
     return value
@@ -39,14 +35,14 @@ def flag(value: Any, what: str) -> bool:
 
 
 def order(value: Any) -> int:
-    # True is a number to Python, and never meant as one here.
+    # `bool` is a subclass of `int`.
     if isinstance(value, bool) or not isinstance(value, int):
         raise TypeError(f"order must be an integer, not {value!r}")
     return value
 
 
 def duration(value: Any, what: str, *, off: str) -> float | None:
-    """Seconds, more than zero; `off` says how the author turns the option off."""
+    """Validate a positive duration and return it in seconds. `off` is the hint on how to disable the option."""
     found = seconds(value, what)
     if found is not None and found <= 0:
         raise ValueError(f"{what} must be more than zero seconds, not {value!r}; {off}")
@@ -70,7 +66,7 @@ def retry(value: Any) -> Retry | None:
 
 
 def selector(value: Any, what: str, parse: Callable[[Any], object]) -> str | None:
-    """A selector in its canonical form; None when it selects everything."""
+    """Return a selector in canonical form, or `None` if it selects everything."""
     if value is not None and not isinstance(value, (str, Mapping)):
         raise TypeError(f"{what} must be a string in Kubernetes' syntax or a dict, not {value!r}")
     try:
@@ -80,7 +76,7 @@ def selector(value: Any, what: str, parse: Callable[[Any], object]) -> str | Non
 
 
 def resource(value: Any, what: str) -> ResourceSelector:
-    """A resource in an option: a bare name, the words of a decorator as a tuple, or a typed class."""
+    """Parse a resource option: a name, a tuple of name parts, or a typed class."""
     if not isinstance(value, (str, tuple, list, type)):
         raise TypeError(
             f'{what} must be a resource, as in "webapps" or ("example.com", "v1", "webapps"), not {value!r}'
@@ -92,7 +88,7 @@ def resource(value: Any, what: str) -> ResourceSelector:
 
 
 def resources(value: Any, what: str) -> tuple[ResourceSelector, ...]:
-    """Several resources in an option; a single text or class is one."""
+    """Parse a list of resources. A single string or class counts as a list of one."""
     if isinstance(value, (str, type)):
         value = (value,)
     if not isinstance(value, Iterable):
@@ -100,12 +96,12 @@ def resources(value: Any, what: str) -> tuple[ResourceSelector, ...]:
             f'{what} must be a list of resources, as in ["pods", ("apps", "v1", "deployments")], not {value!r}'
         )
     found = tuple(resource(item, f"a resource in {what}") for item in value)
-    # Two names in the list may mean one resource, which is watched once.
+    # Watch a resource only once, even if it is listed twice.
     return tuple(dict.fromkeys(found))
 
 
 def event_filter(value: Any, kind: FilterKind, what: str) -> Filter | None:
-    """A filter of this kind: a filter value, or a function that becomes one."""
+    """Validate a filter of this kind, wrapping a plain function if needed."""
     if value is None:
         return None
     if isinstance(value, Filter):
@@ -135,16 +131,16 @@ CONTROLLER: Mapping[str, Callable[[Any], Any]] = {
     "timeout": _limit("timeout"),
     "resync": _limit("resync"),
 }
-"""The options of `@opkit.reconcile` that become a field of the controller's plan as they are, each with its check."""
+"""The validators of the `@opkit.reconcile` options that map directly to fields of `ControllerPlan`."""
 
 
 def finalizer_name(value: Any, function: Any, group: str | None) -> str:
-    """The finalizer's name: the author's, or one made of the resource's group and the function's name."""
+    """Validate a finalizer name, or derive one from the API group and the function's name."""
     if value is None:
         if not group:
             where = "of the core group" if group == "" else "whose group is not given"
             raise ValueError(f'a finalizer for a resource {where} needs a name, as in name="example.com/cleanup"')
-        # Servers take underscores in a finalizer, but hyphens are the custom.
+        # Underscores are valid, but hyphens are the convention.
         value = f"{group}/{function_name(function).replace('_', '-').strip('-')}"
     domain, slash, name = value.partition("/") if isinstance(value, str) else ("", "", "")
     if not slash or not _DOMAIN.fullmatch(domain) or not _FINALIZER.fullmatch(name):

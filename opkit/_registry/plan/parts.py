@@ -1,6 +1,4 @@
-"""
-The parts of a plan, as values: handlers, controllers, finalizers, the resources that they are for.
-"""
+"""Define the immutable parts of a plan: handlers, controllers, finalizers and resources."""
 
 from __future__ import annotations
 
@@ -20,11 +18,10 @@ from opkit._registry.predicates.expressions import Filter
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Handler:
     """
-    A function of the author, and what it wants to be given.
+    Describe a user's function and the arguments that it requests.
 
-    `arguments` are the names that the runtime knows and the signature asks for; `object_argument` is the one
-    parameter that receives the object under a name of the author's choice; `clients` maps parameters to the
-    client library that their annotation asks for (`"kubernetes"` or `"pykube"`).
+    `arguments` are the built-in arguments in its signature. `object_argument` is the parameter that receives the object
+    under a custom name. `clients` pairs parameters with their client library (`"kubernetes"` or `"pykube"`).
     """
 
     function: Callable[..., Any]
@@ -36,24 +33,20 @@ class Handler:
     object_argument: str | None = None
     clients: tuple[tuple[str, str], ...] = ()
     typed: tuple[TypedArgument, ...] = ()
-    """Parameters that receive the object, or a part of it, as a type of the author's."""
+    """The parameters that receive the object, or a part of it, as a typed model."""
     takes_all: bool = False
-    """The signature ends in `**kwargs`: everything that the runtime knows is passed."""
+    """Whether the signature has `**kwargs`, so that all available arguments are passed."""
     is_global: bool = False
-    """The function is its module's global of that name, so it is looked up there when it is called."""
+    """Whether the function is a module global, which is looked up again for each call."""
 
     def wants_all(self, function: Callable[..., Any]) -> bool:
         """Return whether the handler takes `**kwargs`."""
         return self.takes_all
 
     def resolve(self) -> Callable[..., Any]:
-        """
-        The function to call now.
-
-        Looked up in its module each time, so that a test that patches the module patches the operator.
-        """
+        """Return the function to call. It is looked up in its module each time, so that tests can patch it."""
         if self.is_global:
-            # A name that is gone from its module (`del`) still means the function that was declared.
+            # If the name was deleted from the module, use the declared function.
             found: Callable[..., Any] = globals_of(self.function).get(self.function.__name__, self.function)
             return found
         return self.function
@@ -66,7 +59,7 @@ def globals_of(function: Any) -> dict[str, Any]:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Finalizer:
-    """A cleanup that must succeed before an object may go."""
+    """Describe a finalizer and its cleanup handler."""
 
     name: str
     handler: Handler
@@ -76,7 +69,7 @@ class Finalizer:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Filters:
-    """The author's filters of one controller, each composed to a single one; `None` accepts."""
+    """Hold one controller's filters, combined by kind. `None` accepts all events."""
 
     add: Filter | None = None
     update: Filter | None = None
@@ -87,37 +80,37 @@ class Filters:
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class ControllerPlan:
     """
-    One reconcile handler with all that belongs to it.
+    Describe one controller: its reconcile handler, filters and options.
 
-    Where an option is `None`, and for `timeout` and `resync` where it is `FROM_SETTINGS`, the settings decide.
+    An option of `None` (or `FROM_SETTINGS` for `timeout` and `resync`) means that the settings apply.
     """
 
     name: str
     resource: ResourceSelector
     reconcile: Handler
     on_invalid: Handler | None = None
-    """Called for objects that do not fit the types of `reconcile`."""
+    """The handler for objects that fail validation against the types of `reconcile`."""
     metrics_name: str = ""
-    """Its name in metrics and in what is told outside: no other controller of the plan has it."""
+    """The controller's name in metrics and reports, unique within the plan."""
     delete: Handler | None = None
     label_selector: str | None = None
     field_selector: str | None = None
     default_filters: bool = True
     filters: Filters = Filters()
     when: Filter | None = None
-    """A condition on the object, asked before every run."""
+    """A condition on the object, checked before every run."""
     owns: tuple[ResourceSelector, ...] = ()
     strategy: ReconcileStrategy | None = None
     retry: Retry | None = None
     resync: float | FromSettings | None = FROM_SETTINGS
-    """Seconds after the last run; `None` is off."""
+    """Seconds from the last run to the resync; `None` disables it."""
     timeout: float | FromSettings | None = FROM_SETTINGS
-    """Seconds for one run; `None` is off."""
+    """The time limit of a run in seconds; `None` disables it."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Secondary:
-    """Secondary objects, and the function that maps one of them to the primary objects it concerns."""
+    """Describe a secondary resource and its mapper to primary objects."""
 
     resource: ResourceSelector
     of: ResourceSelector
@@ -127,7 +120,7 @@ class Secondary:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Poll:
-    """A function that fetches outside state every `interval` seconds, for all primary objects or for each."""
+    """Describe a function that polls external state every `interval` seconds, for all objects or for each."""
 
     of: ResourceSelector
     interval: float
@@ -138,10 +131,9 @@ class Poll:
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class ResourcePlan:
     """
-    One resource as the author names it, with its controllers.
+    Describe one primary resource and its controllers.
 
-    `finalizers` are in the order in which they run. Where the author names one resource in several ways,
-    `resource` holds the most that all of them say.
+    `finalizers` are in execution order. `resource` merges all of the user's references to the resource.
     """
 
     resource: ResourceSelector
@@ -154,9 +146,9 @@ class ResourcePlan:
 @dataclasses.dataclass(frozen=True, slots=True)
 class Permission:
     """
-    What the author says that handlers need to be allowed.
+    Describe an RBAC permission from `@opkit.rbac`.
 
-    `names` limits it to these objects, `namespace` to one namespace; without one it holds wherever the operator serves.
+    `names` restricts it to specific objects. Without `namespace`, it applies to all watched namespaces.
     """
 
     resource: str
@@ -174,7 +166,7 @@ class Permission:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Parts:
-    """All parts of a plan, as `Plan` has them."""
+    """Hold the fields of a `Plan`."""
 
     resources: tuple[ResourcePlan, ...] = ()
     startup: tuple[Handler, ...] = ()
@@ -183,12 +175,12 @@ class Parts:
     probes: tuple[tuple[str, Handler], ...] = ()
     permissions: tuple[Permission, ...] = ()
     definitions: tuple[dict[str, Any], ...] = ()
-    """The bodies of the CustomResourceDefinitions that typed classes make."""
+    """The CRD manifests generated from typed classes."""
     notes: tuple[str, ...] = ()
-    """What an author should know of these definitions."""
+    """Warnings for the user about the generated CRDs."""
 
     def named_resources(self) -> Iterator[ResourceSelector]:
-        """All resources that are watched, as the author names them: primary and secondary ones."""
+        """Yield all watched resources, primary and secondary."""
         for plan in self.resources:
             yield plan.resource
             for controller in plan.controllers:
@@ -196,7 +188,7 @@ class Parts:
             yield from (secondary.resource for secondary in plan.secondaries)
 
     def handlers(self) -> Iterator[Handler]:
-        """All functions that may ask for a client of another library: those for objects, and polls."""
+        """Yield the reconcile, delete, finalizer and poll handlers, which may request third-party clients."""
         for plan in self.resources:
             for controller in plan.controllers:
                 yield controller.reconcile

@@ -1,8 +1,4 @@
-"""
-The plan: what the declarations amount to.
-
-Made by the compiler, served by the flow, printed by `opkit check`.
-"""
+"""Define the compiled plan, which the runtime executes and `opkit check` prints."""
 
 from __future__ import annotations
 
@@ -13,7 +9,22 @@ from opkit._registry.plan.parts import Parts
 
 
 class Plan(Parts):
-    """All that an operator does."""
+    """
+    Describe the controllers, handlers, permissions and CRDs of an operator.
+
+    `Registry.compile` returns it. Printing it gives the output of `opkit check`.
+
+    ```python
+    registry = opkit.Registry()
+
+
+    @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
+    def reconcile(spec): ...
+
+
+    assert "controller reconcile" in str(registry.compile())
+    ```
+    """
 
     __slots__ = ()
 
@@ -21,5 +32,5 @@ class Plan(Parts):
         return printing.as_text(self)
 
     def as_dict(self) -> dict[str, Any]:
-        """The plan as plain data, ready for JSON."""
+        """Return the plan as JSON-compatible data."""
         return printing.as_dict(self)

@@ -1,8 +1,8 @@
 """
-The plan for people and for programs: as text, and as plain data.
+Format a plan as text or JSON data for `opkit check`.
 
-Takes a plan, gives what `opkit check` prints. What comes from the settings is said to, since a startup
-handler may still change it. Both forms follow the fields of `ControllerPlan`: a new option is in them by itself.
+Options that come from the settings are marked as such, because a startup handler may still change them. Both formats
+iterate over the fields of `ControllerPlan`, so new options appear automatically.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ _FROM_SETTINGS = "from settings"
 
 
 def short_path(file: str) -> str:
-    """A file's path as a person would type it: relative, where it lies below the current folder."""
+    """Return a path relative to the working directory if the file is inside it."""
     here = os.path.join(os.getcwd(), "")
     return file[len(here) :] if file.startswith(here) else file
 
 
 def as_text(plan: Parts) -> str:
-    """The plan as a readable tree."""
+    """Format the plan as an indented tree."""
     lines: list[str] = []
     for resource in plan.resources:
         lines += [f"resource {resource.resource}", *_indented(_resource_lines(resource)), ""]
@@ -57,10 +57,10 @@ def _controller_lines(controller: ControllerPlan) -> Iterator[str]:
         value = getattr(controller, field.name)
         match field.name:
             case "name" | "resource" | "strategy":
-                pass  # the first two stand around this, the strategy with the default filters
+                pass  # shown in the headings and with the default filters
             case "delete" if value is not None:
-                # People take it for a finalizer: it hears nothing of what happens while the operator is down.
-                yield _row("delete", f"{_handler(value)}, after the fact and without guarantee")
+                # Delete handlers are mistaken for finalizers, but they miss deletions while the operator is down.
+                yield _row("delete", f"{_handler(value)}, best effort, after deletion")
             case "metrics_name":
                 yield _row("metrics", f'controller="{value}"')
             case "default_filters":
@@ -116,9 +116,9 @@ def _activity_lines(plan: Parts) -> list[str]:
 
 
 def _definition_lines(plan: Parts) -> list[str]:
-    """The custom resources that typed classes define, and what their author should know of that."""
+    """Return the lines for the generated CRDs and their notes."""
     names = [
-        f"definition {body['metadata']['name']}: {', '.join(one['name'] for one in body['spec']['versions'])}"
+        f"CRD {body['metadata']['name']}: {', '.join(one['name'] for one in body['spec']['versions'])}"
         for body in plan.definitions
     ]
     lines = [*names, *(f"note: {note}" for note in plan.notes)]
@@ -141,7 +141,7 @@ def _summary(plan: Parts) -> str:
 def watches(
     plan: Parts, strategy: WatchStrategy = WatchStrategy.PER_CONTROLLER
 ) -> list[tuple[str, str | None, str | None]]:
-    """The watches that the plan needs in each namespace, as (resource, label selector, field selector)."""
+    """Return the watches needed per namespace, as (resource, label selector, field selector)."""
     found: dict[tuple[str, str | None, str | None], None] = {}
     for resource in plan.resources:
         shared = strategy is WatchStrategy.SHARED and len(resource.controllers) > 1
@@ -154,7 +154,7 @@ def watches(
 
 
 def as_dict(plan: Parts) -> dict[str, Any]:
-    """The plan as plain data, ready for JSON. A controller's option that is null comes from the settings."""
+    """Return the plan as JSON-compatible data. A null controller option comes from the settings."""
     return {
         "resources": [
             {
@@ -185,15 +185,15 @@ def _controller_dict(controller: ControllerPlan) -> dict[str, Any]:
     for field in dataclasses.fields(controller):
         value = getattr(controller, field.name)
         if field.default is FROM_SETTINGS:
-            # Null would have two meanings here, which the word tells apart.
+            # Null means that the settings apply, so a disabled option is written as a string.
             value = None if value is FROM_SETTINGS else value or "off"
         options[field.name] = _plain(value)
-    del options["resource"]  # it stands around this
+    del options["resource"]  # already in the enclosing object
     return options
 
 
 def _plain(value: Any) -> Any:
-    """A field of a plan as plain data."""
+    """Convert a field of a plan to JSON-compatible data."""
     if isinstance(value, Handler):
         return _handler_dict(value)
     if isinstance(value, Filters):
@@ -202,7 +202,7 @@ def _plain(value: Any) -> Any:
         return dataclasses.asdict(value)
     if isinstance(value, tuple):
         return [str(one) for one in value]
-    # Enumerated words are text, too: as themselves they would print as Python's.
+    # Convert enum members to plain strings too.
     return value if value is None or isinstance(value, (bool, int, float)) else str(value)
 
 

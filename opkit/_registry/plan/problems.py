@@ -1,11 +1,11 @@
-"""The problems found while compiling: collected, so that the author sees all of them at once."""
+"""Collect compile problems, so that the user sees all of them at once."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from typing import ParamSpec, TypeVar
 
-from opkit._registry.declarations.declarations import Place
+from opkit._registry.declarations.declarations import SourceLocation
 from opkit.errors import Problem
 
 P = ParamSpec("P")
@@ -13,17 +13,19 @@ T = TypeVar("T")
 
 
 class Problems:
-    """A collection of problems; the same one at the same place is kept once."""
+    """Collect problems, dropping duplicates at the same location."""
 
     def __init__(self) -> None:
         self._found: dict[Problem, None] = {}
 
-    def add(self, place: Place, message: str) -> None:
-        # A filter or a name that is used twice is looked at twice: the author needs to read it once.
+    def add(self, place: SourceLocation, message: str) -> None:
+        # A filter or name that is used twice is checked twice, but should be reported once.
         self._found[Problem(place.file, place.line, message)] = None
 
-    def attempt(self, place: Place, check: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T | None:
-        """The result of a check; None, and a problem kept, if it raises TypeError or ValueError."""
+    def attempt(self, place: SourceLocation, check: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T | None:
+        """
+        Return the result of `check`. If it raises `TypeError` or `ValueError`, record a problem and return `None`.
+        """
         try:
             return check(*args, **kwargs)
         except (TypeError, ValueError) as error:

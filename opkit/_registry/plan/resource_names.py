@@ -1,9 +1,4 @@
-"""
-Names of resources, as far as words can tell: core resources, singulars, and what a handler may call an object.
-
-Takes how an author named a resource, gives the plural, the singular and the kind as far as words can tell, and
-kubectl's other names of well-known kinds. Never asks a server.
-"""
+"""Guess the singular, plural and short names of a resource without API discovery."""
 
 from __future__ import annotations
 
@@ -11,7 +6,7 @@ import re
 
 from opkit._core.api.resource import ResourceSelector
 
-# By group: the names that mean one kind, as kubectl knows them.
+# The names of each well-known kind as in kubectl, by API group.
 _WELL_KNOWN: dict[str, tuple[str, ...]] = {
     "": (
         "componentstatuses componentstatus cs",
@@ -54,15 +49,15 @@ _WELL_KNOWN: dict[str, tuple[str, ...]] = {
 
 CORE = frozenset(name for names in _WELL_KNOWN[""] for name in names.split()) - {"endpoint", "limit"}
 """
-The names that mean a core resource to kubectl.
+The names that kubectl resolves to a core resource.
 
-The two words that are left out are only for parameters: as a resource each is the singular of somebody's custom kind.
+The two excluded names are accepted only as parameter names, because they may be the singular of a custom kind.
 """
 
-# kubectl's short names of core kinds: people call any of these objects by one of them when they copy a handler.
+# kubectl's short names for core kinds.
 _SHORT = frozenset(names.split()[2] for names in _WELL_KNOWN[""] if len(names.split()) > 2)
 
-# What a plural may end in, and what its singular may end in instead.
+# Pairs of plural and singular endings.
 _ENDINGS = (
     ("ies", "y"),
     ("ies", "ie"),
@@ -87,26 +82,26 @@ _ENDINGS = (
 
 
 def plain(name: str) -> str:
-    """A name as names of parameters are compared: in lower case, without what joins its words."""
+    """Normalize a name for comparison with parameter names: lower case, without `_` and `-`."""
     return name.lower().replace("_", "").replace("-", "")
 
 
 def words_for(selector: ResourceSelector) -> frozenset[str]:
-    """All words that mean an object of the resource, in their plain form."""
+    """Return the normalized parameter names that can refer to an object of the resource."""
     name = plain(selector.name)
     words = {name, *_singulars(name), *_plurals(name)}
     for group, kinds in _WELL_KNOWN.items():
-        # Without a group the name may be that of any kind, and all its words are allowed.
+        # Without a group, the name may refer to a kind in any group.
         if selector.group in (None, group):
             words.update(word for names in kinds if name in names.split() for word in names.split())
-    # Handlers are copied from one core kind to another, and the parameter often keeps its short name.
+    # A handler copied from another core kind often keeps that kind's short name as its parameter.
     if selector.group == "":
         words |= _SHORT
     return frozenset(word for word in words if word)
 
 
 def natural(selector: ResourceSelector) -> str:
-    """The word that a person would take: the singular, as far as it can be guessed."""
+    """Return the parameter name to suggest for an object: its likely singular."""
     name = plain(selector.name)
     for kinds in _WELL_KNOWN.values():
         for names in kinds:
@@ -116,13 +111,13 @@ def natural(selector: ResourceSelector) -> str:
 
 
 def group_of(plural: str) -> str | None:
-    """The group of a well-known resource; `None` for one that nobody knows."""
+    """Return the API group of a well-known resource, or `None` if it is unknown."""
     return next((group for group, kinds in _WELL_KNOWN.items() for one in kinds if one.split()[0] == plural), None)
 
 
 def singular_of(plural: str) -> str:
-    """One guess at the singular, to show or to name something by; a singular stays as it is."""
-    # Only the endings that English leaves no doubt about.
+    """Guess the singular of a plural. A singular is returned unchanged."""
+    # Handle only unambiguous endings.
     for ending, instead in (("ies", "y"), ("sses", "ss"), ("xes", "x"), ("ches", "ch"), ("shes", "sh")):
         if plural.endswith(ending):
             return plural.removesuffix(ending) + instead
@@ -130,18 +125,18 @@ def singular_of(plural: str) -> str:
 
 
 def plural_of(singular: str) -> str:
-    """One guess at the plural, as for a resource that is only known by its kind."""
+    """Guess the plural of a singular, for a resource that is known only by its kind."""
     if re.search(r"[^aeiou]y$", singular):
         return f"{singular[:-1]}ies"
     return f"{singular}es" if re.search(r"(s|x|z|ch|sh)$", singular) else f"{singular}s"
 
 
 def _singulars(name: str) -> set[str]:
-    """Those that it may be the plural of."""
+    """Return the possible singulars of a name."""
     return {name.removesuffix(plural) + singular for plural, singular in _ENDINGS if name.endswith(plural)}
 
 
 def _plurals(name: str) -> set[str]:
-    """Those that it may be the singular of."""
+    """Return the possible plurals of a name."""
     endings = [(plural, singular) for plural, singular in _ENDINGS if singular and name.endswith(singular)]
     return {f"{name}s", f"{name}es", *(name.removesuffix(singular) + plural for plural, singular in endings)}

@@ -1,8 +1,8 @@
 """
-Which declarations mean the same resource, as far as words can tell without a server.
+Decide which declarations name the same resource, without API discovery.
 
-Takes the selectors that authors wrote, gives one per resource. A bare name of a core resource (`pods`) is the
-core one, as in kubectl; any other bare name (`webapps`) joins what says more about it.
+As in kubectl, a bare core name (`pods`) means the core resource. Any other bare name (`webapps`) is merged with a more
+specific selector of that name.
 """
 
 from __future__ import annotations
@@ -17,23 +17,19 @@ from opkit._registry.plan.resource_names import CORE
 
 
 def named(words: Any) -> ResourceSelector:
-    """
-    Read a resource as an author names it: the words of a decorator, a text or tuple in an option, or a typed class.
-
-    Raises `TypeError` with one sentence.
-    """
+    """Parse a resource from a string, a tuple of name parts or a typed class. Raises `TypeError`."""
     given = (words,) if isinstance(words, (str, type)) else tuple(words)
     if len(given) == 1 and isinstance(given[0], type):
         given = words_of(given[0])
     selector = ResourceSelector.parse(*given)
-    # As kubectl does: a group of somebody else's that has `pods` as well has to be named.
+    # As in kubectl, `pods` of another API group must be qualified with the group.
     if selector.group is None and selector.name.lower() in CORE:
         return dataclasses.replace(selector, group="")
     return selector
 
 
 def joined(one: ResourceSelector, other: ResourceSelector) -> ResourceSelector:
-    """All that two selectors of one resource say about it."""
+    """Merge two selectors of one resource into the most specific one."""
     return ResourceSelector(
         name=one.name,
         group=one.group if one.group is not None else other.group,
@@ -42,14 +38,10 @@ def joined(one: ResourceSelector, other: ResourceSelector) -> ResourceSelector:
 
 
 def distinct(selectors: Iterable[ResourceSelector]) -> list[ResourceSelector]:
-    """
-    One selector per resource, in the order in which each was first named.
-
-    The most telling selectors come first, so that the order of the declarations doesn't matter.
-    """
+    """Return one selector per resource, in order of first mention."""
     selectors = list(selectors)
     found: list[ResourceSelector] = []
-    # A bare name joins what is known by then; met first, it would become a resource of its own.
+    # Process specific selectors first; otherwise a bare name would become a separate resource.
     for selector in sorted(selectors, key=_openness):
         same = matching(selector, found)
         if len(same) == 1:
@@ -60,7 +52,7 @@ def distinct(selectors: Iterable[ResourceSelector]) -> list[ResourceSelector]:
 
 
 def matching(selector: ResourceSelector, among: Iterable[ResourceSelector]) -> list[ResourceSelector]:
-    """Those that may name the same resource."""
+    """Return the selectors in `among` that may name the same resource as `selector`."""
     return [other for other in among if other.may_equal(selector)]
 
 

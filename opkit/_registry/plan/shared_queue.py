@@ -42,14 +42,13 @@ def _of_controller(controller: ControllerPlan, settings: Settings) -> Iterator[P
     if (controller.strategy or settings.reconcile.strategy) is ReconcileStrategy.BY_RESOURCE_VERSION:
         yield _problem(
             handler,
-            "the strategy by-resource-version can't be used with workers, each of whose writes would be taken "
-            "for a change; use by-generation",
+            "the strategy by-resource-version can't be used with workers, because each of their writes "
+            "would trigger another run; use by-generation",
         )
     if (delete := controller.delete) is not None:
         yield _problem(
             delete,
-            f"{delete.name}() is told of objects that are gone, which workers can't read any more; use "
-            "@opkit.finalizer",
+            f"{delete.name}() is a delete handler, but workers can't read deleted objects; use @opkit.finalizer",
         )
 
 
@@ -58,7 +57,7 @@ def _problem(handler: Handler, message: str) -> Problem:
 
 
 def _of_versions(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
-    """Controllers of one name for two versions of a kind: their objects are the same, and so would be their entries."""
+    """Reject controllers of the same name for two versions of a kind, because their queue entries would collide."""
     seen: dict[tuple[str, str | None, str], ResourcePlan] = {}
     for resource in resources:
         for controller in resource.controllers:
@@ -68,6 +67,6 @@ def _of_versions(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
                 yield Problem(
                     handler.file,
                     handler.line,
-                    f"settings.queue.strategy: {controller.name!r} is a controller of "
-                    "another version, too, which a shared queue can't tell apart; name this one with controller=",
+                    f"settings.queue.strategy: {controller.name!r} is also a controller of another "
+                    "version, and a shared queue can't distinguish them; name this one with controller=",
                 )

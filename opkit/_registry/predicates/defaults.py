@@ -1,8 +1,7 @@
 """
-The default filters: which updates of a primary object are worth a run, before the author's own filters.
+Decide which updates of a primary object trigger a run, before the user's filters apply.
 
-Pure functions over two raw bodies, the new one first, as in the author's update filters. They never raise for
-what a server may send: fields may be absent or null.
+The filters take the new body first, and tolerate absent and null fields.
 """
 
 from __future__ import annotations
@@ -12,15 +11,11 @@ from collections.abc import Callable, Collection
 from opkit._core.api.body import Raw, metadata
 from opkit._core.config.settings import ReconcileStrategy
 
-# Of the metadata, what people and controllers write there.
+# Metadata fields whose changes trigger no run by default.
 _IGNORED = ("annotations", "finalizers", "labels", "ownerReferences")
 
 DefaultFilter = Callable[[Raw, Raw, Collection[str]], bool]
-"""
-Whether an update, of the new and of the old body, is accepted by default.
-
-The names are those of the finalizers that this operator puts on objects of this resource.
-"""
+"""A default filter, called with the new body, the old body and this operator's finalizer names."""
 
 
 def default_filter(strategy: ReconcileStrategy) -> DefaultFilter:
@@ -28,34 +23,34 @@ def default_filter(strategy: ReconcileStrategy) -> DefaultFilter:
 
 
 def by_resource_version(new: Raw, old: Raw, finalizers: Collection[str] = ()) -> bool:
-    """Every real change. Versions are opaque: equal or not is all that can be asked of them."""
+    """Accept every change of the resourceVersion. Versions are opaque, so only equality is tested."""
     version = metadata(new).get("resourceVersion")
-    # Where there is no version there is no saying that nothing changed.
+    # Without a version, assume a change.
     return version is None or version != metadata(old).get("resourceVersion")
 
 
 def by_generation(new: Raw, old: Raw, finalizers: Collection[str] = ()) -> bool:
     """
-    Accept changes of an object's spec, its deletion, and our finalizers on it.
+    Accept changes to an object's spec, its deletion state or our finalizers.
 
     Every update is accepted for Pods, and for kinds without a generation, such as ConfigMaps.
     """
     now, before = new.get("metadata") or {}, old.get("metadata") or {}
     generation, earlier = now.get("generation"), before.get("generation")
-    # A lower one is news too: the database was restored, and holds another spec than the one that was seen.
+    # A lower generation is also a change: etcd was restored and may hold a different spec.
     if generation is None or earlier is None or generation != earlier:
         return True
-    # Only newer servers give Pods a generation, and it does not count changes of the phase.
+    # Only newer servers give Pods a generation, and phase changes do not increase it.
     if new.get("kind") == "Pod" and new.get("apiVersion") == "v1":
         return True
-    # The run will put a lost finalizer back.
+    # The run restores a missing finalizer.
     if _misses_any(now, finalizers) or _misses_any(before, finalizers):
         return True
     return moves_deletion(new, old)
 
 
 def ignored_parts(new: Raw, old: Raw) -> tuple[str, ...]:
-    """What differs between two bodies of an object and is no reason for a run by default: `labels`, `status`, …"""
+    """Return the changed parts of an object that trigger no run by default, such as `labels` and `status`."""
     now, before = new["metadata"], old["metadata"]
     parts = [part for part in _IGNORED if now.get(part) != before.get(part)]
     if new.get("status") != old.get("status"):
@@ -64,7 +59,7 @@ def ignored_parts(new: Raw, old: Raw) -> tuple[str, ...]:
 
 
 def moves_deletion(new: Raw, old: Raw) -> bool:
-    """Whether an update begins the deletion of an object, or moves it on."""
+    """Return whether an update starts or advances an object's deletion."""
     now, before = metadata(new), metadata(old)
     return bool(now.get("deletionTimestamp")) and _deletion(now) != _deletion(before)
 
@@ -77,5 +72,5 @@ def _misses_any(meta: Raw, finalizers: Collection[str]) -> bool:
 
 
 def _deletion(meta: Raw) -> tuple[object, ...]:
-    """What moves the deletion of a marked object on. Its status does not: each write of it would be a run."""
+    """Return the fields that advance a deletion. The status is excluded, or each status write would trigger a run."""
     return meta.get("generation"), meta.get("deletionTimestamp"), meta.get("finalizers") or []

@@ -1,9 +1,4 @@
-"""
-Filters as values: one function each, or an expression of them.
-
-Takes the author's functions, gives values that compose with `&`, `|` and `~`, print as the expression they
-are, and tell which part of them decided. Never logs and never registers: that is for others.
-"""
+"""Define filters that compose with `&`, `|` and `~`, and can report which part decided."""
 
 from __future__ import annotations
 
@@ -18,29 +13,42 @@ from typing import Any
 
 
 class FilterKind(enum.StrEnum):
-    """What a filter looks at, and so what it is called with."""
+    """
+    Name the events that a filter applies to, which determines its arguments.
+
+    ```python
+    paused = opkit.filter.generic(lambda body: body.spec.get("paused", False))
+    assert paused.kind is opkit.filter.FilterKind.GENERIC
+    ```
+    """
 
     ADD = "add"
-    """`(body)`"""
+    """Additions; called with `(body)`."""
 
     UPDATE = "update"
-    """`(new, old)`"""
+    """Updates; called with `(new, old)`."""
 
     DELETE = "delete"
-    """`(body)` or `(body, final_state_unknown)`"""
+    """Deletions; called with `(body)` or `(body, final_state_unknown)`."""
 
     GENERIC = "generic"
-    """`(body)`: any event; of an update the new body."""
+    """All events; called with `(body)`, which for an update is the new body."""
 
 
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class FilterDecision:
     """
-    What a filter said, and the part of it that settled the matter.
+    Hold the result of a filter and the part of the expression that decided it.
 
-    `by` is the smallest part of the expression that explains the verdict: of `a & b` the one that refused, of
-    `a | b` the one that accepted, the whole where it took all parts. With an `error`, `by` is the function
-    that raised it, and the event is accepted: a spare reconciliation is cheap, a lost one is not.
+    `by` is the smallest subexpression that explains the result: the rejecting operand of `a & b`, the accepting operand
+    of `a | b`, or else the whole expression. If `error` is set, `by` is the function that raised it and the event is
+    accepted, because an extra reconcile is safer than a missed one.
+
+    ```python
+    public = opkit.filter.generic(lambda body: body.spec.get("public", False))
+    decision = public.decide(opkit.Body(spec={}))
+    assert not decision.accepted and decision.by is public
+    ```
     """
 
     accepted: bool
@@ -50,9 +58,20 @@ class FilterDecision:
 
 class Filter(abc.ABC):
     """
-    A filter of one kind. Made by the decorators in `opkit.filter`, composed by `&`, `|` and `~`.
+    Decide whether an event triggers a reconcile.
 
-    Calling it is the same as `accepts`, so that an author's test can call what was decorated.
+    Create filters with the decorators in `opkit.filter`, and combine them with `&`, `|` and `~`. Calling a filter is
+    the same as calling `accepts`, so tests can call a decorated function directly.
+
+    ```python
+    @opkit.filter.generic
+    def paused(body):
+        return body.spec.get("paused", False)
+
+
+    active = ~paused
+    assert active(opkit.Body(spec={"paused": False}))
+    ```
     """
 
     __slots__ = ("kind",)
@@ -63,20 +82,20 @@ class Filter(abc.ABC):
     @abc.abstractmethod
     def accepts(self, *args: Any) -> bool:
         """
-        Whether the filter accepts, called with the arguments of its kind.
+        Return whether the filter accepts an event, given the arguments for its kind.
 
-        Parts are asked from left to right until the matter is settled. What a part raises comes through.
+        Operands are evaluated left to right with short-circuiting. Exceptions propagate.
         """
 
     @abc.abstractmethod
     def parts(self) -> Iterator[FunctionFilter]:
-        """The functions in it, from left to right."""
+        """Yield the functions in the expression, left to right."""
 
     @abc.abstractmethod
     def _decide(self, args: tuple[Any, ...]) -> FilterDecision: ...
 
     def decide(self, *args: Any) -> FilterDecision:
-        """Ask the filter as `accepts` does, tell which part decided, and raise nothing."""
+        """Evaluate the filter like `accepts`, but return the deciding part and capture any exception."""
         try:
             return self._decide(args)
         except _PartRaised as raised:
@@ -95,7 +114,7 @@ class Filter(abc.ABC):
         return self.part if isinstance(self, Not) else Not(self)
 
     def __bool__(self) -> bool:
-        # `a and b` would quietly be `b`: the one mistake in composing that nobody would notice.
+        # Otherwise `a and b` would silently evaluate to `b`.
         raise TypeError("filters compose with `&`, `|` and `~`; `and`, `or`, `not` and `if` don't work on them")
 
     def __repr__(self) -> str:
@@ -103,7 +122,7 @@ class Filter(abc.ABC):
 
 
 class FunctionFilter(Filter):
-    """A filter that is one function."""
+    """Wrap a single function as a filter."""
 
     __slots__ = ("_takes", "function", "name")
 
@@ -114,9 +133,9 @@ class FunctionFilter(Filter):
         self._takes = _positional_arguments(kind, self.function)
 
     def accepts(self, *args: Any) -> bool:
-        # A part gets the arguments of the whole expression, of which a generic one wants the first only.
+        # A generic filter in an update or delete expression takes only the first argument.
         result = self.function(*args[: self._takes])
-        # The fast way out for nearly all filters, which are asked about each event.
+        # Fast path: this runs for every event.
         if result is True or result is False:
             return result
         if inspect.iscoroutine(result):
@@ -133,7 +152,7 @@ class FunctionFilter(Filter):
         except KeyboardInterrupt:
             raise
         except BaseException as error:
-            # Nothing is awaited in here: even a CancelledError or SystemExit is the function's own doing.
+            # Nothing is awaited here, so even CancelledError or SystemExit comes from the function itself.
             raise _PartRaised(self, error) from error
 
     def __str__(self) -> str:
@@ -141,7 +160,7 @@ class FunctionFilter(Filter):
 
 
 class _Composed(Filter):
-    """Several filters that are one."""
+    """Combine several filters."""
 
     __slots__ = ("operands",)
 
@@ -155,7 +174,7 @@ class _Composed(Filter):
 
 
 class AllOf(_Composed):
-    """`a & b & ...`"""
+    """Accept an event if all operands do: `a & b`."""
 
     __slots__ = ()
 
@@ -174,7 +193,7 @@ class AllOf(_Composed):
 
 
 class AnyOf(_Composed):
-    """`a | b | ...`"""
+    """Accept an event if any operand does: `a | b`."""
 
     __slots__ = ()
 
@@ -193,7 +212,7 @@ class AnyOf(_Composed):
 
 
 class Not(Filter):
-    """`~a`"""
+    """Negate a filter: `~a`."""
 
     __slots__ = ("part",)
 
@@ -216,7 +235,7 @@ class Not(Filter):
 
 
 class _PartRaised(Exception):
-    """Carries a function's error up through the expression around it."""
+    """Carry a function's exception out of the enclosing expression."""
 
     def __init__(self, part: FunctionFilter, error: BaseException) -> None:
         super().__init__()
@@ -225,7 +244,7 @@ class _PartRaised(Exception):
 
 
 def function_name(function: Any) -> str:
-    """What people call a function: its name; for a partial the name inside, for an object its class."""
+    """Return a display name for a function, partial or callable object."""
     while isinstance(function, functools.partial):
         function = function.func
     name = getattr(function, "__name__", None) or type(function).__name__
@@ -252,7 +271,7 @@ def _common_kind(left: Filter, right: object, operator: str) -> FilterKind:
 
 
 def _operands(part: object, form: type[AllOf] | type[AnyOf]) -> tuple[Filter, ...]:
-    """The operands that a part brings in: `(a & b) & c` is `a & b & c`."""
+    """Flatten nested operands, so that `(a & b) & c` becomes `a & b & c`."""
     if isinstance(part, form):
         return part.operands
     assert isinstance(part, Filter)
@@ -267,7 +286,7 @@ def _plain_partial(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _positional_arguments(kind: FilterKind, function: Callable[..., Any]) -> int:
-    """How many of the arguments of its kind the function is called with."""
+    """Return the number of positional arguments to pass to a filter function."""
     if kind is FilterKind.UPDATE:
         return 2
     if kind is not FilterKind.DELETE:
@@ -275,7 +294,7 @@ def _positional_arguments(kind: FilterKind, function: Callable[..., Any]) -> int
     try:
         parameters = inspect.signature(function).parameters.values()
     except (TypeError, ValueError):
-        return 1  # a builtin without a signature takes what every filter of the kind takes
+        return 1  # a builtin without a signature gets only the body
     if any(parameter.kind is parameter.VAR_POSITIONAL for parameter in parameters):
         return 2
     positional = [p for p in parameters if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]

@@ -112,7 +112,7 @@ def test_words_where_none_belong_are_a_problem():
     """Activities belong to no resource."""
     registry = opkit.Registry()
     opkit.startup("webapps", registry=registry)(handler)
-    assert any("takes options by name only" in problem for problem in problems(registry))
+    assert any("takes only keyword arguments" in problem for problem in problems(registry))
 
 
 def test_a_wrong_registry_is_a_problem_of_the_default_one():

@@ -247,7 +247,7 @@ def test_notes_for_the_author(registry):
     plan = registry.compile()
     note = 'Ports.ports: server-side apply replaces the whole list; with opkit.schema.list_map("name") it merges'
     assert plan.notes == (note,) == tuple(plan.as_dict()["notes"])
-    assert f"definition webapps.example.com: v1\nnote: {note}\n" in str(plan)
+    assert f"CRD webapps.example.com: v1\nnote: {note}\n" in str(plan)
 
 
 @pytest.mark.parametrize(
@@ -255,24 +255,24 @@ def test_notes_for_the_author(registry):
     [
         (lambda: declared("webapps"), "WebApp needs the group, the version and the plural of its resource, as in"),
         (lambda: declared(columns="Ready"), "columns must be a list of opkit.column(...), not 'Ready'"),
-        (lambda: declared(short_names="wa"), "short_names must be a list of texts, not 'wa'"),
+        (lambda: declared(short_names="wa"), "short_names must be a list of strings, not 'wa'"),
         (lambda: declared(scale=".spec"), "scale must be an opkit.scale(...), not '.spec'"),
         (
             lambda: [declared(), declared("example.com", "v1", "apps", kind="WebApp")],
-            "webapps of example.com are of the kind WebApp already: give another one by kind=",
+            "webapps in example.com already use the kind WebApp: choose another one with kind=",
         ),
         (lambda: declared(served="yes"), "served must be True or False, not 'yes'"),
-        (lambda: declared(of=int | bool), "WebApp.spec: a union of such types can't be in a definition"),
+        (lambda: declared(of=int | bool), "WebApp.spec: a CRD can't express a union of these types"),
         (lambda: declared(of="Nowhere"), "WebApp.spec: spec is annotated with Nowhere, which is not defined"),
         (lambda: declared(shortnames=["wa"]), "@opkit.resource has no option 'shortnames'; did you mean"),
-        (lambda: [declared(), declared()], "webapps v1 is WebApp already"),
+        (lambda: [declared(), declared()], "webapps v1 is already declared by WebApp"),
         (lambda: [declared(), declared("example.com", "v2", "webapps")], "exactly one version of webapps"),
         (
             lambda: [declared(), declared("example.com", "v2", "webapps", storage=False, kind="App")],
             "versions of webapps differ in kind: give kind= as at",
         ),
-        (lambda: opkit.resource(*V1)(Spec), "@opkit.resource stands above classes of opkit.Object"),
-        (lambda: opkit.reconcile(opkit.Object)(lambda: None), "Object names no resource: put @opkit.resource"),
+        (lambda: opkit.resource(*V1)(Spec), "@opkit.resource must decorate a subclass of opkit.Object"),
+        (lambda: opkit.reconcile(opkit.Object)(lambda: None), "Object is not a resource class: subclass opkit.Object"),
         (lambda: opkit.resource(type("WebApp", (opkit.Object,), {})), "@opkit.resource needs parentheses"),
     ],
 )
@@ -290,8 +290,8 @@ def test_a_field_that_every_object_has(registry):
 
     opkit.reconcile(WebApp)(lambda: None)
     assert problems(registry) == [
-        "WebApp.labels: every object has that; name the field otherwise",
-        "WebApp.metadata: every object has that; name the field otherwise",
+        "WebApp.labels: this name is reserved on every object; rename the field",
+        "WebApp.metadata: this name is reserved on every object; rename the field",
     ]
 
 
@@ -302,7 +302,7 @@ def test_what_the_server_would_refuse(registry):
         checked_plan(registry)
     (problem,) = caught.value.problems
     assert problem.file == __file__
-    assert problem.message.startswith("the API server refuses the definition of webapps.example.com: spec.")
+    assert problem.message.startswith("the API server would reject the CRD webapps.example.com: spec.")
     assert "additionalPrinterColumns[0].JSONPath: Invalid value" in problem.message
 
 
@@ -334,10 +334,10 @@ def handler(annotation, name="spec", **others):
         (
             "meta",
             Spec,
-            "'meta' annotated with Spec; models are for 'spec' and 'status', an opkit.Object for the whole",
+            "'meta' annotated with Spec; use a model for 'spec' or 'status', and an opkit.Object for the whole object",
         ),
-        ("webapp", Spec, "'webapp' annotated with Spec; models are for"),
-        ("spec", "Nowhere", "'spec' annotated with Nowhere, which is not defined when the handlers run"),
+        ("webapp", Spec, "'webapp' annotated with Spec; use a model for"),
+        ("spec", "Nowhere", "'spec' annotated with Nowhere, which is not defined at runtime"),
     ],
 )
 def test_annotations_that_fit_nothing(registry, name, annotation, problem):
@@ -352,7 +352,7 @@ def test_a_model_with_a_name_that_is_nowhere(registry):
     opkit.reconcile(declared(of=Lacking), controller="other")(handler(Lacking))
     opkit.reconcile("pods")(handler(Lacking))
     found = problems(registry)
-    told = "an annotation in it names something that is not defined when the handlers run"
+    told = "one of its annotations uses a name that is not defined at runtime"
     assert found == [f"WebApp.spec: {told}", *[f"reconcile() is annotated with Lacking: {told}"] * 2]
 
 
@@ -363,19 +363,20 @@ def test_cleanups_need_no_types_to_run(registry, decorate):
     options = {"controller": "web"} if decorate is opkit.delete else {}
     decorate(declared(), **options)(handler(Spec))
     (problem,) = problems(registry)
-    assert "annotated with Spec: make it `Spec | None`, since it is also called for objects that don't fit" in problem
+    assert (
+        "annotated with Spec: make it `Spec | None`, because it receives None for objects that fail validation"
+        in problem
+    )
 
 
 def test_a_class_for_other_objects(registry):
     opkit.reconcile("pods")(handler(declared(), "pod"))
-    assert "reconcile() is annotated with WebApp, which is a class for other objects" in problems(registry)
+    assert "reconcile() is annotated with WebApp, which is the class of another resource" in problems(registry)
 
 
 def test_a_handler_for_what_can_not_misfit(registry):
     opkit.reconcile(*V1, on_invalid=lambda errors: None)(handler(dict))
-    assert problems(registry) == [
-        "on_invalid is for objects that don't fit the types of reconcile(), which asks for none"
-    ]
+    assert problems(registry) == ["on_invalid handles validation failures, but reconcile() has no typed parameters"]
 
 
 @pytest.mark.rule("18.2")

@@ -65,7 +65,7 @@ def test_text(plan):
           controller web
             reconcile  web (handlers.py:10), webapp is the object
             metrics    controller="webapps/web"
-            delete     gone (handlers.py:18), after the fact and without guarantee
+            delete     gone (handlers.py:18), best effort, after deletion
             defaults   strategy from settings
             filter     update: image_changed & ~paused
             owns       configmaps
