@@ -1,9 +1,8 @@
 """
-Meters: what has been counted since the process began, as plain numbers.
+Count runtime activity since the process started, for metrics, `opkit status` and tests.
 
-Rooms are given their meter when they are made, and add to it where something happens. Meters outlive the rooms: a
-definition that goes and comes back, or a stream that starts again, sets no counter back. Whoever wants to know reads
-them: `opkit.metrics`, `opkit status`, tests. Never asked for a decision.
+Counters outlive the components that update them, so recreating a CRD or restarting a watch does not reset them. No
+runtime decision depends on them.
 """
 
 from __future__ import annotations
@@ -18,28 +17,28 @@ RUN_BOUNDS = (
     0.005, 0.01, 0.025, 0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.35, 0.4, 0.45, 0.5, 0.6, 0.7, 0.8, 0.9, 1.0, 1.25, 1.5, 1.75,
     2.0, 2.5, 3.0, 3.5, 4.0, 4.5, 5.0, 6.0, 7.0, 8.0, 9.0, 10.0, 15.0, 20.0, 25.0, 30.0, 40.0, 50.0, 60.0,
 )  # fmt: skip
-"""Seconds: the bounds that controller-runtime has for reconciliations."""
+"""controller-runtime's histogram buckets for reconcile durations, in seconds."""
 
 QUEUE_BOUNDS = (1e-8, 1e-7, 1e-6, 1e-5, 1e-4, 0.001, 0.01, 0.1, 1.0, 10.0, 100.0, 1000.0)
-"""Seconds: those of client-go's work queues."""
+"""client-go's histogram buckets for work queues, in seconds."""
 
 REQUEST_BOUNDS = (0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0)
-"""Seconds: those of client-go's requests."""
+"""client-go's histogram buckets for requests, in seconds."""
 
 
-# Spans of time that are kept as they are, until somebody looks or there are so many: each by itself would cost more.
+# Durations are buffered until they are read or reach this number, because batches are cheaper to record.
 _SPANS = 1000
 
 
 class Histogram:
-    """How many values lie up to each bound."""
+    """Count values in buckets with upper bounds."""
 
     __slots__ = ("bounds", "counts", "sum")
 
     def __init__(self, bounds: Sequence[float]) -> None:
         self.bounds = bounds
         self.counts = [0] * (len(bounds) + 1)
-        """Of each bound by itself, not added up; the last one is of what lies above all of them."""
+        """The non-cumulative count of each bucket. The last bucket holds values above all bounds."""
         self.sum = 0.0
 
     def observe(self, value: float) -> None:
@@ -47,7 +46,7 @@ class Histogram:
         self.sum += value
 
     def observe_all(self, values: Collection[float]) -> None:
-        """Many at once: one search for each bound, instead of one for each value."""
+        """Record many values, with one search per bucket instead of one per value."""
         ordered, below = sorted(values), 0
         for place, bound in enumerate(self.bounds):
             up_to = bisect_right(ordered, bound)
@@ -58,43 +57,43 @@ class Histogram:
 
 
 class QueueCounters:
-    """What passes one lane of a coordinator."""
+    """Count the requests in one controller queue."""
 
     def __init__(self) -> None:
         self.adds = 0
-        """Requests that came to wait, those for nothing but a resync when their time had come."""
+        """Requests added to the queue. A resync is counted when it becomes due."""
         self.retries = 0
-        """Those among them that were asked to wait: retries, and what a handler has asked for."""
+        """Requests added with a delay: retries and requeues by a handler."""
         self.merged = 0
         self.discarded = 0
 
     def count_panic(self, seconds: float) -> None:
-        """opkit itself has failed in a run that took so long."""
+        """Count an internal opkit error in a run of this duration."""
 
 
 class ControllerCounters(QueueCounters):
-    """What one controller does."""
+    """Count the runs and events of one controller."""
 
     def __init__(self, name: str, handler: str) -> None:
         super().__init__()
         self.name = name
         """The controller's name in metrics."""
         self.handler = handler
-        """The name of its reconcile handler."""
+        """The name of the reconcile handler."""
         self.results = {"error": 0, "requeue": 0, "requeue_after": 0, "success": 0}
         self.errors = 0
         self.terminal_errors = 0
         """Failures that are not retried."""
         self.timeouts = 0
         self.panics = 0
-        """Faults of opkit's own, never the author's exceptions."""
-        # What is sure to come begins at zero, here and below.
+        """Internal opkit errors, excluding exceptions from handlers."""
+        # Initialize the expected series, so that they are exported as zero.
         self.calls = collections.defaultdict(
             _no_calls, {(handler, Outcome.SUCCESS): _no_calls(), (handler, Outcome.FAILURE): _no_calls()}
         )
-        """Calls of each handler by their outcome: how many, and their seconds."""
+        """The number and total seconds of calls, by handler and outcome."""
         self.events = collections.Counter({("ADDED", ""): 0, ("UPDATED", ""): 0, ("DELETED", ""): 0})
-        """Events that were judged, by their type and the filter that refused them; no filter for those accepted."""
+        """Watch events by type and rejecting filter. The filter is empty for accepted events."""
         self.filter_errors: collections.Counter[str] = collections.Counter()
         self.self_triggered = 0
         self._spans: list[tuple[float, float, bool]] = []
@@ -103,9 +102,9 @@ class ControllerCounters(QueueCounters):
 
     def count_run(self, report: Report, waited: float, worked: float, *, gave_up: bool) -> None:
         """
-        A request has been served: the seconds from when it was due to its start, and those that it took.
+        Count a finished run, with its queue latency (`waited`) and duration (`worked`) in seconds.
 
-        What was skipped is no result of a reconciliation.
+        A skipped run is not counted as a reconcile result.
         """
         outcome = report.outcome
         self._spans.append((waited, worked, outcome is not Outcome.SKIPPED))
@@ -138,19 +137,19 @@ class ControllerCounters(QueueCounters):
 
     @property
     def waited(self) -> Histogram:
-        """Seconds between the time when a request was due and its start."""
+        """Return the histogram of seconds between a request becoming due and its start."""
         self._sum_up()
         return self._waited
 
     @property
     def worked(self) -> Histogram:
-        """Seconds that requests took to be served."""
+        """Return the histogram of seconds spent processing requests."""
         self._sum_up()
         return self._worked
 
     @property
     def took(self) -> Histogram:
-        """Seconds of whole runs, finalizers and patches included; of those that were not skipped."""
+        """Return the histogram of run durations, including finalizers and patches but not skipped runs."""
         self._sum_up()
         return self._took
 
@@ -160,7 +159,7 @@ def _no_calls() -> list[float]:
 
 
 class ResourceCounters:
-    """What the streams of one resource do."""
+    """Count the lists and watch failures of one resource."""
 
     __slots__ = ("failures", "lists")
 
@@ -170,7 +169,7 @@ class ResourceCounters:
 
 
 class RequestCounters:
-    """Requests to the API server, each attempt by itself."""
+    """Count API requests. Each retry counts separately."""
 
     def __init__(self) -> None:
         self.host = ""
@@ -179,7 +178,7 @@ class RequestCounters:
         self._took: dict[str, Histogram] = {}
 
     def count(self, host: str, method: str, code: str, seconds: float | None) -> None:
-        """One attempt; without `seconds` if its duration says nothing, as that of a watch."""
+        """Count one attempt. `seconds` is `None` if the duration is meaningless, as for a watch."""
         self.host = host
         self._attempts.append((method, code, seconds))
         if len(self._attempts) >= _SPANS:
@@ -194,74 +193,76 @@ class RequestCounters:
 
     @property
     def counts(self) -> collections.Counter[tuple[str, str]]:
-        """By method and status code; `<error>` where there was no answer."""
+        """Return the counts by method and status code, which is `<error>` if there was no response."""
         self._sum_up()
         return self._counts
 
     @property
     def took(self) -> dict[str, Histogram]:
-        """Seconds by method, watches left out."""
+        """Return the latency histograms by method, excluding watches."""
         self._sum_up()
         return self._took
 
 
 class LeaseCounters:
-    """The part in an election. Counted in its own thread."""
+    """Count leader election activity. The election thread updates these counters."""
 
     def __init__(self) -> None:
         self.renewals = Histogram(REQUEST_BOUNDS)
-        """Seconds until the answer to a renewal."""
+        """The latency of Lease renewals, in seconds."""
         self.looks = 0
-        """Times that the Lease had to be read, since a write of it was refused."""
+        """Reads of the Lease after a rejected write."""
         self.transitions = 0
-        """Times that this replica began to lead."""
+        """Times that this replica became the leader."""
         self.doubts = 0
-        """Times that it had to pause, because it could not renew its Lease."""
+        """Times that this replica paused because it could not renew its Lease."""
         self.handovers = Histogram(REQUEST_BOUNDS)
-        """Seconds until this replica had all that it got by a new division of the objects."""
+        """Seconds until this replica acquired all of its shards after a rebalance."""
         self.fenced = 0
-        """Writes that were not sent, because another replica may have led."""
+        """Writes that were blocked because another replica may have been the leader."""
 
 
 class BacklogCounters:
-    """The dealings with a shared queue."""
+    """Count shared queue activity."""
 
     def __init__(self) -> None:
         self.takes = Histogram(REQUEST_BOUNDS)
-        """Seconds until the engine has given out entries."""
+        """The latency of claiming entries from the backend, in seconds."""
         self.expired = 0
-        """Entries that were put back, because their workers did not come back."""
+        """Entries that were requeued because their claim expired."""
         self.lost = 0
-        """Runs here that others may have begun anew."""
+        """Runs that lost their claim, so another worker may have started them again."""
         self.counts: dict[tuple[str, str], tuple[int, int, int]] = {}
-        """Entries by resource and controller: due, scheduled and held, as they were counted last."""
+        """The latest numbers of due, scheduled and claimed entries, by resource and controller."""
 
 
 class Counters:
-    """All meters of an operator."""
+    """Hold all counters of an operator."""
 
     def __init__(self, controllers: Iterable[tuple[str, str]] = ()) -> None:
-        """`controllers` are named as in metrics, each with its reconcile handler."""
+        """Create counters for `controllers`, which are pairs of metrics name and handler name."""
         self.controllers = {name: ControllerCounters(name, handler) for name, handler in controllers}
-        """By the controller's name in metrics. All of them from the beginning on: so the first failure is a change."""
+        """
+        Counters by controller metrics name. They exist from the start, so that the first failure shows as an increase.
+        """
         self.resources: dict[str, ResourceCounters] = {}
-        """By `plural.group`."""
+        """Counters by `plural.group`."""
         self.writes: collections.Counter[tuple[str, str, str]] = collections.Counter()
-        """By resource, verb and result: sent, skipped or failed."""
+        """Writes by resource, verb and result (sent, skipped or failed)."""
         self.kubernetes_events: collections.Counter[str] = collections.Counter()
-        """By what has become of them."""
+        """Kubernetes Events by outcome."""
         self.requests = RequestCounters()
         self.lease = LeaseCounters()
         self.backlog = BacklogCounters()
 
     def controller(self, name: str, handler: str) -> ControllerCounters:
-        """The meter of a controller, made if it is not there."""
+        """Return the counters of a controller, creating them if needed."""
         if (stats := self.controllers.get(name)) is None:
             stats = self.controllers[name] = ControllerCounters(name, handler)
         return stats
 
     def resource(self, name: str) -> ResourceCounters:
-        """The meter of a resource, made when it is first asked for."""
+        """Return the counters of a resource, creating them if needed."""
         if (stats := self.resources.get(name)) is None:
             stats = self.resources[name] = ResourceCounters()
         return stats

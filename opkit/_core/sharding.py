@@ -1,9 +1,8 @@
 """
-The map of a ring: which replica has which part of the objects.
+Define the shard map, which assigns shards (slots in the code) to replicas.
 
-Objects are put into slots by what can't change of them, and slots are given to members. Pure values: `slot_of` says
-where an object belongs, `share` who has that slot for a resource, `balanced` how the next map looks when members come
-and go.
+An object is hashed to a shard by an immutable key. `slot_of` finds its shard, `ShardMap.share` finds a member's shards,
+and `balanced` computes the next map when members join or leave.
 """
 
 from __future__ import annotations
@@ -17,31 +16,31 @@ from typing import Any
 _FORMAT = 1
 
 MOST_SLOTS = 1024
-"""More would make maps long, and no ring more even."""
+"""The maximum number of shards. More would lengthen the map without improving the balance."""
 
-# FNV-1a with 64 bits, as API servers shard by it.
+# 64-bit FNV-1a, the hash that the API server uses for sharding.
 _OFFSET, _PRIME, _MASK = 0xCBF29CE484222325, 0x100000001B3, 0xFFFFFFFFFFFFFFFF
 
 
 class InvalidShardMap(ValueError):
-    """A map that somebody has edited by hand."""
+    """Report a corrupt shard map, usually after a manual edit."""
 
 
 class UnknownFormat(InvalidShardMap):
-    """A map that another version of opkit has written."""
+    """Report a shard map written by an incompatible version of opkit."""
 
 
 def slot_of(uid: str, slots: int) -> int:
-    """The slot of an object, by its UID: the first bits of what the API server shards by. `slots` is a power of two."""
+    """Return the shard for a UID, from the top bits of the API server's hash. `slots` must be a power of two."""
     return _fnv(uid) * slots >> 64
 
 
 def slot_of_text(text: str, slots: int) -> int:
     """
-    The slot of any text, such as a namespace.
+    Return the shard for an arbitrary string, such as a namespace.
 
-    The last characters hardly move the first bits of FNV-1a, which is no matter for UIDs: `team-1` to `team-99` would
-    all be in one half. So the bits are mixed once more.
+    The last characters barely affect the top bits of FNV-1a, so `team-1` to `team-99` would all be in one half. The
+    bits are therefore mixed again.
     """
     value = _fnv(text)
     for factor in (0xFF51AFD7ED558CCD, 0xC4CEB9FE1A85EC53):
@@ -58,20 +57,20 @@ def _fnv(text: str) -> int:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ShardMember:
-    """One replica, as the map has it."""
+    """Describe one replica in the shard map."""
 
     process: str
-    """Its identity: a process that is started again under the same name is another one."""
+    """The process identity, which changes when a replica restarts under the same name."""
     serves: frozenset[str] = frozenset()
-    """The resources that it has handlers for, as in `webapps.example.com`."""
+    """The resources that the replica has handlers for, such as `webapps.example.com`."""
     slots: frozenset[int] = frozenset()
     address: str | None = None
-    """Where it takes triggers for its objects, as in `10.1.2.3:8090`."""
+    """The address of the replica's trigger endpoint, such as `10.1.2.3:8090`."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ShardLayout:
-    """How objects are put into slots. Replicas that don't agree on it can't share a ring."""
+    """Define how objects are hashed to shards. All replicas must use the same layout."""
 
     key: str = "uid"
     slots: int = 128
@@ -82,16 +81,16 @@ class ShardLayout:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ShardMap:
-    """Who has what. Every slot is in it exactly once."""
+    """Assign each shard to exactly one member."""
 
     layout: ShardLayout
     members: Mapping[str, ShardMember]
-    """By the names of their Leases."""
+    """The members, by Lease name."""
     epoch: int = 1
-    """How many maps there were before it, and one more: for people."""
+    """The map's sequence number, starting at 1. It is informational only."""
 
     def share(self, name: str, resource: str) -> frozenset[int]:
-        """The slots of a resource that this member has: its own, and those whose owners don't serve the resource."""
+        """Return a member's shards for a resource, including those adopted from members without handlers for it."""
         if resource not in self.members[name].serves:
             return frozenset()
         adopted = {
@@ -104,12 +103,12 @@ class ShardMap:
         return self.members[name].slots | adopted
 
     def _heir(self, slot: int, resource: str) -> str:
-        """Who has a slot that its owner does not serve. All members come to the same answer by themselves."""
+        """Return the member that adopts a shard. The choice is deterministic, so all members agree on it."""
         able = (name for name, member in self.members.items() if resource in member.serves)
         return max(able, key=lambda name: (slot_of_text(f"{slot} {resource} {name}", 1 << 32), name))
 
     def owner(self, slot: int, resource: str) -> str | None:
-        """The member that has this slot for this resource; `None` if nobody serves it."""
+        """Return the member that handles a shard for a resource, or `None` if no member serves the resource."""
         found = next((name for name, member in self.members.items() if slot in member.slots), None)
         if found is None or resource in self.members[found].serves:
             return found
@@ -120,15 +119,15 @@ def balanced(
     members: Mapping[str, ShardMember], layout: ShardLayout, leaving: Iterable[str] = (), epoch: int = 1
 ) -> ShardMap:
     """
-    The map for these members, who come with the slots that they had, if any.
+    Return a balanced map for these members, given their current shards.
 
-    Everybody gets as many slots as the others, but for one. Members keep what they have up to that, so that as few
-    objects as possible change hands. Those that are `leaving` stay in the map, and have nothing.
+    Shard counts differ by at most one, and as few shards as possible move. `leaving` members stay in the map without
+    shards.
     """
     leaving = set(leaving)
     staying = [name for name in members if name not in leaving] or list(members)
     least, odd = divmod(layout.slots, len(staying))
-    # The fullest keep the odd ones.
+    # The members with the most shards keep the remainder.
     order = sorted(staying, key=lambda name: (-len(members[name].slots), name))
     shares = {name: least + (place < odd) for place, name in enumerate(order)}
     kept = {name: frozenset(sorted(members[name].slots)[:share]) for name, share in shares.items()}
@@ -146,11 +145,8 @@ def balanced(
     )
 
 
-# As text.
-
-
 def written(map: ShardMap) -> str:
-    """The map for an annotation, short and the same for all who write it."""
+    """Serialize a shard map compactly and deterministically, for an annotation."""
     members = {
         name: {
             "process": member.process,
@@ -174,7 +170,7 @@ def written(map: ShardMap) -> str:
 
 @functools.lru_cache(maxsize=16)
 def read(text: str) -> ShardMap:
-    """A map from its text. Raises `InvalidShardMap` for one in which a slot is missing, or is there twice."""
+    """Parse a shard map. Raises `InvalidShardMap` if it is malformed, or a shard is missing or duplicated."""
     try:
         found = _parsed(json.loads(text))
     except (KeyError, TypeError, AttributeError, ValueError) as error:
@@ -183,13 +179,13 @@ def read(text: str) -> ShardMap:
         raise InvalidShardMap(f"it can't be read: {type(error).__name__} {error}") from None
     slots = sorted(slot for member in found.members.values() for slot in member.slots)
     if len(slots) != found.layout.slots or slots != list(range(len(slots))):
-        raise InvalidShardMap("a slot is missing, or has two owners")
+        raise InvalidShardMap("a shard is missing or has two owners")
     return found
 
 
 def _parsed(given: dict[str, Any]) -> ShardMap:
     if given["format"] != _FORMAT:
-        raise UnknownFormat(f"it has the format {given['format']}, and this version of opkit knows {_FORMAT}")
+        raise UnknownFormat(f"it has the format {given['format']}, but this version of opkit supports only {_FORMAT}")
     members = {
         name: ShardMember(
             str(member["process"]),
@@ -203,7 +199,7 @@ def _parsed(given: dict[str, Any]) -> ShardMap:
 
 
 def ranges(slots: Iterable[int]) -> str:
-    """Slots in a few words, as in `0-41,64`."""
+    """Format shard numbers as ranges, such as `0-41,64`."""
     words: list[str] = []
     first = last = None
     for slot in sorted(slots):
@@ -217,12 +213,12 @@ def ranges(slots: Iterable[int]) -> str:
 
 
 def parse_ranges(text: str) -> frozenset[int]:
-    """The slots that `ranges` has written. Raises `ValueError`."""
+    """Parse the output of `ranges`. Raises `ValueError`."""
     found: set[int] = set()
     for word in filter(None, text.split(",")):
         first, _, last = word.partition("-")
         start, end = int(first), int(last or first)
         if not 0 <= start <= end < MOST_SLOTS:
-            raise ValueError(f"there are no slots {word}")
+            raise ValueError(f"invalid shard range {word}")
         found.update(range(start, end + 1))
     return frozenset(found)

@@ -1,8 +1,7 @@
 """
-Bodies of objects.
+Read, copy and serialize object bodies.
 
-Inside opkit a body is the decoded JSON itself (`Raw`), shared and never changed. What authors are given is a
-copy of their own with kopf's shortcuts on it (`Body`): they may change it, and nobody else sees that.
+Internally, a body is shared, read-only decoded JSON (`Raw`). Handlers get a private, mutable copy (`Body`).
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ Raw = dict[str, Any]
 
 
 def clone(value: Any) -> Any:
-    """Copy decoded JSON in depth. Several times faster than `copy.deepcopy`, which knows more types."""
+    """Deep-copy decoded JSON. This is several times faster than `copy.deepcopy`."""
     if isinstance(value, dict):
         copied = dict(value)
         for key, item in value.items():
@@ -30,7 +29,7 @@ def clone(value: Any) -> Any:
     return value
 
 
-# Nearly all that a body holds. To ask for these is cheaper than to ask whether something is a map or a list.
+# Most values are scalars, and a set lookup is faster than `isinstance`.
 _LEAVES = frozenset({str, int, float, bool, type(None)})
 
 
@@ -48,24 +47,24 @@ def serialize(payload: Any) -> bytes:
 
 
 def without_nulls(value: Any) -> Any:
-    """A copy of decoded JSON without the fields that are null, at any depth."""
+    """Return a copy of decoded JSON without null fields, at any depth."""
     if isinstance(value, dict):
         return {key: without_nulls(item) for key, item in value.items() if item is not None}
     return [without_nulls(item) for item in value] if isinstance(value, list) else value
 
 
 def metadata(raw: Raw) -> Raw:
-    """The metadata; empty where absent or null."""
+    """Return an object's metadata, or an empty dict if it is absent or null."""
     return raw.get("metadata") or {}
 
 
 def identity(raw: Raw) -> str:
     """
-    The UID, which tells an object from a later one of the same name.
+    Return an object's UID, which distinguishes it from a recreated object with the same name.
 
-    Kinds without UID use (kind, namespace, name, creationTimestamp) instead (semantics: 1.3).
+    Kinds without a UID use kind, namespace, name and creationTimestamp instead (guarantee 1.3).
     """
-    meta = raw.get("metadata") or {}  # the path of every event and write: a call less
+    meta = raw.get("metadata") or {}  # inlined: this runs for every event and write
     uid = meta.get("uid")
     if uid:
         return str(uid)
@@ -74,7 +73,7 @@ def identity(raw: Raw) -> str:
 
 
 def reference(raw: Raw) -> str:
-    """The object's name for people: `namespace/name`, or just `name`."""
+    """Return `namespace/name`, or `name` for a cluster-scoped object."""
     meta = metadata(raw)
     name, namespace = meta.get("name") or "?", meta.get("namespace")
     return f"{namespace}/{name}" if namespace else str(name)
@@ -97,7 +96,14 @@ def map_at(parent: Raw, key: str) -> Raw:
 
 
 class Meta(dict[str, Any]):
-    """An object's metadata: a plain dict with kopf's shortcuts."""
+    """
+    Hold an object's metadata as a dict with kopf-compatible shortcuts.
+
+    ```python
+    meta = opkit.Meta(name="shop", labels={"tier": "frontend"})
+    assert meta.name == "shop" and meta.labels["tier"] == "frontend"
+    ```
+    """
 
     @property
     def name(self) -> str | None:
@@ -134,20 +140,25 @@ class _AbsentMeta(Placeholder, Meta):
 
 class Body(dict[str, Any]):
     """
-    An object: a plain dict with kopf's shortcuts.
+    Hold a Kubernetes object as a dict with kopf-compatible shortcuts.
 
-    What is absent or null reads as empty: `body.spec`, `body.labels` and the like are always dicts. Editing
-    them changes the body; reading them does not.
+    `body.spec`, `body.labels` and similar shortcuts are always dicts, even if the field is absent or null. Editing them
+    changes the body; reading them does not.
+
+    ```python
+    body = opkit.Body(metadata={"name": "shop"}, spec={"replicas": 2})
+    assert body.name == "shop" and body.spec["replicas"] == 2 and body.status == {}
+    ```
     """
 
     @classmethod
     def of(cls, raw: Raw) -> Body:
-        """A copy of its own, in depth."""
+        """Return a `Body` with a deep copy of `raw`."""
         return cls.taking(clone(raw))
 
     @classmethod
     def taking(cls, raw: Raw) -> Body:
-        """The same of what nobody else has: without a copy."""
+        """Return a `Body` without a deep copy. The caller must not share `raw`."""
         body = cls(raw)
         # Converted once, so that changes through `body.metadata` stay in the body.
         body["metadata"] = Meta(body.get("metadata") or {})

@@ -1,9 +1,8 @@
 """
-Conditions: what an object's status says of how it is, each with the time since when that is so.
+Read and change the standard Kubernetes conditions in an object's status.
 
-`Condition` is one of them, with the fields that all of Kubernetes uses. `Conditions` is what handlers are given to
-change those of their object. Takes a body; gives the list as it should be. Never writes: a run's changes are applied to
-whatever the server has when they are sent, so that the conditions of others stay.
+Changes are recorded here and later applied to the object's current conditions, which preserves those of other
+controllers.
 """
 
 from __future__ import annotations
@@ -20,47 +19,59 @@ _TYPE = re.compile(
 _REASON = re.compile(r"[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?")
 _LONGEST_TYPE, _LONGEST_REASON, _LONGEST_MESSAGE = 316, 1024, 32768
 
-_WORDS = {True: "True", False: "False", None: "Unknown"}
+_STATUSES = {True: "True", False: "False", None: "Unknown"}
 
 
 @dataclasses.dataclass(frozen=True)
 class Condition:
-    """One condition of an object, with the names that Kubernetes has for its fields."""
+    """
+    Represent one status condition, with the standard Kubernetes field names.
+
+    ```python
+    ready = opkit.Condition("Ready", "False", "ImagePullFailed", "the image does not exist")
+    assert ready.status == "False"
+    ```
+    """
 
     type: str
-    """What it is about, in CamelCase: `Ready`."""
+    """The condition's type in CamelCase, such as `Ready`."""
 
     status: str
     """`True`, `False` or `Unknown`, as a string."""
 
     reason: str
-    """Why, as one word for programs: `AllReplicasReady`."""
+    """A machine-readable reason in CamelCase, such as `AllReplicasReady`."""
 
     message: str = ""
-    """The same for people."""
+    """A human-readable explanation."""
 
     lastTransitionTime: str | None = None
-    """Since when `status` is what it is (RFC 3339, UTC)."""
+    """The time when `status` last changed (RFC 3339, UTC)."""
 
     observedGeneration: int | None = None
-    """The `metadata.generation` of the object that this was said of."""
+    """The object's `metadata.generation` when the condition was set."""
 
 
 class Conditions:
     """
-    The conditions of the handled object: read, and changed with the patch of the run.
+    Read and change the conditions of the reconciled object. Changes are sent with the run's patch.
 
-    Iterating gives each `opkit.Condition`. What is set can be read back at once. The time of a condition moves only
-    when its status does, and nothing is sent if nothing changes. Conditions of other controllers are never touched.
+    Iterating yields `opkit.Condition` values, including this run's changes. `lastTransitionTime` changes only with the
+    status, and nothing is sent if nothing changed. Conditions of other controllers are preserved.
+
+    ```python
+    def reconcile(conditions: opkit.Conditions):
+        conditions.set("Ready", True, "AllReplicasReady", "2 of 2 replicas are ready")
+    ```
     """
 
     def __init__(
         self, body: Mapping[str, Any], now: Callable[[], datetime.datetime], *, has_generation: bool = True
     ) -> None:
         """
-        `body` is the object as the handler sees it; `now` gives the time of day in UTC.
+        Start from the conditions in `body`. `now` returns the current time in UTC.
 
-        `has_generation` is false for kinds whose generation says nothing of the spec, since a new status raises it.
+        `has_generation` is false for kinds where a status write also increases the generation.
         """
         self._stored = stored(body) or []
         self._generation: int | None = (body.get("metadata") or {}).get("generation") if has_generation else None
@@ -69,29 +80,28 @@ class Conditions:
 
     def set(self, type: str, status: bool | str | None, reason: str, message: str = "") -> bool:
         """
-        Set a condition; returns whether that changes anything.
+        Set a condition, and return whether anything changed.
 
         `status` is `True`, `False`, `None` for unknown, or one of the strings `"True"`, `"False"` and `"Unknown"`. If a
-        type is set several times in one run, the last one counts. Raises `ValueError` for what Kubernetes does not
-        accept as a condition.
+        type is set several times in one run, the last call wins. Raises `ValueError` for an invalid condition.
         """
-        word = _WORDS.get(status, "") if status is None or isinstance(status, bool) else status
+        word = _STATUSES.get(status, "") if status is None or isinstance(status, bool) else status
         _check(type, word, reason, message)
-        # Half a character, as in names of files, is replaced by every server, and would be a difference for ever.
+        # The server replaces lone surrogates (common in file names), so the message would always appear changed.
         message = message.encode("utf-8", "replace").decode()
         since = self._now().strftime("%Y-%m-%dT%H:%M:%SZ")
         return self._change(type, Condition(type, word, reason, message, since, self._generation))
 
     def remove(self, type: str) -> bool:
-        """Remove a condition; returns whether there was one of this type."""
+        """Remove a condition, and return whether it existed."""
         return self._change(type, None)
 
     def get(self, type: str) -> Condition | None:
-        """The condition of this type, if there is one."""
+        """Return the condition of this type, or `None`."""
         return next((one for one in self if one.type == type), None)
 
     def is_true(self, type: str) -> bool:
-        """Whether there is a condition of this type whose status is `"True"`."""
+        """Return whether the condition of this type has the status `"True"`."""
         return any(one.type == type and one.status == "True" for one in self)
 
     def __iter__(self) -> Iterator[Condition]:
@@ -107,18 +117,18 @@ class Conditions:
 
 
 def are_changed(conditions: Conditions) -> bool:
-    """Whether a handler has set or removed any, be it to what they were."""
+    """Return whether a handler set or removed any condition, even without changing its value."""
     return bool(conditions._changes)
 
 
 def applied(conditions: Conditions, to: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """
-    A list of conditions with the changes of a handler in it.
+    Apply a handler's changes to a list of conditions.
 
-    Those that are there stay in their places, with all fields that nobody here knows; new ones come last. Of several
-    with a type that is changed, one is left.
+    Existing conditions keep their position and unknown fields, and new ones are appended. Duplicates of a changed type
+    are removed.
     """
-    # A thread that the handler has left behind may still be changing them.
+    # Copy, because a thread started by the handler may still be changing them.
     changes = dict(conditions._changes)
     result, met = [], set()
     for one in to:
@@ -133,7 +143,7 @@ def applied(conditions: Conditions, to: list[dict[str, Any]]) -> list[dict[str, 
 
 
 def stored(body: Mapping[str, Any]) -> list[dict[str, Any]] | None:
-    """The conditions in a body; empty if there are none, and `None` if what stands there is no list of conditions."""
+    """Return the conditions in a body, or `None` if `status.conditions` is not a list of conditions."""
     status = body.get("status")
     found = status.get("conditions") if isinstance(status, Mapping) else None
     if found is None:
@@ -144,7 +154,7 @@ def stored(body: Mapping[str, Any]) -> list[dict[str, Any]] | None:
 
 
 def _updated(one: Mapping[str, Any], wanted: Condition) -> dict[str, Any]:
-    """A stored condition as it should be. Absent fields read as empty, so they are no difference."""
+    """Return a stored condition updated to `wanted`. An absent field equals an empty one."""
     result = {**one}
     if one.get("status") != wanted.status:
         result.update(type=wanted.type, status=wanted.status, lastTransitionTime=wanted.lastTransitionTime)
@@ -154,10 +164,10 @@ def _updated(one: Mapping[str, Any], wanted: Condition) -> dict[str, Any]:
     if wanted.observedGeneration is None:
         result.pop("observedGeneration", None)
     elif result != one or one.get("observedGeneration") is not None:
-        # By itself it is no reason to write: those of many kinds have no such field, and would never get it.
+        # Do not write only to add this field: many schemas lack it, so it would be pruned every time.
         result["observedGeneration"] = wanted.observedGeneration
     if result != one:
-        # The usual schema requires them, and whoever wrote this condition first may have had none.
+        # The standard schema requires these fields, but the original writer may have omitted them.
         for field, value in (("message", ""), ("lastTransitionTime", wanted.lastTransitionTime)):
             if result.get(field) is None:
                 result[field] = value
@@ -176,10 +186,10 @@ def _read(one: Mapping[str, Any]) -> Condition:
 
 
 def _check(type: str, status: str, reason: str, message: str) -> None:
-    """Raise `ValueError` for what the schemas of conditions refuse."""
+    """Raise `ValueError` if the standard condition schema would reject these values."""
     if not isinstance(type, str) or len(type) > _LONGEST_TYPE or not _TYPE.fullmatch(type):
         raise ValueError(f"the type of a condition must be a word such as Ready or example.com/Ready, not {type!r}")
-    if status not in _WORDS.values():
+    if status not in _STATUSES.values():
         raise ValueError(f"the status of the condition {type} must be True, False or None (unknown), not {status!r}")
     if not isinstance(reason, str) or len(reason) > _LONGEST_REASON or not _REASON.fullmatch(reason):
         raise ValueError(f"the reason of the condition {type} must be one word in CamelCase, not {reason!r}")

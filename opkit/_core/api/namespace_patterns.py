@@ -1,13 +1,11 @@
 """
-Namespace patterns: which namespaces an author means, in kopf's syntax.
+Match namespaces against patterns in kopf's syntax.
 
-    shop              a name
-    shop,blog         both
-    shop-*            all that begin like this; `?` stands for one letter
-    shop-*, !*-test   but not those
-    !kube-*           all but those
-
-Takes names and patterns. Pure.
+    shop              one namespace
+    shop,blog         two namespaces
+    shop-*            a glob; `?` matches one character
+    shop-*, !*-test   a glob with an exclusion
+    !kube-*           all namespaces except these
 """
 
 from __future__ import annotations
@@ -62,10 +60,10 @@ def _may_overlap(one: str, other: str) -> bool:
 
 def matches(name: str, pattern: str) -> bool:
     """
-    Whether a namespace is meant by a pattern.
+    Return whether a namespace matches a pattern.
 
-    Its globs are taken in order: what one after `!` has excluded, a later one can include again. Others that are
-    behind the first can't include what that one has not.
+    Globs apply in order. A later glob can restore a namespace that a `!` glob excluded, but only if the first glob
+    matches it.
     """
     first, *others = [glob.strip() for glob in pattern.split(",")]
     if first.startswith("!"):
@@ -80,5 +78,5 @@ def matches(name: str, pattern: str) -> bool:
 
 
 def exact(patterns: Iterable[str]) -> frozenset[str]:
-    """Those of the patterns that are just names."""
+    """Return the patterns that are plain names."""
     return frozenset(pattern for pattern in patterns if not set(pattern) & set("!*?,["))

@@ -1,8 +1,4 @@
-"""
-Patches, merge (RFC 7386) and JSON (RFC 6902): what one would change, or has changed.
-
-Pure functions over decoded JSON.
-"""
+"""Work out the effect of merge patches (RFC 7386) and JSON patches (RFC 6902) on decoded JSON."""
 
 from __future__ import annotations
 
@@ -13,11 +9,11 @@ _MISSING = object()
 
 
 def would_change(body: Any, patch: Any) -> bool:
-    """Whether applying the merge patch to the body would change anything at all."""
+    """Return whether a merge patch would change the body."""
     if not isinstance(patch, dict):
         return not same(body, patch)
     if not isinstance(body, dict):
-        return True  # whatever is here becomes a map
+        return True  # the patch replaces this value with a map
     for key, value in patch.items():
         present = body.get(key, _MISSING)
         if value is None:
@@ -30,10 +26,10 @@ def would_change(body: Any, patch: Any) -> bool:
 
 def sets_in_vain(body: Any, operations: Sequence[Mapping[str, Any]]) -> bool:
     """
-    Whether a body shows nothing of what a JSON patch sets, and the patch can be applied again without harm.
+    Return whether a JSON patch is idempotent and none of its values is in the body.
 
-    A server may have taken it and changed the values, by defaults or pruning. So only patches count that do nothing but
-    set fields of maps: another one could append an item twice.
+    The server may have applied the patch and then defaulted or pruned the values. So only patches that set map fields
+    qualify; resending another patch could append a list item twice.
     """
     for operation in operations:
         steps = _steps(operation.get("path", ""))
@@ -45,7 +41,7 @@ def sets_in_vain(body: Any, operations: Sequence[Mapping[str, Any]]) -> bool:
 
 
 def differing_paths(old: Any, new: Any, path: str = "") -> Iterator[str]:
-    """The dotted paths of the leaves and lists in which two bodies differ."""
+    """Yield the dotted paths of the scalars and lists that differ between two bodies."""
     if isinstance(old, dict) and isinstance(new, dict):
         for key in sorted(old.keys() | new.keys()):
             here = f"{path}.{key}" if path else str(key)
@@ -56,10 +52,9 @@ def differing_paths(old: Any, new: Any, path: str = "") -> Iterator[str]:
 
 def explains(write: Any, old: Any, new: Any) -> bool:
     """
-    Whether a write can be all that lies between two bodies: each difference is within what it names.
+    Return whether every difference between two bodies is in a field that `write` sets.
 
-    `write` is a merge patch, a whole body or the operations of a JSON patch. The stamps that a server makes at each
-    write are no differences.
+    `write` is a merge patch, a whole body or a JSON patch. Fields that the server updates on every write are ignored.
     """
     named = _named_by_operations(write) if isinstance(write, list | tuple) else _named(write)
     if named is _ALL:
@@ -69,7 +64,7 @@ def explains(write: Any, old: Any, new: Any) -> bool:
     return not _differ_beside(named, old, new)
 
 
-# What a write names, as a tree: maps of what is named below a key, and `_ALL` where it is everything from there on.
+# The fields of a write form a tree of dicts, in which `_ALL` marks a whole subtree.
 _ALL: dict[str, Any] = {}
 _STAMPS = {"resourceVersion": _ALL, "generation": _ALL, "managedFields": _ALL}
 
@@ -82,7 +77,7 @@ _Path = tuple[str, ...]
 
 
 def _at(body: Any, steps: Sequence[str]) -> Any:
-    """What stands there in nested maps; `_MISSING` if nothing does."""
+    """Return the value at a path through nested maps, or `_MISSING`."""
     for step in steps:
         body = body.get(step, _MISSING) if isinstance(body, dict) else _MISSING
     return body
@@ -102,14 +97,14 @@ def _named_by_operations(operations: Any) -> dict[str, Any]:
 
 
 def _with_path(named: dict[str, Any], path: _Path) -> dict[str, Any]:
-    """The tree, with all that is at a path and below it."""
+    """Return the field tree with the whole subtree at `path` added."""
     if named is _ALL or not path:
         return _ALL
     return {**named, path[0]: _with_path(named.get(path[0], {}), path[1:])}
 
 
 def _of_pointer(pointer: str) -> _Path:
-    """The path of a JSON pointer, as far as it leads through maps: lists count as a whole."""
+    """Return the steps of a JSON pointer up to the first list index. Lists are compared as a whole."""
     steps = _steps(pointer)
     for position, step in enumerate(steps):
         if step == "-" or step.isdigit():
@@ -118,12 +113,12 @@ def _of_pointer(pointer: str) -> _Path:
 
 
 def _differ_beside(named: Mapping[str, Any], old: Any, new: Any) -> bool:
-    """Whether two bodies differ anywhere but in what is named."""
-    # What is absent or null reads as empty, so an empty map that came or went is no difference.
+    """Return whether two bodies differ outside the fields in `named`."""
+    # An absent or null map equals an empty one.
     before, after = (side if isinstance(side, dict) else _NOTHING for side in (old, new))
     for key in before.keys() | after.keys():
         below, one, other = named.get(key), before.get(key), after.get(key)
-        # Most of a large body has not changed, and need not be walked through leaf by leaf.
+        # Skip unchanged subtrees, which make up most of a large body.
         if below is _ALL or (below is None and same(one, other)):
             continue
         if isinstance(one, dict) or isinstance(other, dict):
@@ -138,15 +133,15 @@ _NOTHING: dict[str, Any] = {}
 
 
 def same(one: Any, other: Any) -> bool:
-    """Equality of decoded JSON. Unlike Python's, `true` is not 1 there."""
+    """Compare decoded JSON. Unlike in Python, `true` does not equal 1."""
     return bool(one == other) and (type(one) is str or _agree_on_truth([one], [other]))
 
 
 def _agree_on_truth(one: Any, other: Any) -> bool:
-    """Whether two maps or lists that are equal to Python have truth values in the same places."""
+    """Return whether two equal maps or lists have booleans in the same positions."""
     for key, value in one.items() if isinstance(one, dict) else enumerate(one):
         if type(value) is str:
-            continue  # as most leaves are
+            continue  # fast path for the most common type
         counterpart = other[key]
         if isinstance(value, (dict, list)):
             if not _agree_on_truth(value, counterpart):

@@ -1,10 +1,8 @@
 """
-What opkit asks of an API server. Everything above this package sees nothing else.
+Define the API client interface that the runtime uses.
 
-Implementations: a real server (`remote`), and the in-memory store behind the fake event injector
-(`opkit._apiserver.cluster`).
-
-All requests raise `opkit.ApiError` and nothing else; `Unreachable` when there was no answer.
+`opkit._client.remote` implements it over HTTP, and `opkit._apiserver.cluster` in memory. Requests raise only
+`opkit.ApiError`, which is `Unreachable` if there was no response.
 """
 
 from __future__ import annotations
@@ -21,20 +19,20 @@ from opkit._core.api.resource import Resource, ResourceSelector
 PatchType = Literal["merge", "json", "strategic"]
 
 Propagation = Literal["background", "foreground", "orphan"]
-"""What becomes of the objects that a deleted one owns."""
+"""The propagation policy for the dependents of a deleted object."""
 
 is_optional_request = contextvars.ContextVar("opkit_optional_request", default=False)
 """Set during a request that has a fallback, and so needs no RBAC permission."""
 
 
 class Mark(enum.Enum):
-    """What stands in a stream beside events."""
+    """Delimit a list within a watch."""
 
     BEGIN_LIST = "begin-list"
-    """All objects of the scope follow, as `LISTED` events, in one or more batches."""
+    """All objects in scope follow as `LISTED` events, in one or more batches."""
 
     END_LIST = "end-list"
-    """The list is complete. What it did not name is gone. Without this mark the list says nothing."""
+    """The list is complete, so objects missing from it are deleted. A list without this mark is partial."""
 
 
 class EventType(enum.StrEnum):
@@ -46,23 +44,22 @@ class EventType(enum.StrEnum):
 
 
 WatchEvent = tuple[EventType | str, Raw]
-"""An event of a stream: its type and the object. A tuple, since millions of them are made."""
+"""A watch event's type and object. It is a tuple for speed."""
 
 Batch = Mark | Sequence[WatchEvent]
-"""What a watch yields: a mark, or the events that arrived together (possibly none: a sign of life)."""
+"""One item from a watch: a mark, or the events that arrived together. An empty batch is a heartbeat."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class WatchScope:
-    """What one watch covers: a resource, in one namespace or everywhere, narrowed by a selector or not."""
+    """Describe what one watch covers: a resource, and optionally a namespace and selectors."""
 
     resource: Resource
     namespace: str | None = None
     label_selector: str | None = None
     field_selector: str | None = None
     shards: str | None = None
-    """The part of the objects that the server is asked for, as a `shardSelector`. Servers that don't know it send all
-    of them, and say nothing of that."""
+    """The `shardSelector` to request. Servers without support silently return all objects."""
 
     def __str__(self) -> str:
         where = f" in {self.namespace}" if self.namespace is not None else ""
@@ -72,13 +69,13 @@ class WatchScope:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Topology:
-    """What a server serves of what was asked for, at one moment. Equal if everything is served in the same way."""
+    """Describe the resources and namespaces that are currently available to watch."""
 
     resources: frozenset[Resource]
     namespaces: frozenset[str | None]
     """The namespaces to watch; `{None}` means all of them with one watch."""
     claims: Mapping[ResourceSelector, Resource] = dataclasses.field(default_factory=dict)
-    """Which of the resources serves whom."""
+    """The resource that each selector resolves to."""
     unresolved: Mapping[ResourceSelector, str] = dataclasses.field(default_factory=dict)
     """The selectors that are not served although objects may exist, each with the reason."""
 
@@ -92,7 +89,7 @@ class Topology:
         return cls(frozenset(claims.values()), frozenset(namespaces), claims, unresolved or {})
 
     def resource_for(self, selector: ResourceSelector) -> Resource | None:
-        """The resource that serves those who name it so."""
+        """Return the resource that a selector resolves to, or `None`."""
         if self.claims:
             return self.claims.get(selector)
         found = selector.select(self.resources)
@@ -110,7 +107,7 @@ class Topology:
 
 
 class ClusterApi(Protocol):
-    """An API server."""
+    """Access a Kubernetes API server."""
 
     async def resolve(self, selector: ResourceSelector) -> Resource:
         """Return the resource that is named. Raises as `opkit._core.api.resolution.resolution_error` describes."""
@@ -137,10 +134,10 @@ class ClusterApi(Protocol):
         subresource: str | None = None,
     ) -> Raw:
         """
-        Create it. Writes carry the name of their `manager`, which the server keeps with the fields (all writes).
+        Create an object. As in all writes, `manager` is the field manager.
 
-        A `dry_run` is checked and answered like any other, and changes nothing. With `subresource`, the body is posted
-        to that subresource of the object `name`, as an Eviction is.
+        A `dry_run` is validated but not persisted. With `subresource`, the body is posted to that subresource of the
+        object `name`, as for an Eviction.
         """
 
     async def apply(
@@ -153,7 +150,7 @@ class ClusterApi(Protocol):
         manager: str,
         force: bool = False,
     ) -> Raw:
-        """Server-side apply in the name of `manager`."""
+        """Send a server-side apply with `manager` as the field manager."""
 
     async def patch(
         self,
@@ -187,33 +184,27 @@ class ClusterApi(Protocol):
         propagation: Propagation = "background",
     ) -> Raw:
         """
-        Ask for the deletion; with `uid` only of that very object (else 409).
+        Delete an object. `uid` is a precondition, which fails with 409.
 
-        The propagation is always sent: what servers do without it differs by kind, and Jobs leave their Pods behind.
+        The propagation policy is always sent, because the default differs by kind: Jobs would orphan their Pods.
         """
 
     def watch(
         self, scope: WatchScope, *, since: str | None = None, cached: bool = False, patience: float | None = None
     ) -> AsyncGenerator[Batch, None]:
         """
-        List and watch, once.
+        List and watch a scope once, without reconnecting.
 
-        Yields BEGIN_LIST, batches of LISTED, END_LIST, a BOOKMARK with the list's own version, then batches of what
-        changes. That bookmark has the list's `shardInfo`, by which a server says that it heeds `shards`. A `cached`
-        list may be as old as what the server has at hand, which is much cheaper for it; what has changed since then
-        follows as events. With `since` (a resourceVersion) it starts with the changes after that, without a list.
+        Yields BEGIN_LIST, batches of LISTED events, END_LIST, a BOOKMARK with the list's resourceVersion, and then
+        batches of changes and bookmarks. The first bookmark carries the list's `shardInfo` if the server supports
+        `shards`. A `cached` list comes from the server's watch cache, which is cheaper but may be stale; later changes
+        follow as events. With `since` (the resourceVersion of any event or bookmark), the list is skipped.
 
-        Bookmarks are yielded too: their version, like that of any event, is where to go on. Ends when the server ends
-        the stream; raises `ApiError` when something is wrong, in whatever shape the server says so: status 410 means
-        that `since` is too old and a list is needed; `Unreachable`, that nothing came for `patience` seconds, though a
-        healthy server sends a bookmark every minute. Closing the iterator closes the connection.
+        The iterator ends when the server ends the watch, and closing it closes the connection. Raises `ApiError` with
+        status 410 if `since` is too old, and `Unreachable` if nothing arrives for `patience` seconds.
         """
 
     def topology(
         self, selectors: frozenset[ResourceSelector], namespaces: frozenset[str], clusterwide: bool
     ) -> AsyncGenerator[Topology, None]:
-        """
-        What is served of what `selectors` name, in the namespaces that match the patterns; again on each change.
-
-        Never ends by itself.
-        """
+        """Yield the available resources and matching namespaces, initially and after each change. Never ends."""

@@ -1,8 +1,4 @@
-"""
-Quantities like `500m` and `2Gi`: read, compared, and written in the one form that a server gives back.
-
-Takes texts; gives numbers and texts. Never knows what is measured.
-"""
+"""Parse Kubernetes quantities such as `500m` and `2Gi`, and format them canonically."""
 
 from __future__ import annotations
 
@@ -18,30 +14,30 @@ _BINARY_SUFFIXES = {exponent: suffix for suffix, exponent in _BINARY.items()}
 
 _MILLI, _UNIT = 10**6, 10**9
 _LARGEST = (2**63 - 1) * _UNIT
-# Digits and exponent: `1e999999999` would take minutes to expand.
+# The limit on digits and exponent: `1e999999999` would take minutes to expand.
 _MOST_DIGITS = 1000
 _WRONG_FORM = "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
 
 
 @functools.lru_cache(maxsize=4096)
 def value(text: str) -> int:
-    """The quantity as a number of billionths, which are the smallest that there are. Raises `ValueError`."""
+    """Return a quantity in nano-units, the smallest precision. Raises `ValueError`."""
     return _parse(text)[0]
 
 
 @functools.lru_cache(maxsize=4096)
 def canonical(text: str, *, is_resource: bool = False) -> str:
     """
-    The quantity as a server writes it: `1000m` as `1`, `2048Mi` as `2Gi`. Raises `ValueError`.
+    Return a quantity in canonical form: `1000m` becomes `1`, and `2048Mi` becomes `2Gi`. Raises `ValueError`.
 
-    Those of resources have no more than three decimals: the rest is rounded up.
+    Resource quantities are rounded up to three decimals.
     """
     nanos, form = _parse(text)
     if is_resource:
         nanos = _away_from_zero(nanos, _MILLI) * _MILLI
     if nanos == 0:
         return "0"
-    # Small and broken numbers would lose by the binary form.
+    # Small and fractional values would lose precision in binary form.
     if form == "binary" and abs(nanos) >= 1024 * _UNIT and nanos % _UNIT == 0:
         number, exponent = _reduced(nanos // _UNIT, 1024, 0, max(_BINARY_SUFFIXES))
         return f"{number}{_BINARY_SUFFIXES.get(exponent, '')}"
@@ -84,7 +80,7 @@ def _away_from_zero(number: int, divisor: int) -> int:
 
 
 def _reduced(number: int, base: int, exponent: int, highest: int) -> tuple[int, int]:
-    """The number with as many factors of the base taken out as there are suffixes for."""
+    """Divide `number` by `base` as often as possible, up to the highest suffix, and return it with its exponent."""
     while number % base == 0 and exponent < highest:
         number, exponent = number // base, exponent + 1
     return number, exponent

@@ -1,8 +1,4 @@
-"""
-Resources: what a server serves (`Resource`), and how an author names it (`ResourceSelector`).
-
-The grammar of the names is that of kopf's decorators.
-"""
+"""Model API resources (`Resource`) and references to them in kopf's syntax (`ResourceSelector`)."""
 
 from __future__ import annotations
 
@@ -18,7 +14,7 @@ _WATCHED = frozenset({"list", "watch"})
 
 _VERSION = re.compile(r"v\d+(?:(?:alpha|beta)\d+)?")
 
-# What the parts of a resource's name may be on any server. A kind has capitals, everything else has none.
+# The syntax of the parts of a resource name. Only kinds may have capitals.
 _NAME = re.compile(r"(?=.{1,63}\Z)[A-Za-z]([-A-Za-z0-9]*[A-Za-z0-9])?")
 _VERSION_LABEL = re.compile(r"(?=.{1,63}\Z)[a-z]([-a-z0-9]*[a-z0-9])?")
 _GROUP = re.compile(r"(?=.{1,253}\Z)[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*")
@@ -26,7 +22,14 @@ _GROUP = re.compile(r"(?=.{1,253}\Z)[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Resource:
-    """One resource that a server serves in one version. Equal by group, version and plural."""
+    """
+    Describe one version of an API resource. Resources are compared by group, version and plural.
+
+    ```python
+    def reconcile(resource: opkit.Resource, logger):
+        logger.info("Reconciling a %s of %s", resource.kind, resource.api_version)
+    ```
+    """
 
     group: str
     version: str
@@ -38,22 +41,22 @@ class Resource:
     subresources: frozenset[str] = dataclasses.field(default=frozenset(), compare=False)
     namespaced: bool = dataclasses.field(default=True, compare=False)
     preferred: bool = dataclasses.field(default=True, compare=False)
-    """Whether this is the version to take where an author names none."""
+    """Whether this is the preferred version, which is used when none is specified."""
     verbs: frozenset[str] = dataclasses.field(default=frozenset(), compare=False)
 
     @property
     def kind_key(self) -> tuple[str, str]:
-        """What all versions of it have in common: their objects are the same ones."""
+        """Return the group and plural, which identify the resource across versions."""
         return (self.group, self.plural)
 
     @property
     def kind_name(self) -> str:
-        """`plural.group`, which is the same in all versions."""
+        """Return `plural.group`, which is the same for all versions."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
     @property
     def shape(self) -> tuple[object, ...]:
-        """All that is known of it. Two resources that are equal may differ in how they are served."""
+        """Return all fields, including the discovery details that equality ignores."""
         return tuple(getattr(self, field.name) for field in dataclasses.fields(self))
 
     @property
@@ -68,9 +71,9 @@ class Resource:
 
     def path(self, namespace: str | None = None, name: str | None = None, subresource: str | None = None) -> str:
         """
-        The path of its URL on a server. A namespace is ignored for what has none.
+        Return the URL path. `namespace` is ignored for cluster-scoped resources.
 
-        Raises `ValueError` for a name or namespace that would lead elsewhere.
+        Raises `ValueError` if the name or namespace is not a valid path segment.
         """
         path = f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
         if self.namespaced and namespace is not None:
@@ -84,17 +87,17 @@ class Resource:
 @dataclasses.dataclass(eq=False, slots=True)
 class ServedAs:
     """
-    How a resource is served at this moment: its definition may change while its objects are worked on.
+    Track the current discovery data of a resource, whose CRD may change at runtime.
 
-    Whoever works with them for longer than one request holds this one, and looks into it each time.
+    Long-lived components keep this object and read `now` for each request.
     """
 
     now: Resource
     before: Resource | None = None
-    """The version that came before this one, if there was another."""
+    """The previously used version, if any."""
 
     def move(self, resource: Resource) -> None:
-        """It is served in another way from now on."""
+        """Switch to new discovery data."""
         if resource != self.now:
             self.before = self.now
         self.now = resource
@@ -105,26 +108,26 @@ _PLAIN_SEGMENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:_{}-]*|{[a-z]+}")
 
 def path_segment(text: str, what: str) -> str:
     """
-    A name as one part of a path. Raises `ValueError`.
+    Escape a name as one URL path segment. Raises `ValueError`.
 
-    Names often come from objects that others have written: with a slash, or two dots, they would mean another object,
-    in another namespace even; an empty one means the whole collection, to be deleted perhaps.
+    Names often come from untrusted objects. A slash or `..` could address another object or namespace, and an empty
+    name would address, and possibly delete, the whole collection.
     """
     if not isinstance(text, str) or text in ("", ".", "..") or "/" in text or "%" in text:
         raise ValueError(f"{safe_repr(text)} can't be the {what} of an object")
     return text if _PLAIN_SEGMENT.fullmatch(text) else urllib.parse.quote(text, safe=":")
 
 
-# An object is written again and again under the same name.
+# Cached, because the same objects are written repeatedly.
 _segment = functools.lru_cache(maxsize=4096)(path_segment)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ResourceSelector:
     """
-    How an author names a resource: any part but the name may be left open.
+    Refer to a resource by name, with an optional group and version.
 
-    `name` is a plural, singular, kind or short name. Without a version, the server's preferred one is meant.
+    `name` is a plural, singular, kind or short name. Without a version, the server's preferred version is used.
     """
 
     name: str
@@ -134,11 +137,11 @@ class ResourceSelector:
     @classmethod
     def parse(cls, *args: str) -> ResourceSelector:
         """
-        Read the positional arguments of a decorator.
+        Parse the positional arguments of a decorator.
 
-        `("example.com", "v1", "webapps")`, `("example.com/v1", "webapps")`, `("v1", "configmaps")` or
-        `("", "v1", "configmaps")` for the core group, `("example.com", "webapps")`, `("webapps.v1.example.com",)`,
-        `("webapps.example.com",)`, or a bare name. Raises `TypeError` with one sentence for anything else.
+        Accepts `("example.com", "v1", "webapps")`, `("example.com/v1", "webapps")`, `("example.com", "webapps")`,
+        `("webapps.v1.example.com",)`, `("webapps.example.com",)` or a bare name. For the core group, accepts `("v1",
+        "configmaps")` or `("", "v1", "configmaps")`. Raises `TypeError` otherwise.
         """
         words = args[1:] if len(args) == 3 and args[0] == "" else args  # the core group in kopf's long form
         if not words or not all(isinstance(word, str) and word for word in words):
@@ -146,8 +149,8 @@ class ResourceSelector:
                 'name the resource, as in ("example.com", "v1", "webapps"), ("v1", "configmaps") or ("webapps")'
             )
         if len(args) > 3:
-            raise TypeError(f"a resource is at most a group, a version and a name, not {len(args)} words: {args!r}")
-        _refuse_swapped(words)
+            raise TypeError(f"a resource is at most a group, a version and a name, not {len(args)} arguments: {args!r}")
+        _check_order(words)
         if len(args) == 3:
             group, version, name = args
             selector = cls(name=name, group=group, version=version)
@@ -155,7 +158,7 @@ class ResourceSelector:
             selector = cls._of_two(*args)
         else:
             selector = cls._of_one(args[0])
-        _refuse_impossible(selector)
+        _check_syntax(selector)
         return selector
 
     @classmethod
@@ -170,7 +173,7 @@ class ResourceSelector:
     @classmethod
     def _of_one(cls, text: str) -> ResourceSelector:
         if "/" in text and any(map(_VERSION.fullmatch, text.split("/"))):
-            raise TypeError(f"give group/version and name as two words, not {text!r}")
+            raise TypeError(f"give group/version and name as two arguments, not {text!r}")
         name, *rest = text.split(".")
         if not rest:
             return cls(name=name)
@@ -182,7 +185,7 @@ class ResourceSelector:
         return ".".join(part for part in (self.name, self.version, self.group) if part)
 
     def matches(self, resource: Resource) -> bool:
-        """Whether this names that resource (which may not be the only one: see `select`)."""
+        """Return whether this selector matches a resource. Use `select` to resolve multiple matches."""
         return (
             (self.group is None or self.group == resource.group)
             and (resource.preferred if self.version is None else self.version == resource.version)
@@ -191,9 +194,9 @@ class ResourceSelector:
 
     def select(self, resources: Iterable[Resource]) -> list[Resource]:
         """
-        All that it names; the core group hides namesakes in others, as in kubectl.
+        Return the matching resources. As in kubectl, a core resource takes precedence over other groups.
 
-        A kind that the preferred version of its group does not serve is taken in the best version that does.
+        If the group's preferred version lacks the kind, the highest version that has it is used.
         """
         resources = list(resources)
         found = [resource for resource in resources if self.matches(resource)]
@@ -204,10 +207,10 @@ class ResourceSelector:
 
     def follow(self, resources: Iterable[Resource], before: Resource) -> Resource | None:
         """
-        What this names now, where it named `before`: the same kind, if that is still there.
+        Return the current version of `before`, the resource that this selector resolved to earlier.
 
-        Names are for finding a kind once. A definition that takes other names, or a namesake that comes up elsewhere,
-        does not take its objects away from those who work on them.
+        The name is not resolved again, so a controller keeps its resource if the CRD changes its names or another CRD
+        takes the same name.
         """
         kind = [resource for resource in resources if resource.kind_key == before.kind_key]
         if self.version is not None:
@@ -226,7 +229,7 @@ class ResourceSelector:
         return list(best.values())
 
     def may_equal(self, other: ResourceSelector) -> bool:
-        """Whether both can name one resource, as far as words alone can tell."""
+        """Return whether two selectors could name the same resource, without API discovery."""
         return (
             self.name.lower() == other.name.lower()
             and (self.group is None or other.group is None or self.group == other.group)
@@ -234,8 +237,8 @@ class ResourceSelector:
         )
 
 
-def _refuse_swapped(words: tuple[str, ...]) -> None:
-    """Raise `TypeError` for words in an order that can't be meant: a version is easily told from all else."""
+def _check_order(words: tuple[str, ...]) -> None:
+    """Raise `TypeError` if the version is in the wrong position."""
     *before, last = words
     if not before:
         return
@@ -244,7 +247,7 @@ def _refuse_swapped(words: tuple[str, ...]) -> None:
     elif "/" in last and _VERSION.fullmatch(last.rpartition("/")[2].lower()) and len(words) == 2:
         ordered = [last, words[0]]
     elif len(words) == 3 and _VERSION.fullmatch(words[0].lower()) and not _VERSION.fullmatch(words[1].lower()):
-        name, group = sorted(words[1:], key=lambda word: "." in word)  # a name never has a dot; the order counts else
+        name, group = sorted(words[1:], key=lambda word: "." in word)  # only a group can contain a dot
         ordered = [group, words[0], name] if "." in group else [words[1], words[0], words[2]]
     else:
         return
@@ -252,15 +255,17 @@ def _refuse_swapped(words: tuple[str, ...]) -> None:
     raise TypeError(f"{_listed(words)} are swapped: the order is group, version, name, as in ({example})")
 
 
-def _refuse_impossible(selector: ResourceSelector) -> None:
-    """Raise `TypeError` for what no server can have."""
+def _check_syntax(selector: ResourceSelector) -> None:
+    """Raise `TypeError` for a name, group or version that is syntactically invalid."""
     name, group, version = selector.name, selector.group, selector.version
     if "/" in name:
         raise TypeError(
-            f"{name!r} names a subresource, which can't be watched: name the resource, {name.partition('/')[0]!r}"
+            f"{name!r} is a subresource, which is not supported here: name the resource, {name.partition('/')[0]!r}"
         )
     if "*" in (name, group, version):
-        raise TypeError('\'*\' names no resource: name each one, as in ("example.com", "v1", "webapps")')
+        raise TypeError(
+            'the wildcard \'*\' is not supported: name each resource, as in ("example.com", "v1", "webapps")'
+        )
     if _VERSION.fullmatch(name):
         raise TypeError(f"{name!r} is a version, not a resource: name its plural, singular or kind")
     if not _NAME.fullmatch(name):
@@ -281,7 +286,7 @@ def _listed(words: tuple[str, ...]) -> str:
 
 
 def version_rank(version: str) -> tuple[int, int, int]:
-    """Kubernetes' order of versions: stable before beta before alpha, then by number."""
+    """Return a sort key for Kubernetes version priority: stable over beta over alpha, then by number."""
     match = re.fullmatch(r"v(\d+)(?:(alpha|beta)(\d+))?", version)
     if not match:
         return (-1, 0, 0)

@@ -1,9 +1,7 @@
 """
-Selectors: Kubernetes' label and field selectors, parsed, compared and matched.
+Parse, normalize and evaluate label and field selectors.
 
-Takes the text that `kubectl -l` and `--field-selector` take, or a dict; gives values that are equal when they
-mean the same, print in one canonical form, and can be dict keys. Never asks a server: whether a server
-supports a field is its own affair.
+Parsed selectors are hashable and print in canonical form. Whether a server supports a field is not checked.
 
     labels     environment in (production,qa), tier!=frontend, !canary, partition, weight>5
     fields     metadata.name=web, status.phase!=Running
@@ -25,7 +23,7 @@ _EXPRESSION_OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "Does
 
 
 def is_label_key(text: str) -> bool:
-    """Whether this can be the key of a label or an annotation: `name` or `domain/name`."""
+    """Return whether a string is a valid label or annotation key: `name` or `domain/name`."""
     domain, slash, name = text.rpartition("/")
     if slash and not _DOMAIN.fullmatch(domain):
         return False
@@ -33,17 +31,17 @@ def is_label_key(text: str) -> bool:
 
 
 def is_label_value(text: str) -> bool:
-    """Whether this can be the value of a label; the empty text can."""
+    """Return whether a string is a valid label value. The empty string is valid."""
     return not text or bool(_NAME.fullmatch(text))
 
 
 @dataclasses.dataclass(frozen=True, order=True, slots=True)
 class Requirement:
     """
-    One condition on one label.
+    Represent one requirement of a label selector.
 
-    `op` is one of `in`, `notin`, `exists`, `!`, `>`, `<`; equality is `in` with one value, inequality `notin`
-    with one. As on a server, `notin` also holds where the label is absent.
+    `op` is `in`, `notin`, `exists`, `!`, `>` or `<`. Equality is `in` with one value, and inequality is `notin` with
+    one value. As in Kubernetes, `notin` also matches if the label is absent.
     """
 
     key: str
@@ -52,7 +50,7 @@ class Requirement:
 
     @classmethod
     def of(cls, key: str, op: str, values: Iterable[str] = ()) -> Requirement:
-        """Check and normalise. Raises `ValueError` with one sentence."""
+        """Validate and normalize a requirement. Raises `ValueError`."""
         values = tuple(sorted(set(values)))
         if not is_label_key(key):
             raise ValueError(
@@ -96,16 +94,16 @@ class Requirement:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LabelSelector:
-    """All of these must hold; without any, every object matches. Equal when they mean the same."""
+    """Match objects that meet all requirements. An empty selector matches every object."""
 
     requirements: tuple[Requirement, ...] = ()
 
     @classmethod
     def parse(cls, source: str | Mapping[str, Any] | None) -> LabelSelector:
         """
-        Read a selector in kubectl's syntax, a dict of labels, or one of `matchLabels`/`matchExpressions`.
+        Parse kubectl syntax, a dict of labels, or a dict with `matchLabels` and `matchExpressions`.
 
-        Raises `ValueError` with one sentence that says what is wrong.
+        Raises `ValueError` for an invalid selector.
         """
         if source is None:
             return cls()
@@ -113,7 +111,7 @@ class LabelSelector:
         return cls(tuple(sorted(set(found))))
 
     def matches(self, labels: Mapping[str, Any] | None) -> bool:
-        """Whether an object with these labels (none at all: `None`) is selected."""
+        """Return whether these labels match. `None` means no labels."""
         labels = labels or {}
         return all(requirement.matches(labels) for requirement in self.requirements)
 
@@ -136,7 +134,7 @@ def _parse_mapping(source: Mapping[str, Any]) -> Iterator[Requirement]:
         if not isinstance(key, str):
             raise ValueError(f"a label key must be a string, not {key!r}")
         if not isinstance(value, str):
-            raise ValueError(f"the value of the label {key!r} must be a text, not {value!r}")
+            raise ValueError(f"the value of the label {key!r} must be a string, not {value!r}")
         yield Requirement.of(key, "in", [value])
     for expression in expressions:
         op = _EXPRESSION_OPERATORS.get(name) if isinstance(name := expression.get("operator"), str) else None
@@ -199,7 +197,7 @@ def _parse_values(tokens: _Tokens) -> list[str]:
 
 
 class _Tokens:
-    """The words and signs of a selector, one after another."""
+    """Tokenize a label selector."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -221,7 +219,7 @@ class _Tokens:
         return token
 
     def optional_word(self) -> str:
-        """A value, which may be the empty text."""
+        """Consume a value, which may be empty."""
         token = self.peek()
         return (self.take() or "") if token is not None and _is_word(token) else ""
 
@@ -239,17 +237,13 @@ FieldTerm = tuple[str, str, str]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class FieldSelector:
-    """All of these must hold; without any, every object matches. Equal when they mean the same."""
+    """Match objects that meet all terms. An empty selector matches every object."""
 
     terms: tuple[FieldTerm, ...] = ()
 
     @classmethod
     def parse(cls, source: str | Mapping[str, Any] | None) -> FieldSelector:
-        """
-        Read a selector in kubectl's syntax, or a dict of paths to values.
-
-        Raises `ValueError` with one sentence that says what is wrong.
-        """
+        """Parse kubectl syntax or a dict of paths to values. Raises `ValueError` for an invalid selector."""
         if source is None:
             return cls()
         if isinstance(source, str):
@@ -259,7 +253,7 @@ class FieldSelector:
         return cls(tuple(sorted(set(found))))
 
     def matches(self, body: Mapping[str, Any]) -> bool:
-        """Whether this object is selected. An absent field reads as the empty text."""
+        """Return whether an object matches. An absent field equals the empty string."""
         return all((_field(body, path) == value) is (op == "=") for path, op, value in self.terms)
 
     def __bool__(self) -> bool:
@@ -270,7 +264,7 @@ class FieldSelector:
 
 
 def _split_terms(text: str) -> list[str]:
-    """Split at commas that no backslash precedes."""
+    """Split a selector at unescaped commas."""
     return re.findall(r"(?:\\.|[^,\\]|\\\Z)+", text, re.DOTALL)
 
 

@@ -1,11 +1,7 @@
 """
-The settings: a tree of dataclasses, changed by startup handlers, frozen from then on.
+Define the settings: a tree of dataclasses that startup handlers can change and that is then frozen.
 
-All times are seconds.
-
-The words that settings take, each with what it means.
-
-A group of settings: a branch of their tree, which checks what is put into it, and is frozen once the operator runs.
+All durations are in seconds.
 """
 
 from __future__ import annotations
@@ -24,94 +20,150 @@ from opkit._core.reconcile.retry import Retry
 
 
 class ReconcileStrategy(enum.StrEnum):
-    """Which updates of a primary object are worth a run, before the author's own filters."""
+    """
+    Select which updates of a primary object trigger a run, before your own filters apply.
+
+    ```python
+    settings = opkit.Settings()
+    settings.reconcile.strategy = opkit.ReconcileStrategy.BY_RESOURCE_VERSION
+    ```
+    """
 
     BY_GENERATION = "by-generation"
-    """Updates that change `metadata.generation`: those of the spec, not of labels, annotations or status."""
+    """Updates that change `metadata.generation`: spec changes, but not label, annotation or status changes."""
 
     BY_RESOURCE_VERSION = "by-resource-version"
     """All updates, except the operator's own writes."""
 
 
 class WatchStrategy(enum.StrEnum):
-    """Who applies label selectors if several controllers watch one resource."""
+    """
+    Select where label selectors are applied when several controllers watch one resource.
+
+    ```python
+    settings = opkit.Settings()
+    settings.watch.strategy = opkit.WatchStrategy.SHARED
+    ```
+    """
 
     PER_CONTROLLER = "per-controller"
-    """The server: one watch per resource, namespace and selector."""
+    """On the API server, with one watch per resource, namespace and selector."""
 
     SHARED = "shared"
-    """opkit: one watch per resource and namespace."""
+    """In the operator, with one watch per resource and namespace."""
 
 
 class ConflictStrategy(enum.StrEnum):
-    """What happens to a change of an object that is being reconciled."""
+    """
+    Select how to handle a change to an object that is currently being reconciled.
+
+    ```python
+    settings = opkit.Settings()
+    settings.parallel.conflict = opkit.ConflictStrategy.REQUEUE_AFTER_DELAY
+    ```
+    """
 
     WAIT = "wait"
-    """It is merged with other changes of the object, which is reconciled again right after."""
+    """Merge all such changes, and reconcile the object again right after the current run."""
 
     DISCARD = "discard"
-    """It is dropped and counted; a later event, a relist or the resync brings the change back."""
+    """Drop and count the change. A later event, relist or resync picks it up."""
 
     REQUEUE_AFTER_DELAY = "requeue-after-delay"
-    """It waits for `parallel.requeue_delay` seconds; the attempt count is kept."""
+    """Requeue the object after `parallel.requeue_delay` seconds, keeping its attempt count."""
 
 
 class OnLeave(enum.StrEnum):
-    """What happens to this operator's finalizers on an object that no selector matches any more."""
+    """
+    Select what happens to this operator's finalizers when an object stops matching all selectors.
+
+    ```python
+    settings = opkit.Settings()
+    settings.finalizers.on_leave = opkit.settings.OnLeave.FINALIZE
+    ```
+    """
 
     DETACH = "detach"
-    """They are removed without calling their handlers."""
+    """Remove the finalizers without calling their handlers."""
 
     FINALIZE = "finalize"
-    """Their handlers are called, and each is removed once its handler has succeeded."""
+    """Call the handlers, and remove each finalizer when its handler succeeds."""
 
     KEEP = "keep"
-    """They stay in place, and the object is still watched, so that their handlers are called when it is deleted."""
+    """Keep the finalizers and keep watching the object, so that the handlers run when it is deleted."""
 
 
 class QueueStrategy(enum.StrEnum):
-    """The queue that comes with opkit; an object that implements the queue protocol may stand in its place."""
+    """
+    Select the built-in work queue. An object that implements the queue protocol can be used instead.
+
+    ```python
+    settings = opkit.Settings()
+    settings.queue.strategy = opkit.QueueStrategy.IN_MEMORY
+    ```
+    """
 
     IN_MEMORY = "in-memory"
 
 
 class Role(enum.StrEnum):
-    """What a process does, if several share a queue."""
+    """
+    Select the role of a process that uses a shared queue.
+
+    ```python
+    settings = opkit.Settings()
+    settings.queue.role = opkit.settings.Role.WORK
+    ```
+    """
 
     ALL = "all"
-    """It watches, and runs handlers."""
+    """Watch objects and run handlers."""
 
     WATCH = "watch"
-    """It watches, and puts into the queue what is to be run."""
+    """Watch objects and enqueue reconcile requests, without running handlers."""
 
     WORK = "work"
-    """It takes from the queue, reads the object, and runs the handler. It watches nothing."""
+    """Dequeue requests, read each object and run its handler, without watching."""
 
 
 class LeaderElectionMode(enum.StrEnum):
-    """How replicas agree on who works."""
+    """
+    Select the leader election mode.
+
+    ```python
+    settings = opkit.Settings()
+    settings.leader_election.mode = opkit.LeaderElectionMode.SINGLE
+    ```
+    """
 
     NONE = "none"
-    """They don't: there is only one."""
+    """No leader election, for a single replica."""
 
     SINGLE = "single"
-    """One of them works, and the others are ready to take over."""
+    """One leader reconciles, and the other replicas are on standby."""
 
     SCOPED = "scoped"
-    """Each has a part of the objects."""
+    """The objects are sharded across the replicas."""
 
     CUSTOM = "custom"
-    """An object of your own decides: `elector`."""
+    """Your own `elector` object decides."""
 
 
 class OnStuck(enum.StrEnum):
-    """What happens if another replica may begin, and a handler of this one does not end."""
+    """
+    Select what happens when leadership is lost and a handler does not stop.
+
+    ```python
+    settings = opkit.Settings()
+    settings.leader_election.on_stuck = opkit.settings.OnStuck.LOG
+    ```
+    """
 
     EXIT = "exit"
-    """`opkit run` ends the process with the status 70; `Operator.run` raises `LeadershipLost`."""
+    """`opkit run` exits with status 70, and `Operator.run` raises `LeadershipLost`."""
 
     LOG = "log"
-    """It is logged. Two replicas may work on one object then."""
+    """Log the problem and continue. Two replicas may then reconcile the same object."""
 
 
 _NOTHING = object()
@@ -120,9 +172,9 @@ _NOTHING = object()
 @dataclasses.dataclass(eq=False, repr=False)
 class Group:
     """
-    A branch of the tree. Once frozen it can't be changed any more.
+    Validate assignments to a group of settings, and reject them once the group is frozen.
 
-    Branches have these methods from here: to compile some for each of them would take time at every start.
+    Subclasses inherit `__eq__` and `__repr__`, because generating them for each dataclass slows down startup.
     """
 
     def __post_init__(self) -> None:
@@ -138,7 +190,7 @@ class Group:
         return {field.name: getattr(self, field.name) for field in dataclasses.fields(self)}
 
     def __setattr__(self, name: str, value: Any) -> None:
-        # Rooms have copied what they need by now: a later change would hold for some of them only.
+        # Components have copied their settings by now, so a later change would apply only to some of them.
         if self.__dict__.get("_frozen"):
             raise AttributeError(
                 f"settings are frozen once the operator has started; set {name!r} in a startup handler"
@@ -146,17 +198,17 @@ class Group:
         if "_frozen" in self.__dict__ and name not in self.__dataclass_fields__:
             names = ", ".join(sorted(self.__dataclass_fields__))
             raise AttributeError(f"there is no setting {name!r} here; the settings are: {names}")
-        # A word is as good as the enumeration's member, and is checked at the line that sets it.
+        # Accept an enum's string value, and validate it at the assignment.
         default = getattr(type(self), name, _NOTHING)
         if isinstance(default, enum.Enum) and isinstance(value, str) and not isinstance(value, enum.Enum):
-            value = _word(name, value, type(default))
-        if value is not default:  # to read all annotations takes time, which most operators never need
+            value = _parse_enum(name, value, type(default))
+        if value is not default:  # resolving annotations is slow, so skip it for defaults
             group: Any = type(self)
             _check_type(name, value, _types(group).get(name, Any))
         super().__setattr__(name, value)
 
     def freeze(self) -> None:
-        """Refuse every later change, here and in the branches below."""
+        """Reject all later changes to this group and its subgroups."""
         for field in dataclasses.fields(self):
             value = getattr(self, field.name)
             if isinstance(value, Group):
@@ -169,25 +221,25 @@ def _types(group: Any) -> dict[str, Any]:
     return typing.get_type_hints(group)
 
 
-_IN_WORDS = {int: "an integer", float: "a number", bool: "true or false", str: "a string", type(None): "None"}
+_TYPE_NAMES = {int: "an integer", float: "a number", bool: "true or false", str: "a string", type(None): "None"}
 
 
 def _check_type(name: str, value: Any, wanted: Any) -> None:
-    """Raise `TypeError` for a value that would only fail when it is needed, such as a number that is still a text."""
+    """Raise `TypeError` for a value of the wrong type, such as a string for a number."""
     is_union = typing.get_origin(wanted) in (typing.Union, types.UnionType)
     kinds = typing.get_args(wanted) if is_union else (wanted,)
-    # A subclass of an author's own may have fields such as `list[str]`, which no look at the value can tell.
+    # A user's subclass may have generic fields such as `list[str]`, which `isinstance` can't check.
     if Any in kinds or any(typing.get_origin(kind) is not None for kind in kinds):
         return
-    if float in kinds and type(value) is int:  # nobody writes 5.0 for seconds
+    if float in kinds and type(value) is int:  # accept 5 for 5.0
         return
     if not isinstance(value, kinds) or (isinstance(value, bool) and bool not in kinds):
-        words = " or ".join(_IN_WORDS.get(kind) or f"a {kind.__name__}" for kind in kinds)
+        words = " or ".join(_TYPE_NAMES.get(kind) or f"a {kind.__name__}" for kind in kinds)
         raise TypeError(f"the setting {name!r} must be {words}, not {value!r}")
 
 
-def _word(name: str, value: str, kind: type[enum.Enum]) -> enum.Enum:
-    """The value that a word stands for. Raises `ValueError` with all that there are."""
+def _parse_enum(name: str, value: str, kind: type[enum.Enum]) -> enum.Enum:
+    """Convert a string to an enum member. Raises `ValueError` with the valid values."""
     try:
         return kind(value)
     except ValueError:
@@ -195,19 +247,26 @@ def _word(name: str, value: str, kind: type[enum.Enum]) -> enum.Enum:
         raise ValueError(f"the setting {name!r} must be one of {words}, not {value!r}") from None
 
 
-# Characters of a message that are shown to the outside.
+# The maximum length of an error message in HTTP responses.
 _LONGEST_SHOWN = 300
 
 
 @dataclasses.dataclass(eq=False, repr=False)
 class ReconcileSettings(Group):
-    """When objects are reconciled."""
+    """
+    Configure when objects are reconciled.
+
+    ```python
+    settings = opkit.Settings()
+    settings.reconcile.timeout = 120
+    ```
+    """
 
     strategy: ReconcileStrategy = ReconcileStrategy.BY_GENERATION
     """The strategy of controllers that don't set their own."""
 
     resync: float | None = 36_000.0
-    """Seconds after its last run until an object is reconciled again without a change, +-10 %; `None` turns it off."""
+    """Seconds after its last run until an unchanged object is reconciled again, +-10 %; `None` disables resync."""
 
     timeout: float | None = None
     """The time limit for one run, in seconds; `None` means no limit."""
@@ -215,10 +274,17 @@ class ReconcileSettings(Group):
 
 @dataclasses.dataclass(eq=False, repr=False)
 class WatchSettings(Group):
-    """How the API server is watched."""
+    """
+    Configure watches.
+
+    ```python
+    settings = opkit.Settings()
+    settings.watch.chunk_size = 1000
+    ```
+    """
 
     strategy: WatchStrategy = WatchStrategy.PER_CONTROLLER
-    """Who applies label selectors if several controllers watch one resource."""
+    """Where label selectors are applied when several controllers watch one resource."""
 
     keep_managed_fields: bool = False
     """Keep `metadata.managedFields` in memory and pass it to handlers. It is often half of an object's size."""
@@ -227,11 +293,13 @@ class WatchSettings(Group):
     """Objects per page of a list."""
 
     cached_first_list: bool = True
-    """Serve the first list from the API server's cache, as other frameworks do; newer changes follow at once. If false,
-    the server reads the list from its database, which takes several times as long."""
+    """
+    Serve the first list from the API server's watch cache; newer changes follow immediately. If false, the server reads
+    the list from etcd, which takes several times as long.
+    """
 
     reconnect_backoff: float = 1.0
-    """Seconds until a failed stream is restarted for the first time; doubles up to 32, with jitter."""
+    """The initial backoff in seconds before a failed watch is restarted. It doubles up to 32, with jitter."""
 
     server_timeout: float = 300.0
     """Seconds after which the server ends a watch, which then resumes. Capped at 5/6 of `inactivity_timeout`."""
@@ -243,13 +311,20 @@ class WatchSettings(Group):
 
 @dataclasses.dataclass(eq=False, repr=False)
 class ParallelSettings(Group):
-    """How many objects are reconciled in parallel."""
+    """
+    Configure concurrency.
+
+    ```python
+    settings = opkit.Settings()
+    settings.parallel.limit = 20
+    ```
+    """
 
     limit: int = dataclasses.field(default_factory=lambda: (os.cpu_count() or 1) * 2)
-    """Maximum number of parallel runs per resource."""
+    """The maximum number of concurrent runs per resource. The default is twice the number of CPUs."""
 
     conflict: ConflictStrategy = ConflictStrategy.WAIT
-    """What happens to a change of an object that is being reconciled."""
+    """How to handle a change to an object that is currently being reconciled."""
 
     requeue_delay: float = 5.0
     """Seconds that `ConflictStrategy.REQUEUE_AFTER_DELAY` waits."""
@@ -260,7 +335,14 @@ class ParallelSettings(Group):
 
 @dataclasses.dataclass(eq=False, repr=False)
 class FinalizerSettings(Group):
-    """How finalizers are attached and removed."""
+    """
+    Configure how finalizers are added and removed.
+
+    ```python
+    settings = opkit.Settings()
+    settings.finalizers.on_leave = "finalize"
+    ```
+    """
 
     auto_attach: bool = True
     """Attach declared finalizers before the reconcile handler is called."""
@@ -269,15 +351,23 @@ class FinalizerSettings(Group):
     """Remove a finalizer from the object right after its handler has succeeded."""
 
     on_leave: OnLeave = OnLeave.DETACH
-    """What happens to this operator's finalizers when no selector matches the object any more. Strings work, too."""
+    """What happens to this operator's finalizers when an object stops matching all selectors. Accepts a string."""
 
 
 @dataclasses.dataclass(eq=False, repr=False)
 class LeaderElectionSettings(Group):
-    """How replicas agree on who works."""
+    """
+    Configure leader election and sharding.
+
+    ```python
+    settings = opkit.Settings()
+    settings.leader_election.mode = "single"
+    settings.leader_election.lease_name = "webapp-operator"
+    ```
+    """
 
     mode: LeaderElectionMode = LeaderElectionMode.NONE
-    """Whether one replica works, and who decides on that."""
+    """The leader election mode."""
 
     lease_name: str | None = None
     """The Lease that replicas compete for; `None` means the operator's `name`. If that is not a valid Lease name, it
@@ -287,72 +377,96 @@ class LeaderElectionSettings(Group):
     """The namespace of the Lease; `None` means that of the pod, or of the kubeconfig."""
 
     lease_duration: float = 15.0
-    """Seconds after its last renewal until another replica may take the Lease. Whole seconds."""
+    """Seconds after the last renewal until another replica may acquire the Lease. Must be a whole number."""
 
     renew_deadline: float = 10.0
-    """Seconds after its last renewal until the leader pauses its work."""
+    """Seconds after the last renewal until the leader pauses its work."""
 
     retry_period: float = 2.0
-    """Seconds between two renewals, and between two attempts."""
+    """Seconds between attempts to acquire or renew the Lease."""
 
     identity: str | None = None
-    """The name under which this replica holds the Lease, with random characters behind it; `None` means the pod's."""
+    """This replica's holder identity, to which a random suffix is added; `None` means the pod name."""
 
     stall: float = 30.0
     """Seconds for which the event loop may be blocked before the Lease is given up."""
 
     on_stuck: OnStuck = OnStuck.EXIT
-    """What happens if another replica may begin, and a handler of this one does not end."""
+    """What happens when leadership is lost and a handler does not stop."""
 
     scope: Any = None
-    """How the objects are shared in the mode `SCOPED`: `opkit.Shards(...)`, or an `opkit.Scope`; `None` means by their
-    UIDs."""
+    """How objects are sharded in `SCOPED` mode: `opkit.Shards(...)` or an `opkit.Scope`; `None` means by UID."""
 
     warm: bool = True
-    """In the mode `SCOPED`: keep the objects of all replicas in memory, so that each can be taken over at once. If
-    false, a replica keeps its own part only, and has to list what it takes over."""
+    """
+    In `SCOPED` mode, cache the objects of all shards for immediate failover. If false, a replica caches only its own
+    shards and must list those that it takes over.
+    """
 
     handover_grace: float = 25.0
-    """Seconds that a run gets to end when its object becomes another replica's, before it is cancelled."""
+    """Seconds that a run gets to finish when its shard moves to another replica, before it is cancelled."""
 
     elector: Any = None
-    """The object that decides in the mode `CUSTOM`: see `opkit.Elector`."""
+    """The `opkit.Elector` to use in `CUSTOM` mode."""
 
 
 @dataclasses.dataclass(eq=False, repr=False)
 class QueueSettings(Group):
-    """Where waiting requests are kept."""
+    """
+    Configure the work queue.
+
+    ```python
+    settings = opkit.Settings()
+    settings.queue.hold = 60
+    ```
+    """
 
     strategy: QueueStrategy | Any = QueueStrategy.IN_MEMORY
-    """The queue of each controller: a strategy, or an object that implements `opkit.queue.Queue`. Or one queue that
-    several processes share: `opkit.backlog.postgres(...)`, `opkit.backlog.redis(...)`, or a `Backlog` of your own."""
+    """
+    The queue of each controller: a strategy, or an object that implements `opkit.queue.Queue`. For a queue shared
+    between processes, use `opkit.backlog.postgres(...)`, `opkit.backlog.redis(...)` or your own `Backlog`.
+    """
 
     role: Role = Role.ALL
-    """What this process does, if several share a queue. Strings work, too."""
+    """The role of this process with a shared queue. Accepts a string."""
 
     hold: float = 30.0
-    """Seconds after which another worker takes an object whose worker was killed, or can't reach the shared queue."""
+    """Seconds until the claim of a dead or disconnected worker expires and another worker takes the object."""
 
     limit: int = 100_000
-    """Requests that are kept in memory while the shared queue can't be reached."""
+    """The maximum number of requests buffered in memory while the shared queue is unreachable."""
 
     @property
     def is_shared(self) -> bool:
-        """Whether several processes may have one queue."""
+        """Return whether the queue is shared between processes."""
         return callable(getattr(self.strategy, "reclaim", None))
 
 
 @dataclasses.dataclass(eq=False, repr=False)
 class EventSettings(Group):
-    """Which Kubernetes Events opkit posts by itself."""
+    """
+    Configure the Kubernetes Events that opkit posts automatically.
+
+    ```python
+    settings = opkit.Settings()
+    settings.events.failures = False
+    ```
+    """
 
     failures: bool = True
-    """Post a Warning `ReconcileFailed` about an object when its runs begin to fail, or begin to fail in another way."""
+    """Post a `ReconcileFailed` Warning Event when an object's runs start to fail, or fail with a different error."""
 
 
 @dataclasses.dataclass(eq=False, repr=False)
 class ShutdownSettings(Group):
-    """How the operator stops."""
+    """
+    Configure graceful shutdown.
+
+    ```python
+    settings = opkit.Settings()
+    settings.shutdown.grace = 50
+    ```
+    """
 
     grace: float = 25.0
     """Seconds that running handlers get to finish after the first signal, before they are cancelled."""
@@ -360,33 +474,56 @@ class ShutdownSettings(Group):
 
 @dataclasses.dataclass(eq=False, repr=False)
 class MetricsSettings(Group):
-    """What `--metrics` shows beside the usual."""
+    """
+    Configure the optional metrics of `--metrics`.
+
+    ```python
+    settings = opkit.Settings()
+    settings.metrics.client_durations = True
+    ```
+    """
 
     client_durations: bool = False
-    """Show how long the API server takes to respond: 13 more series for each HTTP method."""
+    """Export API request latencies, which adds 13 series per HTTP method."""
 
 
 @dataclasses.dataclass(eq=False, repr=False)
 class PageSettings(Group):
-    """What `opkit status`, `opkit explain`, the API of `--page` and `/healthz` show."""
+    """
+    Configure what `opkit status`, `opkit explain`, the status API and `/healthz` show.
+
+    ```python
+    settings = opkit.Settings()
+    settings.page.messages = False
+    ```
+    """
 
     messages: bool = True
-    """Show the messages of failures, as they are in the log. They may contain what handlers have read."""
+    """Show error messages as they appear in the log. They may contain data that handlers have read."""
 
     def shown(self, message: str) -> str:
-        """The message of a failure as anybody from outside may see it."""
+        """Return an error message for an HTTP response, truncated or hidden."""
         if not self.messages:
             return "(hidden)"
         return message if len(message) <= _LONGEST_SHOWN else f"{message[: _LONGEST_SHOWN - 1]}…"
 
     def shown_polls(self, polls: Mapping[str, str]) -> dict[str, str]:
-        """The same for the state of each poll, which is `ok` or a message."""
+        """Apply `shown` to the state of each poll, which is `ok` or an error message."""
         return {name: state if state == "ok" else self.shown(state) for name, state in polls.items()}
 
 
 @dataclasses.dataclass(eq=False, repr=False)
 class Settings(Group):
-    """All that can be set. See each group."""
+    """
+    Hold all settings of an operator. Change them in a startup handler; they are frozen afterwards.
+
+    ```python
+    @opkit.startup()
+    def configure(settings: opkit.Settings):
+        settings.name = "webapp-operator"
+        settings.parallel.limit = 20
+    ```
+    """
 
     reconcile: ReconcileSettings = dataclasses.field(default_factory=ReconcileSettings)
     watch: WatchSettings = dataclasses.field(default_factory=WatchSettings)
@@ -404,7 +541,7 @@ class Settings(Group):
     """The operator's name, used as the field manager of its writes and the source of its Events."""
 
     def check(self) -> None:
-        """Raise `ValueError`, in one line, for values that no operator can work with."""
+        """Raise `ValueError` for an invalid value or combination of values."""
         if self.parallel.limit < 1 or (self.parallel.threads is not None and self.parallel.threads < 1):
             raise ValueError("parallel.limit and parallel.threads must be integers of at least 1")
         if self.watch.chunk_size < 1:
@@ -435,7 +572,7 @@ class Settings(Group):
         self._check_election()
 
     def _check_queue(self) -> None:
-        """Raise `ValueError` for a shared queue that would lose something."""
+        """Raise `ValueError` for invalid queue settings."""
         queue = self.queue
         if queue.role not in tuple(Role):
             raise ValueError(f"queue.role must be one of {', '.join(Role)}, not {queue.role!r}")
@@ -450,8 +587,8 @@ class Settings(Group):
             raise ValueError("queue.hold must be at least 1 second, and queue.limit at least 1")
         if self.finalizers.on_leave is OnLeave.FINALIZE and queue.role is not Role.ALL:
             raise ValueError(
-                "finalizers.on_leave finalize calls handlers where objects are watched, while a worker may still run "
-                "them: with workers, use detach or keep"
+                "finalizers.on_leave finalize runs handlers in the watching process, possibly while a "
+                "worker runs them too: with workers, use detach or keep"
             )
         if self.leader_election.mode is LeaderElectionMode.SCOPED:
             raise ValueError(
@@ -460,7 +597,7 @@ class Settings(Group):
             )
 
     def _check_election(self) -> None:
-        """Raise `ValueError` for an election that could have two leaders, or none."""
+        """Raise `ValueError` for election settings that could result in two leaders or none."""
         election = self.leader_election
         if election.mode is LeaderElectionMode.NONE:
             return
@@ -474,8 +611,8 @@ class Settings(Group):
             return
         if election.lease_name is None and self.name == type(self).name:
             raise ValueError(
-                "leader_election.lease_name is missing: without a name of its own, this operator and any other would "
-                "wait for each other"
+                "leader_election.lease_name is missing: set it or settings.name, or this operator would "
+                "compete with other operators for the default Lease"
             )
         if election.lease_duration != int(election.lease_duration):
             raise ValueError(f"leader_election.lease_duration must be whole seconds, not {election.lease_duration}")
@@ -502,5 +639,5 @@ class Settings(Group):
 
     @property
     def touched_kopf(self) -> Any:
-        """The same if anybody has asked for it, else `None`: then all of it is as kopf has it by default."""
+        """Return kopf's settings object if it has been accessed, or else `None`."""
         return self.__dict__.get("_kopf")

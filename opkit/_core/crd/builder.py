@@ -1,9 +1,4 @@
-"""
-Definitions: the CustomResourceDefinition of typed classes.
-
-Takes classes with what their decorators say, one for each version; gives the body of the definition, with notes and
-problems. Pure data: nothing here knows a server.
-"""
+"""Build a CRD manifest from typed classes, one for each version."""
 
 from __future__ import annotations
 
@@ -16,8 +11,8 @@ from opkit._core.api.body import clone
 from opkit._core.crd.columns import Column, Scale
 from opkit._core.crd.json_schemas import json_schema
 from opkit._core.crd.markers import PRESERVE, RULES, rules_of
-from opkit._core.crd.objects import Object, Part, is_model
-from opkit._core.crd.structural import Structure, costly
+from opkit._core.crd.objects import Object, ObjectField, is_model
+from opkit._core.crd.structural import StructuralSchema, costly
 
 _METADATA = {
     "apiVersion": {"type": "string"},
@@ -29,8 +24,8 @@ _AGE = {"jsonPath": ".metadata.creationTimestamp", "name": "Age", "type": "date"
 
 
 @dataclasses.dataclass(frozen=True)
-class Names:
-    """What a definition says once for all its versions."""
+class CrdNames:
+    """Hold the CRD fields that all versions share."""
 
     group: str
     plural: str
@@ -42,8 +37,8 @@ class Names:
 
 
 @dataclasses.dataclass(frozen=True)
-class Version:
-    """A typed class, and what its decorator says of this version."""
+class CrdVersion:
+    """Hold a typed class and the decorator options for its version."""
 
     cls: type[Object]
     name: str
@@ -57,7 +52,7 @@ class Version:
 
 @dataclasses.dataclass
 class Outline:
-    """The schema of one version, as an author has to hear of it."""
+    """Hold the schema of one version, with notes and problems for the user."""
 
     schema: dict[str, Any]
     notes: list[str]
@@ -65,13 +60,13 @@ class Outline:
 
 
 def outline(cls: type[Object]) -> Outline:
-    """The schema of a class, with what is left out of it and what can't be in it."""
+    """Build the schema of a class, and collect its notes and problems."""
     properties: dict[str, Any] = dict(_METADATA)
     found = Outline({}, [], [])
     required = []
     for name, part in cls.__opkit_parts__.items():
         if name in _METADATA or isinstance(getattr(Object, name, None), property):
-            found.problems.append(f"{cls.__name__}.{name}: every object has that; name the field otherwise")
+            found.problems.append(f"{cls.__name__}.{name}: this name is reserved on every object; rename the field")
             continue
         try:
             made = _structure(cls, part)
@@ -81,7 +76,7 @@ def outline(cls: type[Object]) -> Outline:
         properties[name] = made.schema
         found.notes += made.notes
         found.problems += made.problems
-        # Nobody but the operator writes a status, and no object has one when it is made.
+        # A new object has no status, so it can't be required.
         if "required" in made.schema and not part.has_default and name != "status":
             required.append(name)
     found.schema = {"type": "object", "properties": properties}
@@ -93,26 +88,26 @@ def outline(cls: type[Object]) -> Outline:
         found.schema[RULES] = rules
     found.schema = clone({key: found.schema[key] for key in sorted(found.schema)})
     found.notes += [
-        f"{path}: the API server may refuse the rule, since it can't tell how long it takes; limit the length of"
-        " what it looks at"
+        f"{path}: the API server may reject the rule because its estimated cost is unbounded; limit the "
+        "length of the fields that it reads"
         for path in costly(found.schema, cls.__name__)
     ]
     return found
 
 
-def _structure(cls: type[Object], part: Part) -> Structure:
-    # A status is written by the operator alone: what a server fills in there would be nobody's word.
+def _structure(cls: type[Object], part: ObjectField) -> StructuralSchema:
+    # The status gets no defaults, because only the operator should write it.
     named = getattr(part.form, "__name__", None) if isinstance(part.form, type) else None
     path = named if named and is_model(part.form) else f"{cls.__name__}.{part.name}"
     found = json_schema(part.form)
     if part.default is None:
-        found = {**found, "default": None}  # a null says no more than its absence
-    return Structure(found, path, has_defaults=part.name != "status")
+        found = {**found, "default": None}  # treat null as absent
+    return StructuralSchema(found, path, has_defaults=part.name != "status")
 
 
 def leads_nowhere(schema: dict[str, Any], path: str) -> bool:
-    """Whether a path, as columns have it, names a field that the schema of an object lacks."""
-    plain = re.split(r"[^-.\w]", path, maxsplit=1)[0]  # up to where it picks items of a list
+    """Return whether a JSONPath names a field that is not in the schema."""
+    plain = re.split(r"[^-.\w]", path, maxsplit=1)[0]  # ignore everything from the first list subscript
     for name in filter(None, plain.split(".")):
         if name == "metadata" or schema.get(PRESERVE):
             return False
@@ -125,8 +120,8 @@ def leads_nowhere(schema: dict[str, Any], path: str) -> bool:
     return False
 
 
-def body(names: Names, versions: Sequence[tuple[Version, dict[str, Any]]]) -> dict[str, Any]:
-    """The definition of all versions of a resource, each with its schema."""
+def body(names: CrdNames, versions: Sequence[tuple[CrdVersion, dict[str, Any]]]) -> dict[str, Any]:
+    """Return the CRD manifest for these versions and their schemas."""
     spec_names: dict[str, Any] = {
         "kind": names.kind,
         "listKind": f"{names.kind}List",
@@ -150,7 +145,7 @@ def body(names: Names, versions: Sequence[tuple[Version, dict[str, Any]]]) -> di
     }
 
 
-def _version(version: Version, schema: dict[str, Any]) -> dict[str, Any]:
+def _version(version: CrdVersion, schema: dict[str, Any]) -> dict[str, Any]:
     made: dict[str, Any] = {
         "name": version.name,
         "schema": {"openAPIV3Schema": schema},
@@ -178,6 +173,6 @@ def _version(version: Version, schema: dict[str, Any]) -> dict[str, Any]:
 
 
 def _description(cls: type) -> str:
-    """The first paragraph of the class's own docstring, as one line."""
+    """Return the first paragraph of the class's own docstring as one line."""
     text = (vars(cls).get("__doc__") or "").strip().partition("\n\n")[0]
     return re.sub(r"\s+", " ", text)

@@ -1,9 +1,4 @@
-"""
-Changes: the merge patch that makes a stored part of an object what an author's model says.
-
-Takes the stored part and the model; gives what differs. Fields that the model does not know stay as they are, whoever
-wrote them.
-"""
+"""Compute the merge patch from a stored spec or status to a model, preserving fields that the model lacks."""
 
 from __future__ import annotations
 
@@ -15,7 +10,7 @@ from opkit._core.api.body import clone
 from opkit._core.crd import models
 from opkit._core.crd.json_schemas import json_schema
 from opkit._core.crd.markers import CONDITIONS, LIST_KEYS
-from opkit._core.crd.structural import Structure
+from opkit._core.crd.structural import StructuralSchema
 
 Schema = dict[str, Any]
 
@@ -31,16 +26,16 @@ def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any
     type_: Any = type(wanted)
     after = models.written(type_, wanted)
     if not isinstance(after, dict):
-        raise TypeError(f"a part of an object has fields: {type_.__name__} has none")
+        raise TypeError(f"a spec or status must be a model with fields, not {type_.__name__}")
     left_alone = [name for name in _conditions(type_) if not after.get(name)]
     for name in left_alone:
         after.pop(name, None)
     stored = stored if isinstance(stored, dict) else {}
     try:
-        # Whole models are compared: what was changed inside of one is in no list of the fields that were set.
+        # Compare whole models, because pydantic does not record in-place changes as set fields.
         before = models.written(type_, models.read(type_, stored, ""))
     except models.Mismatch:
-        before = stored  # of an older release perhaps: what is known of it by now has to go
+        before = stored  # possibly written by an older release; overwrite its known fields
     before = {key: value for key, value in before.items() if key in after or key not in left_alone}
     given = after if defaults else models.given(type_, wanted)
     # Conditions may belong to other controllers, so their optional fields are not filled in.
@@ -50,12 +45,12 @@ def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any
 
 @functools.cache
 def _schema(type_: Hashable) -> Schema:
-    return Structure(json_schema(type_), "").schema
+    return StructuralSchema(json_schema(type_), "").schema
 
 
 @functools.cache
 def _conditions(type_: Hashable) -> tuple[str, ...]:
-    """The fields that hold conditions."""
+    """Return the names of the fields that hold conditions."""
     fields = json_schema(type_).get("properties", {})
     return tuple(name for name, field in fields.items() if field.get(CONDITIONS))
 
@@ -90,10 +85,9 @@ def _lacks(stored: Any, given: Any) -> bool:
 
 def _kept(value: Any, stored: Any, schema: Schema) -> Any:
     """
-    A value as it should be stored, where a merge patch replaces it as a whole.
+    Return the value to store where a merge patch replaces a field as a whole.
 
-    Nulls are left out where the server would drop them. Items of a list that are told apart by keys keep what the model
-    does not know of them.
+    Nulls that the server would drop are omitted. Items of a keyed list keep the fields that the model lacks.
     """
     if isinstance(value, dict):
         known = {

@@ -1,6 +1,4 @@
-"""
-What `kubectl` shows of a resource and does with it beyond reading and writing: columns, and `kubectl scale`.
-"""
+"""Declare a CRD's printer columns and scale subresource."""
 
 from __future__ import annotations
 
@@ -12,7 +10,7 @@ ColumnType = Literal["string", "integer", "number", "boolean", "date"]
 
 @dataclasses.dataclass(frozen=True)
 class Column:
-    """What `column` makes."""
+    """Describe a printer column. Created by `column`."""
 
     name: str
     path: str
@@ -21,7 +19,7 @@ class Column:
     description: str | None
 
     def as_dict(self) -> dict[str, Any]:
-        """The column as a definition has it."""
+        """Return the entry for the CRD's `additionalPrinterColumns`."""
         made: dict[str, Any] = {"jsonPath": self.path, "name": self.name, "type": self.type}
         if self.description is not None:
             made["description"] = self.description
@@ -34,32 +32,45 @@ def column(
     name: str, path: str, type: ColumnType = "string", *, priority: int = 0, description: str | None = None
 ) -> Column:
     """
-    A column of `kubectl get`: its heading, and the path of what it shows, as in `.status.readyReplicas`.
+    Define a `kubectl get` column with a heading and the JSONPath of its value.
 
-    One whose `priority` is greater than 0 is only shown with `-o wide`.
+    A column with a `priority` above 0 is shown only with `-o wide`.
+
+    ```python
+    @opkit.resource("example.com", "v1", "webapps", columns=[opkit.column("Ready", ".status.ready", "integer")])
+    class WebApp(opkit.Object):
+        status: dict[str, int]
+    ```
     """
     return Column(name, path, type, priority, description)
 
 
 @dataclasses.dataclass(frozen=True)
 class Scale:
-    """What `scale` makes."""
+    """Describe a scale subresource. Created by `scale`."""
 
     wanted: str
     current: str
     selector: str | None
 
     def as_dict(self) -> dict[str, str]:
-        """The scale subresource as a definition has it."""
+        """Return the entry for the CRD's `subresources.scale`."""
         made = {"specReplicasPath": self.wanted, "statusReplicasPath": self.current}
         return made if self.selector is None else {"labelSelectorPath": self.selector, **made}
 
 
 def scale(wanted: str, current: str, selector: str | None = None) -> Scale:
     """
-    Let `kubectl scale` and autoscalers set the number of replicas.
+    Enable the scale subresource, which `kubectl scale` and autoscalers use.
 
-    `wanted` and `current` are the paths of the two numbers, as in `.spec.replicas` and `.status.replicas`. Autoscalers
-    also need `selector`, the path of a text in the status that selects the pods.
+    `wanted` is the CRD's `specReplicasPath` and `current` its `statusReplicasPath`. Autoscalers also need `selector`,
+    the `labelSelectorPath`: a string field in the status that selects the pods.
+
+    ```python
+    @opkit.resource("example.com", "v1", "webapps", scale=opkit.scale(".spec.replicas", ".status.replicas"))
+    class WebApp(opkit.Object):
+        spec: dict[str, int]
+        status: dict[str, int]
+    ```
     """
     return Scale(wanted, current, selector)

@@ -1,8 +1,4 @@
-"""
-JSON schemas: what pydantic says of an author's types, with notes of what a JSON schema can't say.
-
-Takes types; gives schemas for `structural` to make definitions of. Imported with the first typed class, never before.
-"""
+"""Generate the JSON schema of a user's type with pydantic, annotated with notes and problems for its CRD."""
 
 from __future__ import annotations
 
@@ -23,17 +19,20 @@ from opkit._core.crd.string_types import written_span
 NOTE = "x-opkit-note"
 PROBLEM = "x-opkit-problem"
 
-_NAIVE = "times without a time zone are refused by the API server: annotate it with pydantic.AwareDatetime"
-_SPAN = "people write 1h30m, which timedelta doesn't read: annotate it with opkit.schema.Duration"
-_BOUNDS = "the API server does not check its bounds: an object that exceeds them does not fit its types"
-_NO_JSON = "its type is none of JSON's: annotate it with opkit.schema.anything()"
+_NAIVE = "the API server rejects times without a time zone: annotate it with pydantic.AwareDatetime"
+_SPAN = "timedelta can't parse durations such as 1h30m: annotate it with opkit.schema.Duration"
+_BOUNDS = (
+    "the API server does not check its bounds: an object that exceeds them is stored, but fails validation "
+    "in the operator"
+)
+_NO_JSON = "its type has no JSON equivalent: annotate it with opkit.schema.anything()"
 
-# How pydantic's own schemas call the bounds of a value.
+# The keys for numeric bounds in pydantic's core schemas.
 _BOUND_NAMES = frozenset({"gt", "ge", "lt", "le", "multiple_of"})
 
 
 class _Generator(GenerateJsonSchema):
-    """Notes in the schema what a JSON schema can't say, for the definition that is made of it."""
+    """Generate a JSON schema with the extra keys that the CRD conversion needs."""
 
     # A default that is not JSON is left out.
     ignored_warning_kinds = {"skipped-choice", "non-serializable-default"}
@@ -59,9 +58,9 @@ class _Generator(GenerateJsonSchema):
 
     def _as_written(self, found: JsonSchema, schema: Any, fields: Iterable[tuple[str, Any]]) -> JsonSchema:
         """
-        With all that is written of a model: also what it computes, which the server would drop otherwise.
+        Add computed fields, which the server would otherwise prune.
 
-        A field that is read by one name and written by another would never be found again.
+        Also report fields with different validation and serialization aliases, which can't round-trip.
         """
         computed = schema.get("computed_fields", ())
         properties = {one.get("alias", one["property_name"]): self.generate_inner(one) for one in computed}
@@ -78,7 +77,7 @@ class _Generator(GenerateJsonSchema):
     def decimal_schema(self, schema: Any) -> JsonSchema:
         found = super().decimal_schema(schema)
         for one in found.get("anyOf", ()):
-            # Its own, which no author can change.
+            # pydantic's own pattern, which the user can't change.
             if not reads_in_go(one.get("pattern", "")):
                 del one["pattern"]
         return found if _BOUND_NAMES.isdisjoint(schema) else {**found, NOTE: _BOUNDS}
@@ -94,7 +93,7 @@ class _Generator(GenerateJsonSchema):
             # Every user of a cluster can read a CRD's defaults. pydantic fills this one in when an object is read.
             return self.generate_inner(schema["schema"])
         if isinstance(default := schema.get("default"), datetime.timedelta) and NOTE not in found:
-            found["default"] = written_span(default)  # people will read it in their objects
+            found["default"] = written_span(default)  # defaults appear in users' objects, so use Go's format
         return found
 
     def definitions_schema(self, schema: Any) -> JsonSchema:
@@ -132,7 +131,7 @@ class _Generator(GenerateJsonSchema):
 
 
 def _read_as(alias: Any) -> Any:
-    """The first name by which a field is read. Several are lists, and so is the way to a value that lies deeper."""
+    """Return the first top-level name in a validation alias, which may be a path or a list of paths."""
     if isinstance(alias, str):
         return alias
     ways = alias if isinstance(alias[0], list) else [alias]
@@ -140,7 +139,7 @@ def _read_as(alias: Any) -> Any:
 
 
 def reads_in_go(pattern: str) -> bool:
-    """Whether the API server reads this regular expression: its own don't look ahead or back."""
+    """Return whether a pattern is valid in RE2, which the API server uses and which lacks lookarounds."""
     options = re2.Options()
     options.log_errors = False
     try:
@@ -156,7 +155,7 @@ def _with_rules(found: JsonSchema, cls: type | None) -> JsonSchema:
 
 
 def json_schema(type_: Any) -> JsonSchema:
-    """The JSON schema of a type, with the notes of markers in it. Raises `TypeError`."""
+    """Return the JSON schema of a type, including the keys from markers. Raises `TypeError`."""
     try:
         return adapter(type_).json_schema(schema_generator=_Generator)
     except PydanticOmit:

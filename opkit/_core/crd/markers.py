@@ -1,8 +1,8 @@
 """
-Markers: what Kubernetes knows of a field and Python's types don't say.
+Define annotation markers for CRD schema features that Python types can't express.
 
-Each stands in an annotation, as in `Annotated[list[Port], opkit.schema.list_map("name")]`, and becomes a part of the
-field's schema. pydantic asks them for it; without pydantic they are plain values.
+pydantic applies a marker, as in `Annotated[list[Port], opkit.schema.list_map("name")]`, to the field's schema. This
+module does not import pydantic.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ LIST_KEYS = "x-kubernetes-list-map-keys"
 MAP_TYPE = "x-kubernetes-map-type"
 EMBEDDED = "x-kubernetes-embedded-resource"
 
-# Notes for what makes the schema that a cluster gets: none of them is left in it.
+# Internal keys, which are removed from the final CRD schema.
 ATOMIC = "x-opkit-atomic"
 NULLABLE = "x-opkit-nullable"
 NO_DEFAULT = "x-opkit-no-default"
@@ -33,67 +33,153 @@ CONDITIONS = "x-opkit-conditions"
 
 @dataclasses.dataclass(frozen=True)
 class Marker:
-    """Adds to the schema of the annotated type, or takes its place."""
+    """Extend or replace the schema of the annotated type."""
 
     keys: Mapping[str, Any]
     replaces: bool = False
 
     def __get_pydantic_json_schema__(self, core_schema: Any, handler: _Handler) -> JsonSchema:
-        # What it replaces is not even looked at: a model that holds itself could not be told to its end.
+        # Do not generate a replaced schema, because the model may be recursive.
         return {**({} if self.replaces else handler(core_schema)), **self.keys}
 
     def __hash__(self) -> int:
-        return hash(tuple(self.keys))  # annotations are looked up by their hashes, and dicts have none
+        return hash(tuple(self.keys))  # annotations must be hashable, but dicts are not
 
 
 def list_map(*keys: str) -> Marker:
     """
-    Mark a list whose items are told apart by these fields, as containers are by `name`.
+    Mark a list whose items are identified by these fields, as containers are by `name`.
 
     Server-side apply then merges the list item by item. The keys must be required or have a default.
+
+    ```python
+    from typing import Annotated
+
+    import pydantic
+
+
+    class Port(pydantic.BaseModel):
+        name: str
+        port: int
+
+
+    Ports = Annotated[list[Port], opkit.schema.list_map("name")]
+    ```
     """
     if not keys or not all(isinstance(key, str) for key in keys):
-        raise TypeError('list_map needs the fields that tell the items apart, as in list_map("name")')
+        raise TypeError('list_map needs the fields that identify an item, as in list_map("name")')
     return Marker({LIST_TYPE: "map", LIST_KEYS: list(keys)})
 
 
 def list_set() -> Marker:
-    """Mark a list whose items are all different, and whose order says nothing. A `set[...]` is one by itself."""
+    """
+    Mark an unordered list of unique items. A `set[...]` needs no marker.
+
+    ```python
+    from typing import Annotated
+
+    Hosts = Annotated[list[str], opkit.schema.list_set()]
+    ```
+    """
     return Marker({LIST_TYPE: "set"})
 
 
 def atomic() -> Marker:
-    """Mark a list or an object that is only ever replaced as a whole."""
+    """
+    Mark a list or object that server-side apply replaces as a whole.
+
+    ```python
+    from typing import Annotated
+
+    Selector = Annotated[dict[str, str], opkit.schema.atomic()]
+    ```
+    """
     return Marker({ATOMIC: True})
 
 
 def int_or_string() -> Marker:
-    """Mark a field that takes a number or a text, such as `5` or `"10%"`."""
+    """
+    Mark a field that accepts an integer or a string, such as `5` or `"10%"`.
+
+    ```python
+    from typing import Annotated
+
+    MaxSurge = Annotated[int | str, opkit.schema.int_or_string()]
+    ```
+    """
     return Marker({INT_OR_STRING: True, "anyOf": [{"type": "integer"}, {"type": "string"}]}, replaces=True)
 
 
 def anything() -> Marker:
-    """Mark a field that the API server stores as it is, whatever it holds."""
+    """
+    Mark a field that the API server stores without validation or pruning.
+
+    ```python
+    from typing import Annotated, Any
+
+    HelmValues = Annotated[dict[str, Any], opkit.schema.anything()]
+    ```
+    """
     return Marker({PRESERVE: True}, replaces=True)
 
 
 def embedded() -> Marker:
-    """Mark a field that holds a whole Kubernetes object, with `apiVersion`, `kind` and `metadata`."""
+    """
+    Mark a field that holds a whole Kubernetes object, with `apiVersion`, `kind` and `metadata`.
+
+    ```python
+    from typing import Annotated, Any
+
+    Template = Annotated[dict[str, Any], opkit.schema.embedded()]
+    ```
+    """
     return Marker({"type": "object", EMBEDDED: True, PRESERVE: True}, replaces=True)
 
 
 def nullable() -> Marker:
-    """Mark a field in which the API server keeps a null. Without this, a null in an optional field counts as absent."""
+    """
+    Mark a field whose null value the API server keeps. Otherwise, null in an optional field means absent.
+
+    ```python
+    from typing import Annotated
+
+    Limit = Annotated[int | None, opkit.schema.nullable()]
+    ```
+    """
     return Marker({NULLABLE: True})
 
 
 def no_default() -> Marker:
-    """Keep the field's default out of the definition: the operator fills it in, and the API server does not."""
+    """
+    Omit a field's default from the CRD, so that the operator applies it instead of the API server.
+
+    ```python
+    from typing import Annotated
+
+    import pydantic
+
+
+    class Spec(pydantic.BaseModel):
+        image: Annotated[str, opkit.schema.no_default()] = "nginx:1.27"
+    ```
+    """
     return Marker({NO_DEFAULT: True})
 
 
 def conditions() -> Marker:
-    """Mark the `list[opkit.Condition]` in a status that the handler's `conditions` writes."""
+    """
+    Mark the `list[opkit.Condition]` in a status that the handler's `conditions` argument writes.
+
+    ```python
+    from typing import Annotated
+
+    import pydantic
+
+
+    class Status(pydantic.BaseModel):
+        conditions: Annotated[list[opkit.Condition], opkit.schema.conditions()] = []
+    ```
+    """
     fields = {
         "type": {"type": "string", "maxLength": 316, "pattern": _CONDITION_TYPE},
         "status": {"type": "string", "enum": ["True", "False", "Unknown"]},
@@ -116,13 +202,13 @@ _CONDITION_REASON = "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
 
 
 @dataclasses.dataclass(frozen=True)
-class Rule:
-    """What `rule` makes: a marker for annotations, and a decorator for classes."""
+class CelRule:
+    """Hold a CEL rule, for use as an annotation marker or a class decorator."""
 
     keys: Mapping[str, str]
 
     def __call__(self, cls: T) -> T:
-        # Decorators are applied from the lowest up, and people read them from the top down.
+        # Decorators apply bottom-up, so prepend to keep the source order.
         setattr(cls, _RULES_OF, (self, *vars(cls).get(_RULES_OF, ())))
         return cls
 
@@ -143,14 +229,24 @@ def rule(
     message_expression: str | None = None,
     reason: str | None = None,
     field_path: str | None = None,
-) -> Rule:
+) -> CelRule:
     """
-    A rule in CEL that the API server checks with each write, from Kubernetes 1.25 on.
+    Add a CEL validation rule that the API server checks on every write (Kubernetes 1.25 or later).
 
-    It stands above a model or an `opkit.Object`, or in an annotation. `self` is the value and `oldSelf` the one before,
-    as in `rule("self.replicas <= 10", message="at most 10 replicas")`. `reason` is `FieldValueInvalid`,
-    `FieldValueForbidden`, `FieldValueRequired` or `FieldValueDuplicate`, `field_path` names the field that is to blame,
-    and `message_expression` is CEL that makes the message.
+    Use it as a decorator on a model or an `opkit.Object`, or in an annotation. `self` is the value and `oldSelf` the
+    previous value. `reason` is `FieldValueInvalid`, `FieldValueForbidden`, `FieldValueRequired` or
+    `FieldValueDuplicate`. `field_path` is the field to report, and `message_expression` is a CEL expression for the
+    message.
+
+    ```python
+    import pydantic
+
+
+    @opkit.schema.rule("self.low <= self.high", message="low must not exceed high")
+    class Range(pydantic.BaseModel):
+        low: int
+        high: int
+    ```
     """
     given = {
         "rule": rule,
@@ -159,9 +255,9 @@ def rule(
         "reason": reason,
         "fieldPath": field_path,
     }
-    return Rule({key: value for key, value in given.items() if value is not None})
+    return CelRule({key: value for key, value in given.items() if value is not None})
 
 
 def rules_of(cls: type) -> list[dict[str, str]]:
-    """The rules above a class and above those that it inherits from."""
+    """Return the CEL rules of a class and its base classes."""
     return [dict(one.keys) for base in cls.__mro__ for one in vars(base).get(_RULES_OF, ())]

@@ -1,9 +1,4 @@
-"""
-Models: values of an author's types, read and written by pydantic.
-
-Takes types as authors write them; gives values read from decoded JSON, and such JSON written from values. Imported when
-the first typed class or annotation is met, and never before.
-"""
+"""Convert between decoded JSON and the user's types with pydantic. Import this module lazily."""
 
 from __future__ import annotations
 
@@ -29,26 +24,26 @@ SECRETS = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)
 @functools.cache
 def adapter(type_: Any) -> pydantic.TypeAdapter[Any]:
     """
-    What reads and writes values of a type; made once, since that takes milliseconds.
+    Return the type adapter for a type, cached because creating one takes milliseconds.
 
-    Raises `TypeError` with one sentence if pydantic can't make one.
+    Raises `TypeError` if pydantic does not support the type.
     """
     try:
         found = pydantic.TypeAdapter(type_)
-        _ = found.core_schema["type"]  # names that are nowhere are looked for when it is first used
+        _ = found.core_schema["type"]  # force the resolution of forward references
         return found
     except (pydantic.PydanticUserError, pydantic.errors.PydanticUndefinedAnnotation, SchemaError) as error:
         raise TypeError(first_line(error)) from None
 
 
 def first_line(error: Exception) -> str:
-    """What pydantic says. Its later lines are addresses, and advice on settings of its own."""
+    """Return the first line of a pydantic error. The rest is links and advice on pydantic's own settings."""
     if getattr(error, "code", None) in ("class-not-fully-defined", "undefined-annotation"):
-        return "an annotation in it names something that is not defined when the handlers run"
+        return "one of its annotations uses a name that is not defined at runtime"
     return str(error).partition("\n")[0]
 
 
-# Types of pydantic's own schemas whose values are always made anew. A list or a dict is, if it says what it holds.
+# Core schema types whose validated values never alias the input. Containers qualify only with an item schema.
 _MADE = frozenset({
     "bool", "bytes", "dataclass", "dataclass-args", "dataclass-field", "date", "datetime", "decimal", "default",
     "definition-ref", "definitions", "dict", "enum", "float", "frozenset", "int", "list", "literal", "model",
@@ -60,7 +55,7 @@ _HOLDS = {"list": "items_schema", "dict": "values_schema", "set": "items_schema"
 
 @functools.cache
 def may_share(type_: Any) -> bool:
-    """Whether a value that is read may hold parts of what it was read from, as a field of any type does."""
+    """Return whether a validated value may alias its input, as an `Any` field does."""
     return not all(map(_is_made, _schemas(adapter(type_).core_schema)))
 
 
@@ -77,7 +72,7 @@ def default_factories(type_: Any) -> list[Callable[..., Any]]:
 
 
 def _schemas(schema: Any) -> Iterator[dict[str, Any]]:
-    """A schema of pydantic's own, and all that lie in it."""
+    """Yield a pydantic core schema and all nested schemas."""
     if isinstance(schema, dict):
         # The other dicts map names of fields to schemas, and a field may have any name.
         if is_schema := isinstance(schema.get("type"), str):
@@ -97,7 +92,7 @@ def _is_made(schema: dict[str, Any]) -> bool:
 
 
 class Mismatch(ValueError):
-    """A value that does not fit its type: `errors` are pairs of path and message."""
+    """Report a validation failure. `errors` holds pairs of path and message."""
 
     def __init__(self, errors: tuple[tuple[str, str], ...]) -> None:
         super().__init__(errors)
@@ -106,9 +101,9 @@ class Mismatch(ValueError):
 
 def read(type_: Any, value: Any, path: str) -> Any:
     """
-    Read decoded JSON as a value of this type, of which it shares nothing that can be changed.
+    Validate decoded JSON as this type. The result shares no mutable data with the input.
 
-    Raises `Mismatch` with paths that begin with `path`.
+    Raises `Mismatch` with paths that start with `path`.
     """
     try:
         if _is_strict(type_):
@@ -116,11 +111,11 @@ def read(type_: Any, value: Any, path: str) -> Any:
             return adapter(type_).validate_json(json.dumps(value))
         return adapter(type_).validate_python(clone(value) if may_share(type_) else value)
     except pydantic.ValidationError as error:
-        # Without what was given: it may be a secret, and the message is shown to many.
+        # Omit the input, which may be secret: the message is widely visible.
         found = error.errors(include_url=False, include_context=False, include_input=False)
         raise Mismatch(tuple((_path(path, one["loc"]), one["msg"]) for one in found)) from None
     except Exception as error:
-        # A validator of the author's may raise anything: that must not be taken for a fault of the runtime.
+        # A user's validator may raise anything, which must not count as an internal error.
         raise Mismatch(((path, describe(error)),)) from error
 
 
@@ -130,9 +125,9 @@ def _path(path: str, steps: tuple[int | str, ...]) -> str:
 
 def written(type_: Any, value: Any) -> Any:
     """
-    Decoded JSON of a value, in one form for equal values.
+    Serialize a value to decoded JSON, deterministically.
 
-    Raises `ValueError` for a time without a time zone, which no API server takes.
+    Raises `ValueError` for a naive datetime, which the API server would reject.
     """
     one = adapter(type_)
     found = one.dump_python(value, mode="json", by_alias=True, warnings=False)
@@ -140,9 +135,9 @@ def written(type_: Any, value: Any) -> Any:
 
 
 def given(type_: Any, value: Any) -> dict[str, Any]:
-    """What an author has set of a model by name, as JSON, be it the default."""
+    """Return the explicitly set fields of a model as JSON, even if they equal their defaults."""
     if not isinstance(value, pydantic.BaseModel):
-        return {}  # nothing else remembers that
+        return {}  # only pydantic models track which fields were set
     found: dict[str, Any] = adapter(type_).dump_python(
         value, mode="json", by_alias=True, exclude_unset=True, warnings=False
     )
@@ -154,7 +149,7 @@ def revealed(secret: Any) -> Any:
     value = secret.get_secret_value()
     if not isinstance(value, bytes):
         return SecretText(value) if isinstance(value, str) else written(Any, value)
-    with contextlib.suppress(UnicodeDecodeError):  # which contains the value
+    with contextlib.suppress(UnicodeDecodeError):  # the exception would contain the secret
         return SecretText(value.decode())
     raise ValueError("a SecretBytes value is not UTF-8, so JSON cannot hold it; encode it with base64 first")
 
@@ -174,9 +169,9 @@ def has_secret(value: Any) -> bool:
 
 def _settled(found: Any, plain: Any) -> Any:
     """
-    What pydantic writes as JSON, with the help of the same thing in Python's own types.
+    Sort the sets and reveal the secrets in pydantic's JSON output, using `plain`, its Python-mode output.
 
-    Sets come in another order in each process, and secrets as stars: written like that, each run would be a change.
+    Otherwise set order would vary between processes and secrets would be masked, so every run would look like a change.
     """
     if isinstance(plain, SECRETS):
         return revealed(plain)

@@ -1,9 +1,4 @@
-"""
-Typed objects: what a class under `@opkit.resource` gives to handlers.
-
-`Object` is the class to inherit from. Its annotations say what the objects hold beside their metadata: `spec`, mostly
-also `status`. Each such part is read when it is first asked for.
-"""
+"""Define `Object`, the base class of typed resources. Its parts, such as `spec`, are validated on first access."""
 
 from __future__ import annotations
 
@@ -25,11 +20,11 @@ _NO_DEFAULT = object()
 
 
 Scope = tuple[dict[str, Any], dict[str, Any]]
-"""The global names and the local ones where a class stands."""
+"""The global and local variables at a class definition."""
 
 
-class Source(Protocol):
-    """Where a typed object comes from: the arguments of a run, or an answer of the server."""
+class BodySource(Protocol):
+    """Supply the data of a typed object, from a run or an API response."""
 
     raw: Raw
     body: Body
@@ -38,59 +33,77 @@ class Source(Protocol):
 
 class Object:
     """
-    An object of a resource of yours, with the types that your class says.
+    Represent an object of your custom resource, with typed `spec` and `status`.
 
-    Classes that inherit from it stand under `@opkit.resource(...)`; handlers that ask for one are given its objects.
+    Subclass it and apply `@opkit.resource(...)`. A handler parameter annotated with the subclass receives an instance.
+
+    ```python
+    import pydantic
+
+
+    class WebAppSpec(pydantic.BaseModel):
+        image: str
+
+
+    @opkit.resource("example.com", "v1", "webapps")
+    class WebApp(opkit.Object):
+        spec: WebAppSpec
+
+
+    @opkit.reconcile(WebApp)
+    def reconcile(webapp: WebApp, logger):
+        logger.info("%s runs %s", webapp.name, webapp.spec.image)
+    ```
     """
 
-    __opkit_words__: ClassVar[tuple[str, ...]] = ()
-    """How decorators name the resource; empty for a class that is none."""
-    __opkit_parts__: ClassVar[Mapping[str, Part]] = {}
-    """What its objects hold beside their metadata, in the order of the annotations."""
+    __opkit_resource__: ClassVar[tuple[str, ...]] = ()
+    """The resource arguments of `@opkit.resource`; empty for an undecorated class."""
+    __opkit_parts__: ClassVar[Mapping[str, ObjectField]] = {}
+    """The top-level fields other than metadata, in annotation order."""
     __opkit_declaration__: ClassVar[Any] = None
-    """What `@opkit.resource` has noted."""
+    """The declaration that `@opkit.resource` recorded."""
 
-    def __init__(self, source: Source) -> None:
-        """opkit makes them. To write one, send a dict: `cluster.apply({...})`, or use the handler's `patch`."""
+    def __init__(self, source: BodySource) -> None:
+        """Wrap an object. Only opkit calls this; to write an object, use `cluster.apply({...})` or `patch`."""
         self._source = source
 
     @property
     def body(self) -> Body:
-        """The whole object as a dict, as handlers without types get it."""
+        """Return the whole object as a dict, as untyped handlers receive it."""
         return self._source.body
 
     @property
     def metadata(self) -> Meta:
-        """Its metadata: a dict with shortcuts."""
+        """Return the object's metadata, a dict with shortcuts."""
         return self._source.meta
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """Return the object's name."""
         return str(self._source.meta["name"])
 
     @property
     def namespace(self) -> str | None:
-        """Its namespace; `None` for cluster-scoped kinds."""
+        """Return the object's namespace, or `None` for cluster-scoped kinds."""
         return self._source.meta.namespace
 
     @property
     def uid(self) -> str:
-        """Its UID, which is unique even among objects with the same name."""
+        """Return the object's UID, which differs for a recreated object with the same name."""
         return str(self._source.meta["uid"])
 
     @property
     def labels(self) -> dict[str, str]:
-        """Its labels; empty if there are none."""
+        """Return the object's labels, which may be empty."""
         return self._source.meta.labels
 
     @property
     def annotations(self) -> dict[str, str]:
-        """Its annotations; empty if there are none."""
+        """Return the object's annotations, which may be empty."""
         return self._source.meta.annotations
 
     def __getitem__(self, key: str) -> Any:
-        """A field of its body, as a dict has it."""
+        """Return a top-level field of the body."""
         return self.body[key]
 
     def __repr__(self) -> str:
@@ -99,7 +112,7 @@ class Object:
 
 
 class Answer:
-    """An object as the server gave it, to be read by its class."""
+    """Supply a typed object with the body of an API response."""
 
     def __init__(self, raw: Raw) -> None:
         self.raw = raw
@@ -108,26 +121,26 @@ class Answer:
 
 
 def body_of(value: Mapping[str, Any] | Object) -> Mapping[str, Any]:
-    """The body of an object that an author names by itself."""
+    """Return the body of a typed object. A mapping is returned unchanged."""
     return value.body if isinstance(value, Object) else value
 
 
 def as_json(value: Any, *, nulls: bool = False) -> Any:
     """
-    A copy of what an author wants to send, with JSON in the place of models and secrets.
+    Copy a request payload, converting models and secrets to JSON.
 
-    `nulls` keeps fields that are `None`: in a merge patch they remove what is there, and elsewhere they say nothing.
+    `nulls` keeps model fields that are `None`, which a merge patch needs in order to remove them.
     """
-    if value is None or isinstance(value, (str, int, float)):  # most of all that is sent
+    if value is None or isinstance(value, (str, int, float)):  # fast path for the most common values
         return value
-    if isinstance(value, (dict, Mapping)):  # which nearly all are dicts, and seen as such at once
+    if isinstance(value, (dict, Mapping)):  # `dict` first, because the ABC check is slower
         return {key if type(key) is str else _key(key): as_json(one, nulls=nulls) for key, one in value.items()}
     if isinstance(value, (list, tuple)):
         return [as_json(one, nulls=nulls) for one in value]
     is_secret = "pydantic" in sys.modules and hasattr(type(value), "get_secret_value")
     if not is_secret and not is_model(type(value)):
         return value
-    # Not before there is a model: it brings pydantic.
+    # Imported lazily, because it imports pydantic.
     from opkit._core.crd import models
 
     if is_secret:
@@ -141,11 +154,11 @@ def _key(key: Any) -> Any:
     return json.dumps(key) if key is None or isinstance(key, (int, float)) else key
 
 
-class Part:
-    """One part of a typed object, `spec` or `status` mostly: a descriptor that reads it by its annotation."""
+class ObjectField:
+    """Validate one top-level field of a typed object, usually `spec` or `status`, on first access."""
 
     def __init__(self, name: str, default: Any, annotation: Any, scope: Scope, arguments: Mapping[Any, Any]) -> None:
-        """`arguments` are those of the generic classes that its class inherits from, by their type variables."""
+        """Create the descriptor. `arguments` maps the type variables of generic base classes to their types."""
         self.name = name
         self.default = default
         self.annotation = annotation
@@ -154,8 +167,8 @@ class Part:
 
     @functools.cached_property
     def form(self) -> Any:
-        """The annotation as a type. Raises `TypeError` for a name that is nowhere."""
-        # Evaluated only now: its class may stand below this one.
+        """Return the evaluated annotation. Raises `TypeError` for an undefined name."""
+        # Evaluated lazily, because the annotation may be a forward reference.
         holder = type("holder", (), {"__annotations__": {self.name: self.annotation}})
         try:
             found = typing.get_type_hints(holder, *self.scope, include_extras=True)[self.name]
@@ -176,19 +189,21 @@ class Part:
         return values[self.name]
 
     def __set__(self, instance: Object, value: Any) -> None:
-        raise AttributeError(f"this would change no object: assign to the handler's patch.{self.name}")
+        raise AttributeError(
+            f"assigning to {self.name} does not update the object: assign to the handler's patch.{self.name}"
+        )
 
     def read(self, raw: Raw) -> Any:
-        """The value in a body. Raises `InvalidObject`."""
+        """Validate and return this field of a body. Raises `InvalidObject`."""
         if (value := raw.get(self.name)) is None:
             if self.has_default:
                 return copy.deepcopy(self.default)
-            value = {}  # an object without a spec asks for the defaults of all its fields
+            value = {}  # an absent spec gets the defaults of all its fields
         return read(self.form, value, self.name)
 
 
 def _applied(annotation: Any, arguments: Mapping[Any, Any]) -> Any:
-    """An annotation with the arguments of generic classes in the place of their variables."""
+    """Substitute the type variables in an annotation."""
     if isinstance(annotation, TypeVar):
         return arguments.get(annotation, annotation)
     variables = () if isinstance(annotation, type) else getattr(annotation, "__parameters__", ())
@@ -196,7 +211,7 @@ def _applied(annotation: Any, arguments: Mapping[Any, Any]) -> Any:
 
 
 def read(type_: Any, value: Any, path: str) -> Any:
-    """Read a part of a body as a value of this type. Raises `InvalidObject`."""
+    """Validate part of a body as this type. Raises `InvalidObject`."""
     from opkit._core.crd import models
 
     try:
@@ -206,34 +221,34 @@ def read(type_: Any, value: Any, path: str) -> Any:
 
 
 def is_model(type_: Any) -> bool:
-    """Whether it is a class with fields of an author's: of pydantic, a dataclass or a TypedDict."""
+    """Return whether a type is a pydantic model, a dataclass or a TypedDict."""
     marks = ("__pydantic_complete__", "__dataclass_fields__", "__required_keys__")
     return isinstance(type_, type) and any(hasattr(type_, mark) for mark in marks)
 
 
-def equip(cls: type[Object], words: tuple[str, ...], scope: Scope) -> None:
-    """Make a class the one of a resource: its annotations become parts. `scope` has the names that they may use."""
-    cls.__opkit_words__ = words
+def bind_resource(cls: type[Object], words: tuple[str, ...], scope: Scope) -> None:
+    """Bind a class to a resource and turn its annotations into `ObjectField` descriptors, evaluated in `scope`."""
+    cls.__opkit_resource__ = words
     arguments = _arguments(cls)
-    parts: dict[str, Part] = {}
-    for base in reversed(cls.__mro__):  # what the classes above it say comes first
+    parts: dict[str, ObjectField] = {}
+    for base in reversed(cls.__mro__):  # fields of base classes come first
         if base in (object, Object, typing.Generic):
             continue
         known = vars(base).get("__opkit_parts__", {})
         module = vars(sys.modules[base.__module__]) if base.__module__ in sys.modules else scope[0]
         for name, annotation in _annotations(base).items():
             default = inspect.getattr_static(base, name, _NO_DEFAULT)
-            if isinstance(default, Part):
-                default = default.default  # of a class that is a resource itself, mostly in another version
+            if isinstance(default, ObjectField):
+                default = default.default  # inherited from another resource class, usually another version
             where = scope if base is cls else known[name].scope if name in known else (module, scope[1])
-            parts[name] = Part(name, default, annotation, where, arguments)
+            parts[name] = ObjectField(name, default, annotation, where, arguments)
     cls.__opkit_parts__ = parts
     for name, part in parts.items():
         setattr(cls, name, part)
 
 
 def _arguments(cls: type) -> dict[Any, Any]:
-    """What the classes above a class were given for their type variables."""
+    """Return the type arguments of a class's generic bases, by type variable."""
     found: dict[Any, Any] = {}
     for base in cls.__mro__:
         for alias in vars(base).get("__orig_bases__", ()):
@@ -243,18 +258,20 @@ def _arguments(cls: type) -> dict[Any, Any]:
 
 
 def words_of(cls: type) -> tuple[str, ...]:
-    """How a decorator would name the resource of a class. Raises `TypeError` for a class that is no resource."""
-    if not issubclass(cls, Object) or not vars(cls).get("__opkit_words__"):
-        raise TypeError(f"{cls.__name__} names no resource: put @opkit.resource(...) above a class of opkit.Object")
-    return cls.__opkit_words__
+    """Return the resource arguments of a typed class. Raises `TypeError` for any other class."""
+    if not issubclass(cls, Object) or not vars(cls).get("__opkit_resource__"):
+        raise TypeError(
+            f"{cls.__name__} is not a resource class: subclass opkit.Object and decorate it with @opkit.resource(...)"
+        )
+    return cls.__opkit_resource__
 
 
 def _annotations(cls: type) -> Mapping[str, Any]:
-    """What a class itself annotates, as it is written."""
+    """Return a class's own public instance annotations, unevaluated."""
     if sys.version_info >= (3, 14):
         import annotationlib
 
-        # Names that are defined further below must not keep a class from being made.
+        # Tolerate forward references.
         found = annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)
     else:
         found = inspect.get_annotations(cls)
@@ -262,7 +279,7 @@ def _annotations(cls: type) -> Mapping[str, Any]:
 
 
 def _is_of_class(annotation: Any) -> bool:
-    """Whether it is a `ClassVar`, which says nothing of objects."""
+    """Return whether an annotation is a `ClassVar`."""
     if isinstance(annotation, str):
         return annotation.partition("[")[0].rpartition(".")[2] == "ClassVar"
     return annotation is ClassVar or typing.get_origin(annotation) is ClassVar

@@ -1,8 +1,4 @@
-"""
-Types for what Kubernetes writes as text: spans of time, and quantities of anything.
-
-For annotations in models: they read and write the forms that people use in manifests.
-"""
+"""Define model field types for Kubernetes durations and quantities."""
 
 from __future__ import annotations
 
@@ -38,7 +34,7 @@ _QUANTITY = (
 
 
 class _GoSpan:
-    """Reads and writes a `timedelta` as Go does. What pydantic reads by itself, such as seconds, is read too."""
+    """Parse and format a `timedelta` in Go's syntax. pydantic's own formats, such as seconds, are also accepted."""
 
     def __get_pydantic_core_schema__(self, source: Any, handler: Any) -> Any:
         from pydantic_core import core_schema
@@ -51,7 +47,19 @@ class _GoSpan:
 
 
 Duration: TypeAlias = Annotated[datetime.timedelta, _GoSpan()]
-"""A `datetime.timedelta` that is `1h30m` in manifests."""
+"""
+A `datetime.timedelta` that is written in Go's syntax in manifests, such as `1h30m`.
+
+```python
+import datetime
+
+import pydantic
+
+
+class Spec(pydantic.BaseModel):
+    timeout: opkit.schema.Duration = datetime.timedelta(minutes=5)
+```
+"""
 
 
 def _read_if_text(value: Any) -> Any:
@@ -67,7 +75,7 @@ def _read_if_text(value: Any) -> Any:
 
 
 def written_span(span: datetime.timedelta) -> str:
-    """A span of time as Go writes it, without parts that are zero: `1h30m`, `1.5s`, `0s`."""
+    """Format a duration in Go's syntax, omitting zero units: `1h30m`, `1.5s`, `0s`."""
     rest, text = abs(span) // datetime.timedelta(microseconds=1), ""
     for unit in ("h", "m"):
         count, rest = divmod(rest, int(_MICROSECONDS[unit]))
@@ -79,10 +87,15 @@ def written_span(span: datetime.timedelta) -> str:
 
 class Quantity(str):
     """
-    An amount as Kubernetes writes it: `500m`, `2Gi`, `1e3`. A text that also knows its number.
+    Represent a Kubernetes quantity, such as `500m`, `2Gi` or `1e3`, as a string with a numeric value.
 
-    `value` is the exact number; `int()` and `float()` work, too, and so do comparisons with other quantities and with
-    numbers. Only equal texts are equal. Raises `ValueError` for what is no quantity.
+    `value` is the exact number. `int()`, `float()` and ordering comparisons with quantities and numbers also work, but
+    `==` compares the strings. Raises `ValueError` for an invalid quantity.
+
+    ```python
+    memory = opkit.schema.Quantity("512Mi")
+    assert memory < opkit.schema.Quantity("1Gi") and int(memory) == 512 * 1024**2
+    ```
     """
 
     __slots__ = ()
@@ -94,14 +107,14 @@ class Quantity(str):
 
     @property
     def value(self) -> decimal.Decimal:
-        """The number, in billionths at the smallest: 0.5 for `500m`."""
+        """Return the number, with at most nine decimals: 0.5 for `500m`."""
         nanos = decimal.Decimal(quantities.value(str(self)))
         return decimal.Context(prec=nanos.adjusted() + 1).divide(nanos, 10**9)
 
     def __int__(self) -> int:
         return int(self.value)
 
-    # As a text, 9Mi would be more than 1Gi.
+    # String comparison would rank 9Mi above 1Gi.
 
     def __lt__(self, other: object) -> bool:
         return self._compare(operator.lt, other)
@@ -139,12 +152,12 @@ class Quantity(str):
     @classmethod
     def _read(cls, value: Any) -> Quantity:
         if isinstance(value, bool) or not isinstance(value, (str, int, float)):
-            raise ValueError("a quantity is a text such as 500m or 2Gi, or a number")
+            raise ValueError("a quantity must be a string such as 500m or 2Gi, or a number")
         return cls(value)
 
 
 def _number(other: object) -> decimal.Decimal:
-    """What a quantity is compared with. Raises `ValueError` and `TypeError`."""
+    """Convert a comparison operand to a number. Raises `ValueError` or `TypeError`."""
     if isinstance(other, str):
         return Quantity(other).value
     if isinstance(other, (int, decimal.Decimal)):

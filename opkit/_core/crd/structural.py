@@ -1,14 +1,8 @@
 """
-Structural schemas: what a definition holds of an author's type.
+Convert pydantic's JSON schemas to the structural schemas that CRDs require.
 
-Takes the JSON schema that pydantic makes; gives one that the API server takes as it is, with notes on what it leaves
-out, and problems where it can't say what the type says. The server's schemas are a dialect: one type for each value,
-no references, no nulls of their own, and `nullable` instead of them.
-
-Unions: one schema for a value that may be of several types.
-
-Takes the schemas of the alternatives, made already; gives the one that a definition can hold. Raises `Unsayable` with
-what an author can do instead.
+A structural schema has one type per value, no references, and `nullable` instead of a null type. Constraints that are
+dropped become notes, and types that can't be expressed become problems.
 """
 
 from __future__ import annotations
@@ -36,20 +30,20 @@ _ADVICE = (
     "give its models a discriminator (pydantic.Field(discriminator=...)), or annotate it with opkit.schema.anything()"
 )
 
-# What may stand beside `x-kubernetes-int-or-string`: each of them concerns only one of the two.
+# Constraints allowed with `x-kubernetes-int-or-string`. Each applies to only one of the two types.
 _OF_NUMBERS = ("minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf")
-_OF_TEXTS = ("minLength", "maxLength", "pattern")
+_OF_STRINGS = ("minLength", "maxLength", "pattern")
 
 
 _SCALARS = frozenset({"string", "integer", "number", "boolean"})
 
 
-class Unsayable(ValueError):
-    """What no definition can hold; the text says what to do."""
+class UnsupportedType(ValueError):
+    """Report a type that a CRD can't express. The message gives the fix."""
 
 
 def merged_union(alternatives: Sequence[Schema]) -> Schema:
-    """The schema of a union without a discriminator."""
+    """Return the schema of a union without a discriminator."""
     first, *others = alternatives
     if all(one == first for one in others):
         return first
@@ -57,40 +51,43 @@ def merged_union(alternatives: Sequence[Schema]) -> Schema:
     if len(types) == 1 and all("enum" in one for one in alternatives):
         return {**first, "enum": list(dict.fromkeys(value for one in alternatives for value in one["enum"]))}
     if any("enum" in one for one in alternatives):
-        raise Unsayable(f"a union of fixed values and other types can't be in a definition: {_ADVICE}")
+        raise UnsupportedType(f"a CRD can't express a union of enum values and other types: {_ADVICE}")
     if len(types) == 1 and types <= _SCALARS:
         return {key: value for key, value in first.items() if all(one.get(key) == value for one in others)}
     if types == {"integer", "string"} and len(alternatives) == 2:
-        kept = {key: one[key] for one in alternatives for key in (*_OF_NUMBERS, *_OF_TEXTS) if key in one}
+        kept = {key: one[key] for one in alternatives for key in (*_OF_NUMBERS, *_OF_STRINGS) if key in one}
         return {INT_OR_STRING: True, "anyOf": [{"type": "integer"}, {"type": "string"}], **kept}
     if types == {"integer", "number"} and all(set(one) <= {"type", "format"} for one in alternatives):
         return {"type": "number"}
     if types == {"number", "string"} and len(alternatives) == 2:
-        # So numbers keep all their digits: as a decimal.Decimal has them.
+        # Use the string form, which keeps all digits of a decimal.Decimal.
         return next(one for one in alternatives if one["type"] == "string")
-    raise Unsayable(f"a union of such types can't be in a definition: {_ADVICE}")
+    raise UnsupportedType(f"a CRD can't express a union of these types: {_ADVICE}")
 
 
 def discriminated(name: str, variants: Sequence[Schema]) -> Schema:
     """
-    The schema of models that are told apart by the field `name`: one object with the fields of all of them.
+    Return the schema of a union with the discriminator `name`: one object with the fields of all variants.
 
-    Which fields go with which value is said beside it, in the only form that the API server takes.
+    The required fields of each variant go into `oneOf`, the only form that the API server accepts.
     """
     properties: dict[str, Schema] = {}
     for variant in variants:
         if variant.get("type") != "object" or name not in variant.get("properties", {}):
-            raise Unsayable(f"each model of a union with a discriminator needs the field {name} itself")
+            raise UnsupportedType(f"each model of a union with a discriminator needs the field {name} itself")
         if RULES in variant:
-            raise Unsayable(
-                "a rule above one of several models can't be in a definition: put it above the one with the union"
+            raise UnsupportedType(
+                "a CRD can't express a rule on one variant of a union: move the rule to the model that "
+                "contains the union"
             )
         for field, schema in variant["properties"].items():
             if field == name:
                 values = properties.get(name, {}).get("enum", [])
                 schema = {**schema, "enum": [*values, *(value for value in schema["enum"] if value not in values)]}
             elif properties.get(field, schema) != schema:
-                raise Unsayable(f"{field} is something else in another model of the union: rename one of them")
+                raise UnsupportedType(
+                    f"{field} has a different schema in another model of the union: rename one of them"
+                )
             properties[field] = schema
     required = [_required(name, variant) for variant in variants]
     return {
@@ -105,7 +102,7 @@ def discriminated(name: str, variants: Sequence[Schema]) -> Schema:
 
 
 def _required(name: str, variant: Schema) -> list[str]:
-    """The discriminator first: without it nothing can be read, even where a model has a default for it."""
+    """Return a variant's required fields. The discriminator is always required, even if it has a default."""
     return [name, *(field for field in variant.get("required", ()) if field != name)]
 
 
@@ -118,7 +115,7 @@ _KEPT = {
     "object": ("minProperties", "maxProperties"),
 }
 
-# Formats that the API server checks, by the names that pydantic has for them. It ignores all others.
+# The formats that the API server validates, by their pydantic names. It ignores all others.
 _FORMATS = {
     **{name: name for name in (
         "byte", "date", "date-time", "duration", "email", "hostname", "ipv4", "ipv6", "password", "uri",
@@ -130,21 +127,21 @@ _FORMATS = {
 
 _VALUES_IN_YAML = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null"})
 
-# Parts of a rule that look at each item, character or key there is.
+# CEL operations that iterate over all items, characters or keys.
 _LOOPS = (".all(", ".exists(", ".exists_one(", ".map(", ".filter(", ".matches(", ".contains(", " in ")
 
 _ANYTHING = "annotate the field with opkit.schema.anything()"
 
-_BYTES = "the API server wants base64 here, and bytes would hold that very text: annotate it with pydantic.Base64Bytes"
+_BYTES = "the API server requires base64 here, which bytes would not decode: annotate it with pydantic.Base64Bytes"
 
 _MISSING = object()
 
 
-class Structure:
-    """The structural schema of one type: `schema`, `notes` and `problems`, each of them with the path of the field."""
+class StructuralSchema:
+    """Build the structural `schema` of one type, with `notes` and `problems` that name their fields."""
 
     def __init__(self, found: Schema, path: str, *, has_defaults: bool = True) -> None:
-        """`found` is the type's JSON schema. Without `has_defaults`, the server fills nothing in: as in a status."""
+        """Convert the JSON schema `found`. `has_defaults=False` omits defaults, as needed for a status."""
         self.notes: list[str] = []
         self.problems: list[str] = []
         self._definitions = found.get("$defs", {})
@@ -156,17 +153,17 @@ class Structure:
             self.notes.append(line)
 
     def _problem(self, path: str, text: str) -> Schema:
-        """Tell a problem; gives what stands for the value in the meantime."""
+        """Record a problem and return a placeholder schema."""
         if (line := f"{path}: {text}") not in self.problems:
             self.problems.append(line)
         return {PRESERVE: True}
 
     def _value(self, found: Schema, path: str, within: tuple[str, ...], *, is_required: bool = True) -> Schema:
-        """The schema of a value. An optional one may be left out, so it needs no null."""
+        """Convert the schema of one value."""
         try:
             found, takes_null, within = self._resolved(found, within)
             made = self._typed(found, path, within)
-        except Unsayable as error:
+        except UnsupportedType as error:
             return self._problem(path, str(error))
         default = found.get("default", _MISSING)
         if text := found.get("description"):
@@ -175,7 +172,7 @@ class Structure:
             made[RULES] = found[RULES]
         if takes_null or found.get(NULLABLE):
             self._allow_null(made, path, default, is_required=is_required, is_forced=bool(found.get(NULLABLE)))
-        # An empty dict is no object yet, which is what the server wants there.
+        # An empty dict is not a valid default for an embedded resource.
         is_lacking = default in (_MISSING, None) or (EMBEDDED in made and not default)
         if self._has_defaults and not is_lacking and not found.get(NO_DEFAULT):
             made["default"] = _fitting(default, made)
@@ -183,9 +180,9 @@ class Structure:
 
     def _resolved(self, found: Schema, within: tuple[str, ...]) -> tuple[Schema, bool, tuple[str, ...]]:
         """
-        A schema without references on its own level; whether it takes a null; and the models that it lies within.
+        Resolve top-level references, and return the schema, whether it allows null, and the enclosing models.
 
-        Raises `Unsayable` for a model that holds itself.
+        Raises `UnsupportedType` for a recursive model.
         """
         takes_null = False
         while True:
@@ -194,29 +191,29 @@ class Structure:
             if "$ref" in found:
                 name = found["$ref"].rpartition("/")[2]
                 if name in within:
-                    raise Unsayable(f"{name} holds itself, which no definition can say: {_ANYTHING}")
+                    raise UnsupportedType(f"{name} is recursive, which a CRD can't express: {_ANYTHING}")
                 inner, within = self._definitions[name], (*within, name)
             elif len(found.get("allOf", ())) == 1:
                 inner = found["allOf"][0]
             else:
                 return found, takes_null, within
-            # What stands beside a reference is nearer to the field, and says more of it.
+            # Keys beside a reference are more specific, so they take precedence.
             found = {**inner, **{key: value for key, value in found.items() if key not in ("$ref", "allOf")}}
 
     def _allow_null(self, made: Schema, path: str, default: Any, *, is_required: bool, is_forced: bool) -> None:
         if default is None and not is_forced:
-            return  # the server takes a null for absent then, which reads as None as well
+            return  # the server drops the null, and the absent field is read as None
         if "enum" not in made:
             made["nullable"] = True
         elif is_required or is_forced:
-            # Also with null among the values: the server looks for the word "null".
-            self._problem(path, "fixed values can't be null in a definition: give the field the default None")
+            # Adding null to the enum does not help: the server compares it with the string null.
+            self._problem(path, "an enum can't be nullable in a CRD: give the field the default None")
         else:
-            self._note(path, "a null means the default, since fixed values can't be null in a definition")
+            self._note(path, "a null is replaced with the default, because an enum can't be nullable in a CRD")
 
     def _typed(self, found: Schema, path: str, within: tuple[str, ...]) -> Schema:
         if PROBLEM in found:
-            raise Unsayable(found[PROBLEM])
+            raise UnsupportedType(found[PROBLEM])
         if NOTE in found:
             self._note(path, found[NOTE])
         if found.get(INT_OR_STRING) or found.get(PRESERVE):
@@ -232,9 +229,9 @@ class Structure:
             case type_ if type_ in _SCALARS:
                 made = self._scalar(found, path)
             case _ if "enum" in found or "const" in found:
-                raise Unsayable("fixed values of several types can't be in a definition: use texts alone")
+                raise UnsupportedType("a CRD can't express an enum of mixed types: use only strings")
             case _:
-                return {PRESERVE: True}  # anything at all
+                return {PRESERVE: True}  # any value
         made |= {key: found[key] for key in _KEPT[found["type"]] if key in found}
         if found.get(ATOMIC):
             kind = {"array": LIST_TYPE, "object": MAP_TYPE}.get(found["type"])
@@ -245,7 +242,7 @@ class Structure:
         return made
 
     def _union(self, found: Schema, alternatives: list[Schema], path: str, within: tuple[str, ...]) -> Schema:
-        has_defaults, self._has_defaults = self._has_defaults, False  # one variant's would get into all others
+        has_defaults, self._has_defaults = self._has_defaults, False  # a default would apply to all variants
         try:
             made = [self._value(one, path, within) for one in alternatives]
         finally:
@@ -268,20 +265,22 @@ class Structure:
             if reads_in_go(pattern):
                 made["pattern"] = pattern
             else:
-                self._problem(path, f"the API server refuses the pattern {pattern!r}, which looks ahead or back")
+                self._problem(
+                    path, f"the API server rejects the pattern {pattern!r}: RE2 has no lookaheads or lookbehinds"
+                )
         return made | _bounds(found)
 
     def _array(self, found: Schema, path: str, within: tuple[str, ...]) -> Schema:
         kinds = found.get("prefixItems") or [found.get("items", {})]
         items = [self._value(one, f"{path}[]", within) for one in kinds]
         if any(one != items[0] for one in items):
-            self._problem(path, "items of different types can't be in a definition: use a model with a field for each")
+            self._problem(path, "a CRD can't express items of different types: use a model with a field for each")
         made = {"type": "array", "items": items[0]}
         kind = found.get(LIST_TYPE) or ("set" if found.get("uniqueItems") else None)
         if kind is not None:
             made[LIST_TYPE] = kind
         if kind == "set" and items[0].get("type") not in _SCALARS:
-            self._problem(path, "a set must hold texts or numbers: use a list with opkit.schema.list_map(...)")
+            self._problem(path, "a set must hold strings or numbers: use a list with opkit.schema.list_map(...)")
         elif kind == "map":
             made[LIST_KEYS] = found[LIST_KEYS]
             self._check_keys(items[0], found[LIST_KEYS], path)
@@ -293,7 +292,7 @@ class Structure:
         for key in keys:
             field = items.get("properties", {}).get(key)
             if field is None or field.get("type") not in _SCALARS:
-                self._problem(path, f"list_map needs {key!r} to be a text, a number or a bool in each item")
+                self._problem(path, f"list_map needs {key!r} to be a string, a number or a bool in each item")
             elif key not in items.get("required", ()) and "default" not in field:
                 self._problem(path, f"list_map needs {key!r} to be required, or to have a default")
 
@@ -306,29 +305,27 @@ class Structure:
                 for name, one in found["properties"].items()
             }
         for name in _VALUES_IN_YAML.intersection(map(str.lower, made.get("properties", ()))):
-            self._note(path, f"YAML takes the name {name} for a value, so people have to put it in quotes")
+            self._note(path, f"YAML reads the field name {name} as a boolean or null, so manifests must quote it")
         if required:
             made["required"] = list(required)
-        # Older releases of pydantic say no more of a free dict than that it is an object.
+        # Older pydantic releases omit `additionalProperties` for an untyped dict.
         rest = found.get("additionalProperties", None if "properties" in found else True)
         if "propertyNames" in found or "patternProperties" in found:
             self._note(path, "the API server does not check the keys")
             rest = rest or next(iter(found.get("patternProperties", {}).values()), True)
         if rest is False:
-            self._note(path, "the API server drops unknown fields, and does not refuse them")
+            self._note(path, "the API server prunes unknown fields instead of rejecting them")
         elif rest in (True, {}):
             made[PRESERVE] = True
         elif rest is not None and "properties" in found:
-            self._problem(
-                path, "named fields and others of one type can't be together in a definition: use a dict field"
-            )
+            self._problem(path, "a CRD can't combine named fields with typed extra fields: use a dict field")
         elif rest is not None:
             made["additionalProperties"] = self._value(rest, f"{path}.*", within)
         return made
 
 
 def costly(schema: Schema, path: str) -> Iterator[str]:
-    """The paths of rules that the server may refuse, since it can't tell how much there is to look at."""
+    """Yield the paths of CEL rules that iterate over unbounded data, which may exceed the server's cost limit."""
     for one in schema.get(RULES, ()):
         if any(loop in one["rule"] for loop in _LOOPS) and _is_unbounded(schema):
             yield path
@@ -342,7 +339,7 @@ def costly(schema: Schema, path: str) -> Iterator[str]:
 
 
 def _is_unbounded(schema: Schema) -> bool:
-    """Whether a value may hold any number of items or characters."""
+    """Return whether a schema allows an unlimited number of items or characters."""
     match schema.get("type"):
         case "string" if "enum" not in schema and schema.get("format") not in ("date", "date-time", "duration", "uuid"):
             return "maxLength" not in schema
@@ -356,7 +353,7 @@ def _is_unbounded(schema: Schema) -> bool:
 
 
 def _without_null(found: Schema) -> tuple[Schema, bool]:
-    """A schema without its null, and whether there was one."""
+    """Remove null from a schema, and return the schema and whether it allowed null."""
     for key in ("anyOf", "oneOf"):
         others = [one for one in found.get(key, ()) if one.get("type") != "null"]
         if key in found and len(others) < len(found[key]):
@@ -377,7 +374,7 @@ _NAMES: dict[type, str] = {str: "string", int: "integer", bool: "boolean", float
 
 
 def _bounds(found: Schema) -> Schema:
-    """Bounds as the server has them: an excluded one is a bound with a mark."""
+    """Convert numeric bounds to OpenAPI 3.0, where `exclusiveMinimum` and `exclusiveMaximum` are flags."""
     made: Schema = {}
     for bound, excluded, pick in (("minimum", "exclusiveMinimum", max), ("maximum", "exclusiveMaximum", min)):
         given = [found[key] for key in (bound, excluded) if key in found]
@@ -389,7 +386,7 @@ def _bounds(found: Schema) -> Schema:
 
 
 def _fitting(default: Any, made: Schema) -> Any:
-    """A default that the server takes for this schema: without nulls that it would drop, and sets in one order."""
+    """Normalize a default for the CRD: drop nulls that the server would prune, and sort sets."""
     if isinstance(default, dict):
         fields = made.get("properties", {})
         return {

@@ -22,7 +22,7 @@ from opkit._core.files import limits
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 _TAG = "tag:yaml.org,2002:"
-_WORDS: dict[str, Any] = {
+_CONSTANTS: dict[str, Any] = {
     **dict.fromkeys(("y", "Y", "yes", "Yes", "YES", "on", "On", "ON", "true", "True", "TRUE"), True),
     **dict.fromkeys(("n", "N", "no", "No", "NO", "off", "Off", "OFF", "false", "False", "FALSE"), False),
     **dict.fromkeys(("", "~", "null", "Null", "NULL"), None),
@@ -37,7 +37,7 @@ _BASES = {"x": 16, "b": 2, "o": 8, "": 8}
 # Longer numbers overflow a float, and are slow to convert.
 _LONGEST = 400
 
-# What a server keeps as a whole number.
+# The int64 range, in which the server keeps a number as an integer.
 _WHOLE = range(-(2**63), 2**63)
 
 _SPACE = re.compile(r"[\s\ufeff]*")
@@ -57,7 +57,7 @@ def load_all(text: str, *, allow_duplicate_keys: bool = False) -> list[Any]:
     if "\ufeff" in text:
         text = _MARK_AFTER_SEPARATOR.sub(r"\1", text)
     try:
-        return list(_Reader(text, aliases=True, twins=[] if allow_duplicate_keys else None).documents())
+        return list(_Reader(text, aliases=True, duplicates=[] if allow_duplicate_keys else None).documents())
     except (yaml.scanner.ScannerError, yaml.parser.ParserError):
         if re.match(r'\s*{\s*"', text) and "\n---" not in text:
             json.loads(text)  # its error points at the mistake, which YAML may read past
@@ -70,11 +70,11 @@ def load(text: str | bytes) -> tuple[Any, list[str]]:
 
     Raises `yaml.YAMLError`, `LimitError` or another `ValueError`.
     """
-    twins: list[str] = []
-    documents = list(_Reader(text, aliases=False, twins=twins).documents())
+    duplicates: list[str] = []
+    documents = list(_Reader(text, aliases=False, duplicates=duplicates).documents())
     if len(documents) > 1:
         raise yaml.YAMLError("expected a single document")
-    return documents[0] if documents else None, twins
+    return documents[0] if documents else None, duplicates
 
 
 def describe(error: yaml.MarkedYAMLError) -> str:
@@ -117,16 +117,16 @@ def _of_integer(text: str) -> int | float:
 
 
 def _no_number(name: str) -> NoReturn:
-    raise ValueError(f"{name} is no JSON")
+    raise ValueError(f"{name} is not valid JSON")
 
 
 class _Reader:
-    """Build values from parser events. A duplicate key is recorded in `twins` if given, and is an error otherwise."""
+    """Build values from parser events. A duplicate key is added to `duplicates` if given, or else is an error."""
 
-    def __init__(self, text: str | bytes, *, aliases: bool, twins: list[str] | None = None) -> None:
+    def __init__(self, text: str | bytes, *, aliases: bool, duplicates: list[str] | None = None) -> None:
         self._events: Iterator[Any] = yaml.parse(text, Loader=_Loader)
         self._aliases = aliases
-        self._twins = twins
+        self._duplicates = duplicates
         self._anchors: dict[str, Any] = {}
         self._open: set[str] = set()
         self._depth = 0
@@ -181,12 +181,12 @@ class _Reader:
                     found.update(mapping)  # later ones win, merged or not, as in kubectl
                 continue
             key = _key(self._value(event), event)
-            if key in own and self._twins is None:
+            if key in own and self._duplicates is None:
                 raise _error(event, "this key appears twice; remove one, or separate the objects with ---")
             event = next(self._events)
             found[key] = self._value(event)
-            if key in own and self._twins is not None:
-                self._twins.append(f"line {event.start_mark.line + 1}: key {json.dumps(key)} already set in map")
+            if key in own and self._duplicates is not None:
+                self._duplicates.append(f"line {event.start_mark.line + 1}: key {json.dumps(key)} already set in map")
             own.add(key)
         return found
 
@@ -246,7 +246,7 @@ def _key(value: Any, event: Any) -> str:
 def _scalar(event: Any, binary: bool) -> Any:
     text: str = event.value
     if event.tag is None:
-        # Of a plain scalar only: quotes, blocks and a lone `!` make texts.
+        # Only plain scalars are resolved. Quoted scalars, block scalars and a lone `!` are strings.
         return _checked(_plain(text), event) if event.implicit[0] else text
     tag = event.tag.removeprefix(_TAG) if event.tag.startswith(_TAG) else None
     if event.tag == "!" or tag in ("str", "timestamp"):
@@ -274,9 +274,9 @@ _TAGGED: dict[str, Callable[[Any], bool]] = {
 
 
 def _plain(text: str) -> Any:
-    """What a plain scalar means."""
-    if text in _WORDS:
-        return _WORDS[text]
+    """Resolve a plain scalar to its value."""
+    if text in _CONSTANTS:
+        return _CONSTANTS[text]
     if text[0] not in "+-.0123456789" or len(text) > _LONGEST:
         return text
     digits = text.replace("_", "")
@@ -290,7 +290,7 @@ def _plain(text: str) -> Any:
 
 
 def _integer(text: str) -> int | None:
-    """A number in the notations of C and Go."""
+    """Parse an integer in C or Go notation, or return `None`."""
     found = _INTEGER.fullmatch(text)
     if found is None:
         return None
@@ -311,7 +311,7 @@ def _of_float(text: str) -> int | float:
 
 
 def _whole_if_it_is(number: float) -> int | float:
-    """JSON has one kind of number: `1.0` is the same as `1`."""
+    """Convert an integral float to `int`, because JSON does not distinguish `1.0` from `1`."""
     return int(number) if number.is_integer() and int(number) in _WHOLE else number
 
 

@@ -13,7 +13,7 @@ BODY_BYTES = 3 * MIB
 OBJECT_BYTES = 3 * MIB // 2
 # Copying, merging and validating recurse, with several stack frames for each level.
 DEPTH = 200
-# What all YAML aliases and merge keys of one file may expand to.
+# The limits on the total expansion of YAML aliases and merge keys in one file.
 ALIAS_VALUES = 100_000
 ALIAS_BYTES = 16 * MIB
 
@@ -28,7 +28,7 @@ def too_deep() -> LimitError:
 
 
 def check_depth(value: Any, below: int = 0) -> None:
-    """Raise `LimitError` if a value that lies `below` so many mappings and lists is nested too deeply."""
+    """Raise `LimitError` if a value is nested too deeply. `below` is the depth at which it starts."""
     level = [value] if isinstance(value, (dict, list)) else []
     while level and below <= DEPTH:
         below += 1

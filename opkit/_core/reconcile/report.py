@@ -1,6 +1,4 @@
-"""
-Reports: what a run amounts to, as values. Made by reconcile, read by results, shown by `explain` and tests.
-"""
+"""Describe the outcome of a run, for the retry policy, observers, `opkit explain` and tests."""
 
 from __future__ import annotations
 
@@ -16,18 +14,33 @@ from opkit._core.reconcile.triggers import Trigger
 
 
 class Outcome(enum.StrEnum):
-    """How a call, or a whole run, ended."""
+    """
+    Name how a handler call or a whole run ended.
+
+    ```python
+    def on_call(call):
+        if call.outcome == "failure":
+            print(call.handler, call.error)
+    ```
+    """
 
     SUCCESS = "success"
     FAILURE = "failure"
     CANCELLED = "cancelled"
     SKIPPED = "skipped"
-    """No function of the author was called: there was nothing to do."""
+    """No handler was called, because there was nothing to do."""
 
 
 @dataclasses.dataclass(slots=True)
 class Call:
-    """One call of one function of the author. Times are the clock's monotonic seconds."""
+    """
+    Record one handler call. Times are monotonic seconds from the operator's clock.
+
+    ```python
+    def describe(call):
+        return f"{call.handler}({call.name}): {call.outcome} after {call.duration:.1f} s"
+    ```
+    """
 
     handler: str
     name: str | None
@@ -38,7 +51,7 @@ class Call:
     at: float
     duration: float = 0.0
     outcome: Outcome | None = None
-    """`None` while it runs."""
+    """The outcome, or `None` while the call is running."""
     result: Result | None = None
     error: BaseException | None = None
     controller: str = ""
@@ -46,17 +59,24 @@ class Call:
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Subject:
-    """What a function was called for: the object as it was shown to it, and the version of the kind that showed it."""
+    """
+    Hold the object that a handler was called for, as the handler saw it, with its resource and controller.
+
+    ```python
+    def describe(subject: opkit.observer.Subject):
+        return f"{subject.resource.kind} {subject.body['metadata']['name']} ({subject.controller})"
+    ```
+    """
 
     body: Raw
     resource: Resource
     controller: str
     run: int = 0
-    """The number of the run; 0 where it is about none."""
+    """The run's number, or 0 outside a run."""
     attempt: int = 0
 
     def log_fields(self) -> dict[str, Any]:
-        """What a log line about it carries beside its text."""
+        """Return the structured log fields for this object."""
         fields: dict[str, Any] = {"k8s_ref": object_reference(self.body), "controller": self.controller}
         if self.run:
             fields |= {"run": run_id(self.run), "attempt": self.attempt}
@@ -66,12 +86,12 @@ class Subject:
 
 
 def run_id(number: int) -> str:
-    """A run's number as logs and `explain` show it: 12 hexadecimal digits."""
+    """Format a run number as 12 hexadecimal digits, for logs and `opkit explain`."""
     return f"{number:012x}"
 
 
 def object_reference(raw: Raw) -> dict[str, Any]:
-    """The object as logs name it: the keys are kopf's."""
+    """Return the object reference for logs, with the same keys as in kopf."""
     meta = metadata(raw)
     return {
         "apiVersion": raw.get("apiVersion"),
@@ -84,30 +104,38 @@ def object_reference(raw: Raw) -> dict[str, Any]:
 
 @dataclasses.dataclass(slots=True)
 class Report:
-    """What a run amounts to."""
+    """
+    Hold the outcome of one run.
+
+    ```python
+    def log_failure(report: opkit.observer.Report):
+        if report.outcome == "failure":
+            print(report.handler, report.why)
+    ```
+    """
 
     outcome: Outcome
     why: str = ""
-    """For a run that was skipped or failed: one sentence."""
+    """The reason why the run was skipped or failed, in one sentence."""
     result: Result | None = None
     error: BaseException | None = None
     subject: Subject | None = None
-    """Whom it is about, if a function of the author was called."""
+    """The reconciled object, if a handler was called."""
     patch: dict[str, Any] | None = None
-    """What the function wants to be written to the object. It is taken out when it is sent."""
+    """The handler's patch for the object. It is cleared when it is sent."""
     conditions: Conditions | None = None
-    """The conditions that the function has changed, to be sent with the patch."""
+    """The handler's condition changes, which are sent with the patch."""
     finalizing: bool = False
     by_runtime: bool = False
-    """A failure of a request that opkit itself made, not of the author's function."""
+    """Whether the failure came from one of opkit's own requests rather than the handler."""
     is_invalid: bool = False
-    """The object does not fit the types of its handler, which was not called. Trying again would change nothing."""
+    """Whether the object failed validation, so that the handler was not called and a retry is pointless."""
     timed_out: bool = False
-    """A failure after the time limit of the run."""
+    """Whether the run exceeded its timeout."""
     refused_by: str = ""
-    """The condition on the object (`when=`) that refused the run."""
+    """The `when=` condition that caused the run to be skipped."""
     call: Call | None = None
-    """What observers see of it: a patch that the server refuses makes a failed call of it."""
+    """The record for observers. It is marked as failed if the server rejects the patch."""
     handler: str = ""
     duration: float = 0.0
 
@@ -117,11 +145,11 @@ class Report:
         return self.result.requeue_after if self.result is not None else None
 
     def log_fields(self) -> dict[str, Any]:
-        """What a log line about it carries beside its text."""
+        """Return the structured log fields for this run."""
         return self.subject.log_fields() if self.subject is not None else {}
 
     def fail(self, why: str, error: BaseException) -> None:
-        """Make a failure of what had succeeded: its patch was not taken."""
+        """Turn a successful run into a failure because its patch was rejected."""
         self.outcome, self.why, self.error = Outcome.FAILURE, why, error
         if self.call is not None:
             self.call.outcome, self.call.error = Outcome.FAILURE, error

@@ -1,4 +1,4 @@
-"""What a handler may return: nothing, `opkit.success(...)` or `opkit.failure(...)`."""
+"""Define the return values of handlers: `opkit.success(...)` and `opkit.failure(...)`."""
 
 from __future__ import annotations
 
@@ -6,26 +6,33 @@ import dataclasses
 import datetime
 import math
 
-# Later than any operator lives, and small enough for every clock and timer to add it to now.
+# Ten years: longer than any process runs, but small enough not to overflow a timer.
 LONGEST_DELAY = 10 * 365 * 24 * 3600.0
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Result:
-    """The verdict of one run. Made by `success` and `failure`, not by hand."""
+    """
+    Hold the result of one run. Create it with `opkit.success` or `opkit.failure`.
+
+    ```python
+    def reconcile(spec) -> opkit.Result:
+        return opkit.success() if spec.get("image") else opkit.failure("spec.image is missing")
+    ```
+    """
 
     ok: bool
     requeue_after: float | None = None
-    """Seconds after which the object is due again; `None` leaves it to the resync or the retry policy."""
+    """Seconds until the next run; `None` leaves this to the resync or the retry policy."""
     message: str = ""
     error: BaseException | None = None
 
 
 def seconds(value: float | datetime.timedelta | None, what: str) -> float | None:
     """
-    Check a duration given by an author, and turn it into seconds, at most ten years.
+    Convert a user's duration to seconds, capped at ten years.
 
-    Raises `TypeError` for what is no duration, `ValueError` for one that is negative or not finite.
+    Raises `TypeError` for a value that is not a duration, and `ValueError` for a negative or non-finite one.
     """
     if value is None:
         return None
@@ -40,11 +47,16 @@ def seconds(value: float | datetime.timedelta | None, what: str) -> float | None
 
 def success(requeue_after: float | datetime.timedelta | None = None) -> Result:
     """
-    The object is in the desired state. `requeue_after`, in seconds or as a timedelta, schedules another run.
+    Report a successful run. `requeue_after`, in seconds or as a timedelta, schedules another run.
 
-    A finalizer that sets it is not finished: it stays on the object and is called again.
+    Zero requeues the object immediately, behind everything that is already due. Negative or infinite values raise
+    `ValueError`. A finalizer that sets `requeue_after` is not finished: it stays on the object and is called again.
 
-    Zero means at once, but after everything that is already due. Negative or infinite values raise an error.
+    ```python
+    def reconcile(status):
+        if status.get("phase") == "Provisioning":
+            return opkit.success(requeue_after=30)
+    ```
     """
     return Result(ok=True, requeue_after=seconds(requeue_after, "requeue_after"))
 
@@ -56,8 +68,14 @@ def failure(
     requeue_after: float | datetime.timedelta | None = None,
 ) -> Result:
     """
-    The run failed. It is retried after exactly `requeue_after`, or else after the retry policy's delay.
+    Report a failed run, which is retried after exactly `requeue_after`, or else after the retry policy's backoff.
 
-    `error` is logged together with the message. Negative or infinite delays raise an error.
+    `error` is logged with the message. Negative or infinite delays raise `ValueError`.
+
+    ```python
+    def reconcile(status):
+        if not status.get("endpoint"):
+            return opkit.failure("the database has no endpoint yet", requeue_after=10)
+    ```
     """
     return Result(ok=False, requeue_after=seconds(requeue_after, "requeue_after"), message=str(message), error=error)

@@ -1,4 +1,4 @@
-"""The retry policy: how long to wait before a failed object is tried again."""
+"""Define the backoff policy for failed runs."""
 
 from __future__ import annotations
 
@@ -9,9 +9,15 @@ import math
 @dataclasses.dataclass(frozen=True, slots=True)
 class Retry:
     """
-    Exponential backoff: after the n-th failure in a row, wait `initial * factor ** (n - 1)`, at most `maximum`.
+    Retry failed runs with exponential backoff.
 
-    All times are seconds. Raises `ValueError` for invalid numbers.
+    After the n-th consecutive failure, the delay is `initial * factor ** (n - 1)` seconds, capped at `maximum`. Raises
+    `ValueError` for invalid numbers.
+
+    ```python
+    @opkit.reconcile("example.com", "v1", "webapps", retry=opkit.Retry(initial=5, maximum=60, attempts=10))
+    def reconcile(spec): ...
+    ```
     """
 
     initial: float = 1.0
@@ -24,10 +30,10 @@ class Retry:
     """The longest delay, in seconds."""
 
     jitter: float = 0.1
-    """The random share of each delay: 0.1 means +-10 %, so that objects that fail together are not retried together."""
+    """The random fraction of each delay: 0.1 means +-10 %. It spreads out the retries of objects that fail together."""
 
     attempts: int | None = None
-    """The number of failures in a row after which only the resync is scheduled; `None` means no limit."""
+    """The number of consecutive failures after which only the resync is scheduled; `None` means no limit."""
 
     def __post_init__(self) -> None:
         for name in ("initial", "factor", "maximum", "jitter"):
@@ -43,9 +49,9 @@ class Retry:
 
     def delay(self, failures: int, spread: float = 0.5) -> float:
         """
-        The seconds to wait after so many failures in a row (1 is the first).
+        Return the delay in seconds after this many consecutive failures, starting at 1.
 
-        `spread`, between 0 and 1, picks the point within the jitter; one half is the middle.
+        `spread`, between 0 and 1, selects the point in the jitter range; 0.5 means no jitter.
         """
         try:
             delay = min(self.initial * math.pow(self.factor, max(failures, 1) - 1), self.maximum)
@@ -54,5 +60,5 @@ class Retry:
         return delay * (1 + self.jitter * (2 * spread - 1))
 
     def exhausted(self, failures: int) -> bool:
-        """Whether so many failures in a row are the end of retrying."""
+        """Return whether this many consecutive failures use up all attempts."""
         return self.attempts is not None and failures >= self.attempts

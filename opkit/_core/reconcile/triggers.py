@@ -1,4 +1,4 @@
-"""Why a run happens, and why an object is gone: words for logs, `explain` and tests."""
+"""Name the reasons for a run and for a deletion."""
 
 from __future__ import annotations
 
@@ -6,7 +6,15 @@ import enum
 
 
 class Trigger(enum.StrEnum):
-    """What triggered a run. For diagnosis only: a level-triggered handler must not depend on it."""
+    """
+    Name the cause of a run. Use it only for diagnostics: a level-triggered handler must not depend on it.
+
+    ```python
+    def reconcile(trigger, logger):
+        if opkit.Trigger.RESYNC in trigger:
+            logger.debug("Periodic resync")
+    ```
+    """
 
     ADDED = "ADDED"
     MODIFIED = "MODIFIED"
@@ -20,7 +28,15 @@ class Trigger(enum.StrEnum):
 
 
 class DeleteReason(enum.StrEnum):
-    """Why a delete handler is called."""
+    """
+    Name the reason why a delete handler is called.
+
+    ```python
+    def deleted(name, reason, logger):
+        if reason is opkit.DeleteReason.LEFT_SELECTOR:
+            logger.info("%s still exists, but is no longer managed", name)
+    ```
+    """
 
     DELETED = "DELETED"
     """The API server reported the deletion."""

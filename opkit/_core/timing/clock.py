@@ -1,10 +1,9 @@
 """
-Time: what rooms are given as `Clock`, and the one place that reads the time of day.
+Provide the clock that runtime components use, and the only access to wall-clock time.
 
-Durations are the event loop's monotonic time. So a jump of the wall clock moves no due time, what waits by means of
-asyncio (`asyncio.timeout`, `call_later`) waits in the same time as the rooms, and on a loop with virtual time all of it
-is virtual, in the author's own code too. Only what works outside of the loop (the renewal of credentials, signals, the
-watchdog) reads the system's monotonic clock, since it must not depend on the loop.
+Durations use the event loop's monotonic time. Wall-clock jumps therefore move no deadline, and on a virtual-time loop
+all waits are virtual, including those in user code. Only code outside the loop (credential renewal, signals, the
+watchdog) reads the system's monotonic clock.
 """
 
 from __future__ import annotations
@@ -18,15 +17,15 @@ from typing import Any, Protocol
 
 
 def time_of_day() -> datetime.datetime:
-    """The time of day in UTC, for what is given as one from outside: stamps, and the end of credentials."""
+    """Return the wall-clock time in UTC, for timestamps and credential expiry."""
     return datetime.datetime.now(datetime.UTC)
 
 
 def moment() -> float:
     """
-    Monotonic seconds that go on while the machine sleeps, where the system counts them: for what others wait for.
+    Return monotonic seconds that include system suspend where supported, for deadlines that other machines rely on.
 
-    An event loop's time stands still then.
+    An event loop's clock stops during suspend.
     """
     return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
 
@@ -36,35 +35,35 @@ _CLOCK = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 
 
 class Clock(Protocol):
-    """Time, as the rooms see it."""
+    """Provide monotonic time, wall-clock time and timers."""
 
     def now(self) -> float:
-        """Monotonic seconds. Only differences mean something."""
+        """Return monotonic seconds. Only differences are meaningful."""
 
     def wall(self) -> datetime.datetime:
-        """The time of day in UTC, for stamps in objects. Never subtracted for a decision."""
+        """Return the wall-clock time in UTC, for timestamps. Do not use it to measure durations."""
 
     def call_at(self, when: float, callback: Callable[..., Any], *args: Any) -> asyncio.TimerHandle:
-        """Call back at the monotonic time `when`."""
+        """Schedule a callback at the monotonic time `when`."""
 
     async def sleep(self, seconds: float) -> None:
-        """Wait. Can be cancelled."""
+        """Sleep for a number of seconds. The sleep can be cancelled."""
 
 
 def time_of(clock: Clock, at: float) -> str:
-    """The time of day of a moment of this clock, in ISO 8601. For people, never for a decision."""
+    """Format a monotonic time of this clock as an ISO 8601 timestamp, for display only."""
     return (clock.wall() - datetime.timedelta(seconds=clock.now() - at)).isoformat(timespec="milliseconds")
 
 
 class LoopClock:
-    """The clock of the running event loop. To be made inside of it."""
+    """Implement `Clock` with an event loop, by default the running one."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop | None = None) -> None:
         self._loop = loop or asyncio.get_running_loop()
-        # Timers are often set in the context of a run, whose object they must neither keep alive nor name in logs.
+        # Timers are often set during a run. Inheriting its context would keep the object alive and mislabel logs.
         self._context = contextvars.copy_context()
-        # Bound once, as it is asked several times per event. Loops with real time have the system's clock: asyncio
-        # puts a frame around it, and uvloop lets it stand still while a callback runs, which would take no time then.
+        # Bound once, because it is called several times per event. Real-time loops use the system clock directly:
+        # asyncio's wrapper is slower, and uvloop's time does not advance during a callback.
         self.now: Callable[[], float] = time.monotonic if _has_real_time(self._loop) else self._loop.time
 
     def wall(self) -> datetime.datetime:
@@ -78,7 +77,7 @@ class LoopClock:
 
 
 class WakefulClock(LoopClock):
-    """The same, in the time of `moment`: for what other machines wait for."""
+    """Implement `Clock` with `moment`, so that time spent in system suspend counts."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -331,7 +331,7 @@ def test_a_path_that_is_not_known_leads_to_a_look_at_once(scenario):
     one.follow(FLOATING)
     one.go(600)
     one.server.found["example.com"] = [V2]
-    one.loop.call_soon(one.discovery.doubt, "example.com")
+    one.loop.call_soon(one.discovery.mark_stale, "example.com")
     one.go(0.5)
     assert one.last == {"webs.example.com": "webs.v2.example.com"}
     assert str(one.loop.run_until_complete(one.discovery.resolve(FLOATING))) == "webs.v2.example.com"
@@ -400,7 +400,7 @@ def test_discovery_itself_is_not_asked_in_a_hot_loop(scenario, answer):
 
     async def ask():
         while True:
-            one.discovery.doubt("example.com")
+            one.discovery.mark_stale("example.com")
             try:
                 await one.discovery.resolve(ResourceSelector.parse("example.com", "gizmos"))
             except ApiError:
@@ -442,7 +442,7 @@ def test_nothing_is_told_before_the_namespaces_are_known(scenario, wakes, is_fir
         one.follow(FLOATING, clusterwide=False, patterns=frozenset({"team-*"}))
     one.go(2)
     if wakes == "a-path-that-is-not-known":
-        one.loop.call_soon(one.discovery.doubt, "example.com")
+        one.loop.call_soon(one.discovery.mark_stale, "example.com")
     one.go(20)
     assert {topology.namespaces for topology in one.topologies} == {frozenset({"team-a"})}
 

@@ -114,7 +114,7 @@ def test_a_time_without_its_zone():
 
 
 def test_what_has_no_fields():
-    with pytest.raises(TypeError, match="has none"):
+    with pytest.raises(TypeError, match="must be a model with fields"):
         changes({}, pydantic.RootModel[list[int]]([1]))
 
 

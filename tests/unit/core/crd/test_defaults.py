@@ -14,7 +14,7 @@ import pytest
 from pydantic import BaseModel, Field, SecretBytes, SecretStr
 
 from opkit._core.crd.json_schemas import json_schema
-from opkit._core.crd.structural import Structure
+from opkit._core.crd.structural import StructuralSchema
 
 PORTS = [80, 443]
 NUMBERS = itertools.count()
@@ -52,7 +52,7 @@ def imports_today():
 
 def schema_of(annotation, default):
     model = pydantic.create_model("Spec", field=(annotation, default), other=(annotation, ...))
-    return Structure(json_schema(model), "Spec").schema["properties"]["field"]
+    return StructuralSchema(json_schema(model), "Spec").schema["properties"]["field"]
 
 
 @pytest.mark.parametrize(

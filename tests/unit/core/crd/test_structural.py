@@ -16,7 +16,7 @@ from pydantic.alias_generators import to_camel
 from opkit import schema
 from opkit._core.crd.changes import changes
 from opkit._core.crd.json_schemas import json_schema
-from opkit._core.crd.structural import Structure, costly
+from opkit._core.crd.structural import StructuralSchema, costly
 
 INTEGER = {"format": "int64", "type": "integer"}
 TEXT = {"type": "string"}
@@ -95,7 +95,7 @@ PROBE = {
 def field(type_, default=...):
     """The structure of a model with one field of this type."""
     model = pydantic.create_model("Spec", f=(type_, default))
-    return Structure(json_schema(model), "Spec")
+    return StructuralSchema(json_schema(model), "Spec")
 
 
 @pytest.mark.parametrize(
@@ -211,16 +211,16 @@ def test_nulls_and_defaults(type_, default, expected):
 @pytest.mark.parametrize(
     ("type_", "problem"),
     [
-        (Node, "Spec.f.children[]: Node holds itself, which no definition can say"),
-        (int | bool, "Spec.f: a union of such types can't be in a definition"),
-        (Http | Port, "Spec.f: a union of such types can't be in a definition"),
-        (Literal["a"] | int, "Spec.f: a union of fixed values and other types can't be in a definition"),
-        (Literal["a", 1], "Spec.f: fixed values of several types can't be in a definition"),
-        (Tier | None, "Spec.f: fixed values can't be null in a definition: give the field the default None"),
-        (tuple[int, str], "Spec.f: items of different types can't be in a definition"),
-        (set[tuple[int, int]], "Spec.f: a set must hold texts or numbers"),
-        (Callable[[], int], "Spec.f: its type is none of JSON's"),
-        (Ahead, "Spec.f.name: the API server refuses the pattern '^(?!a)'"),
+        (Node, "Spec.f.children[]: Node is recursive, which a CRD can't express"),
+        (int | bool, "Spec.f: a CRD can't express a union of these types"),
+        (Http | Port, "Spec.f: a CRD can't express a union of these types"),
+        (Literal["a"] | int, "Spec.f: a CRD can't express a union of enum values and other types"),
+        (Literal["a", 1], "Spec.f: a CRD can't express an enum of mixed types"),
+        (Tier | None, "Spec.f: an enum can't be nullable in a CRD: give the field the default None"),
+        (tuple[int, str], "Spec.f: a CRD can't express items of different types"),
+        (set[tuple[int, int]], "Spec.f: a set must hold strings or numbers"),
+        (Callable[[], int], "Spec.f: its type has no JSON equivalent"),
+        (Ahead, "Spec.f.name: the API server rejects the pattern '^(?!a)'"),
         (Annotated[list[Port], schema.list_map("port", "host")], "Spec.f: list_map needs 'host' to be"),
         (Annotated[str, schema.atomic()], "Spec.f: atomic() is for lists and objects"),
         (Renamed, "Spec.f.out: it is read as out and written as outValue: give it one alias"),
@@ -235,12 +235,12 @@ def test_what_no_definition_can_say(type_, problem):
 @pytest.mark.parametrize(
     ("type_", "note"),
     [
-        (datetime.datetime, "Spec.f: times without a time zone are refused by the API server"),
-        (bytes, "Spec.f: the API server wants base64 here, and bytes would hold that very text"),
+        (datetime.datetime, "Spec.f: the API server rejects times without a time zone"),
+        (bytes, "Spec.f: the API server requires base64 here, which bytes would not decode"),
         (Annotated[decimal.Decimal, Field(ge=1)], "Spec.f: the API server does not check its bounds"),
-        (datetime.timedelta, "Spec.f: people write 1h30m, which timedelta doesn't read"),
-        (Strict, "Spec.f: the API server drops unknown fields, and does not refuse them"),
-        (YamlNames, "Spec.f: YAML takes the name n for a value"),
+        (datetime.timedelta, "Spec.f: timedelta can't parse durations such as 1h30m"),
+        (Strict, "Spec.f: the API server prunes unknown fields instead of rejecting them"),
+        (YamlNames, "Spec.f: YAML reads the field name n as a boolean or null"),
         (list[Port], "Spec.f: server-side apply replaces the whole list"),
         (dict[Annotated[str, Field(pattern="^a")], int], "Spec.f: the API server does not check the keys"),
     ],
@@ -256,19 +256,19 @@ def test_a_null_for_fixed_values_with_a_default():
     """It can't be allowed, so it means the default: the author is told."""
     found = field(Tier | None, Tier.GOLD)
     assert found.schema["properties"]["f"] == {"type": "string", "enum": ["gold", "silver"], "default": "gold"}
-    assert found.notes == ["Spec.f: a null means the default, since fixed values can't be null in a definition"]
+    assert found.notes == ["Spec.f: a null is replaced with the default, because an enum can't be nullable in a CRD"]
 
 
 def test_models_of_a_union_that_disagree():
     """A field can have one schema only, whichever model it belongs to."""
     other = pydantic.create_model("Other", kind=(Literal["other"], ...), port=(str, ...))
     (problem,) = field(Annotated[Tcp | other, Field(discriminator="kind")]).problems
-    assert problem == "Spec.f: port is something else in another model of the union: rename one of them"
+    assert problem == "Spec.f: port has a different schema in another model of the union: rename one of them"
 
 
 def test_a_status_has_no_defaults():
     """What the server filled in there would be nobody's word."""
-    found = Structure(json_schema(Port), "Status", has_defaults=False).schema["properties"]["port"]
+    found = StructuralSchema(json_schema(Port), "Status", has_defaults=False).schema["properties"]["port"]
     assert "default" not in found
 
 
@@ -291,7 +291,7 @@ def test_computed_fields():
 def test_names_in_manifests():
     """A field has the name that its alias gives it."""
     model = pydantic.create_model("Spec", ready_replicas=(int, Field(alias="readyReplicas")))
-    assert Structure(json_schema(model), "Spec").schema["required"] == ["readyReplicas"]
+    assert StructuralSchema(json_schema(model), "Spec").schema["required"] == ["readyReplicas"]
 
 
 @pytest.mark.parametrize(
