@@ -1,8 +1,4 @@
-"""
-Access: whether the server would allow a request to whoever asks.
-
-Takes a connection and what is to be done with what. Raises `ApiError` if the server does not say.
-"""
+"""Check the operator's RBAC permissions with a SelfSubjectAccessReview."""
 
 from __future__ import annotations
 
@@ -17,11 +13,11 @@ _REVIEWS = Resource(
 async def is_allowed(
     cluster: ClusterApi, verb: str, group: str, resource: str, *, namespace: str | None = None, name: str | None = None
 ) -> bool:
-    """Whether we may do this. Without a namespace in all of them, without a name to all objects."""
+    """Return whether the request is allowed. An omitted namespace or name means all. Raises `ApiError`."""
     plural, _, subresource = resource.partition("/")
-    asked = {"group": group, "resource": plural, "verb": verb}
+    attributes = {"group": group, "resource": plural, "verb": verb}
     given = {"subresource": subresource, "namespace": namespace, "name": name}
-    asked |= {key: value for key, value in given.items() if value}
-    body = {"apiVersion": _REVIEWS.api_version, "kind": _REVIEWS.kind, "spec": {"resourceAttributes": asked}}
-    answer = await cluster.create(_REVIEWS, body)
-    return bool((answer.get("status") or {}).get("allowed", True))
+    attributes |= {key: value for key, value in given.items() if value}
+    body = {"apiVersion": _REVIEWS.api_version, "kind": _REVIEWS.kind, "spec": {"resourceAttributes": attributes}}
+    review = await cluster.create(_REVIEWS, body)
+    return bool((review.get("status") or {}).get("allowed", True))

@@ -1,9 +1,4 @@
-"""
-Connection: authenticated requests to an API server.
-
-Takes requests, gives answers or raises `ApiError`. When to log in again, and what to try again, is decided here; where
-credentials come from is the business of `logins`, and what carries the requests that of `sessions`.
-"""
+"""Send authenticated requests to an API server, with retries and credential refresh."""
 
 from __future__ import annotations
 
@@ -26,8 +21,8 @@ from opkit._client.decoding import decode
 from opkit._client.permissions import explained
 from opkit._client.transport.fence import Fence, is_write
 from opkit._client.transport.http import Response
-from opkit._client.transport.kopf_logins import ask_handlers
-from opkit._client.transport.responses import may_pass, refusal, unreadable, words
+from opkit._client.transport.kopf_logins import call_login_handlers
+from opkit._client.transport.responses import error_message, is_transient, response_error, unreadable
 from opkit._client.transport.retries import has_unknown_outcome, is_repeatable, is_version_on_create
 from opkit._client.transport.server_warnings import ServerWarnings
 from opkit._client.transport.sessions import LiveCredentials, Session, Sessions
@@ -38,9 +33,9 @@ from opkit.errors import ApiError, CredentialsError, Unreachable
 logger = logging.getLogger("opkit.cluster")
 
 OnAttempt = Callable[[str, str, str, float | None], None]
-"""Is told of an attempt: host, method, status code or `<error>`, and the seconds until the answer (watches: `None`)."""
+"""A callback for each attempt: host, method, status code or `<error>`, and latency in seconds (`None` for watches)."""
 
-# Seconds between the tries of one request. A server that is gone for longer is the caller's business.
+# The delays in seconds between attempts. The caller handles longer outages.
 RETRIES = (0.5, 1.0, 2.0)
 
 # Default timeouts in seconds, which `settings.kopf.networking` overrides. `_TOTAL` is also kopf's default.
@@ -53,20 +48,20 @@ _RESPONSE = 70.0
 # Seconds after which a cancelled first request counts as a failure to connect.
 _HANGING = 10.0
 
-# Seconds between two logins when all credentials are refused; they grow.
+# The initial backoff in seconds between logins while the server rejects all credentials.
 _LOGIN_PAUSE = 5.0
 
-# Logins for the sake of one request, each of which gave something new.
+# The maximum number of logins for one request.
 _LOGINS_OF_A_REQUEST = 3
 
 
 class Connection:
     """
-    Requests to an API server. To be made in the loop that it works in; `close` ends it.
+    Send requests to an API server. Create it in the event loop that uses it, and call `close` at the end.
 
-    `kubeconfig` names a file and `context` one of its contexts, to be used instead of what there is to be found.
-    `settings` are kopf's, if the author has touched them. `on_attempt` is told of each attempt of a request. `retries`
-    are the seconds between the tries of one that names none. `fence` is asked before each write is sent.
+    `kubeconfig` and `context` override the default credential lookup. `settings` is kopf's settings object, if the user
+    accessed it. `on_attempt` is called after each attempt. `retries` are the default delays between attempts, in
+    seconds. `fence` is checked before each write.
     """
 
     def __init__(
@@ -88,13 +83,13 @@ class Connection:
         self._trust_env = networking is not None and networking.trust_env
         handlers = list(logins)
         self._login = login(
-            functools.partial(ask_handlers, handlers, settings, self._loop),
+            functools.partial(call_login_handlers, handlers, settings, self._loop),
             has_handlers=bool(handlers),
             path=kubeconfig,
             context=context,
             trust_env=self._trust_env,
         )
-        self._keeper: CredentialCache[Infos] = CredentialCache(self._login.read, first_pause=_LOGIN_PAUSE)
+        self._cache: CredentialCache[Infos] = CredentialCache(self._login.read, first_pause=_LOGIN_PAUSE)
         self._logging_in = asyncio.Lock()
         self._used: Infos = ()
         self._sessions = Sessions(fence, connect=_CONNECT if connect is None else connect)
@@ -103,11 +98,9 @@ class Connection:
         self.warnings = ServerWarnings()
         self._may_need_proxy = True
 
-    # Life.
-
     async def open(self) -> None:
-        """Log in. Raises `CredentialsError` if there is nothing to log in with."""
-        infos = await self._in_thread(self._keeper.start)
+        """Load the credentials. Raises `CredentialsError` if there are none."""
+        infos = await self._in_thread(self._cache.start)
         if not infos:
             raise CredentialsError(
                 "no cluster to connect to: set KUBECONFIG to a kubeconfig file (or put it at ~/.kube/config), "
@@ -129,15 +122,15 @@ class Connection:
 
     @property
     def default_namespace(self) -> str | None:
-        """The namespace that the credentials name, if they do."""
+        """Return the default namespace of the credentials, if any."""
         return next((session.info.default_namespace for session in self._sessions.current), None)
 
     def credentials(self) -> LiveCredentials:
-        """The credentials for clients of other libraries, which stay fresh."""
-        return LiveCredentials(self._keeper, None if self._login.is_blocking else self._loop)
+        """Return self-refreshing credentials for third-party clients."""
+        return LiveCredentials(self._cache, None if self._login.is_blocking else self._loop)
 
     async def _in_thread(self, function: Callable[..., Infos | None], *arguments: Any) -> Infos | None:
-        """In a thread of its own, which waits for no work of the author's, and which does not hold up the exit."""
+        """Run a function in a new daemon thread, so that it neither waits for busy handlers nor delays the exit."""
         done: asyncio.Future[Infos | None] = self._loop.create_future()
 
         def end(found: Infos | None, error: Exception | None) -> None:
@@ -152,38 +145,36 @@ class Connection:
             found, failure = None, None
             try:
                 found = function(*arguments)
-            except Exception as error:  # it is raised where it is waited for
+            except Exception as error:  # re-raised in the awaiting task
                 failure = error
-            with contextlib.suppress(RuntimeError):  # nobody waits any more: the loop is closed
+            with contextlib.suppress(RuntimeError):  # the loop is already closed
                 self._loop.call_soon_threadsafe(end, found, failure)
 
         threading.Thread(target=run, name="opkit-login", daemon=True).start()
         return await done
 
     def _is_stale(self) -> bool:
-        """Whether there may be other credentials to use than those of the sessions, or a session to close."""
-        return self._keeper.is_due() or self._keeper.value is not self._used or bool(self._sessions.retired)
+        """Return whether the credentials need a refresh, or a retired session needs closing."""
+        return self._cache.is_due() or self._cache.value is not self._used or bool(self._sessions.retired)
 
     async def _freshen(self) -> None:
-        """Let the sessions be those of the credentials to be used now."""
-        if self._keeper.is_due() and not self._is_closed:
+        """Refresh the credentials if due, and switch the sessions to them."""
+        if self._cache.is_due() and not self._is_closed:
             async with self._logging_in:
-                if self._keeper.is_due() and not self._is_closed:
-                    await self._in_thread(self._keeper.renewed)
-        if self._keeper.value is not self._used:
-            self._used = self._keeper.value
+                if self._cache.is_due() and not self._is_closed:
+                    await self._in_thread(self._cache.renewed)
+        if self._cache.value is not self._used:
+            self._used = self._cache.value
             self._sessions.switch(self._used)
         if self._sessions.retired:
             await self._sessions.sweep()
 
-    async def _log_in_again(self, refused: Infos) -> bool:
-        """Whether there is something else to try than what was refused."""
+    async def _log_in_again(self, rejected: Infos) -> bool:
+        """Reload rejected credentials, and return whether there are new ones."""
         async with self._logging_in:
             if self._is_closed:
                 return False
-            return await self._in_thread(self._keeper.after_refusal, refused) is not None
-
-    # Requests.
+            return await self._in_thread(self._cache.after_rejection, rejected) is not None
 
     async def request(
         self,
@@ -224,14 +215,16 @@ class Connection:
             try:
                 response = await self._send(method, target, body, headers, total, read_timeout)
             except ApiError as error:
-                # A new login doesn't use up a retry: the server is there, it just wants other credentials.
+                # A new login does not count as a retry, because the server is reachable.
                 if error.status == 401 and logins < _LOGINS_OF_A_REQUEST and await self._log_in_again(used):
                     logins += 1
                     continue
                 is_safe = is_repeatable(method, payload) or not has_unknown_outcome(error)
-                pause = next(pauses, None) if may_pass(error) and is_safe and not is_version_on_create(error) else None
+                pause = (
+                    next(pauses, None) if is_transient(error) and is_safe and not is_version_on_create(error) else None
+                )
                 if pause is None:
-                    self._note_refusal(error, path)
+                    self._on_failure(error, path)
                 failure = explained(error, method, path, params=params, media_type=media_type, payload=payload)
                 if pause is None:
                     failure._unconfirmed = unconfirmed
@@ -241,11 +234,11 @@ class Connection:
                 await asyncio.sleep(pause if error.retry_after is None else max(0.0, error.retry_after))
                 continue
             if logins:
-                self._keeper.helped(used)
+                self._cache.mark_accepted(used)
             return response
 
-    def _note_refusal(self, error: ApiError, path: str) -> None:
-        """A request has failed for good: for whoever knows more of the server."""
+    def _on_failure(self, error: ApiError, path: str) -> None:
+        """Handle a request's final failure. Subclasses override this hook."""
 
     async def _send(
         self,
@@ -256,7 +249,7 @@ class Connection:
         total: float | None,
         read_timeout: float | None,
     ) -> Response:
-        """Send it once, or once with each of the credentials until the server takes one of them."""
+        """Send one attempt, trying each set of credentials until one is accepted."""
         error: ApiError | None = None
         for session in self._sessions.current:
             started, code = self._loop.time(), "<error>"
@@ -269,24 +262,24 @@ class Connection:
                     self.warnings.log(response.header_values("Warning"))
                 if response.status < 300:
                     return response
-                error = await _refused(response)
+                error = await _read_error(response)
             except ApiError as unsent:
                 code = str(unsent.status)
                 raise
             except OSError as failure:
-                self._keeper.doubt()
+                self._cache.recheck_files()
                 self._report_ignored_proxy(session)
-                raise Unreachable(f"no response from the API server: {words(failure)}") from failure
+                raise Unreachable(f"no response from the API server: {error_message(failure)}") from failure
             except asyncio.CancelledError:
                 # A firewall that drops packets makes discovery time out before the connection does.
                 if self._loop.time() - started >= _HANGING:
                     self._report_ignored_proxy(session)
                 raise
             finally:
-                self._tell(session, method, target, code, started)
+                self._report_attempt(session, method, target, code, started)
             if error.status != 401:
                 raise error
-        raise error or ApiError("the server refuses the credentials", status=401, reason="Unauthorized")
+        raise error or ApiError("the server rejects the credentials", status=401, reason="Unauthorized")
 
     def _report_ignored_proxy(self, session: Session) -> None:
         """Log once that a proxy variable is ignored, unless the server has responded before."""
@@ -294,14 +287,14 @@ class Connection:
             logger.warning("Can't connect to %s directly. %s", session.host, hint)
         self._may_need_proxy = False
 
-    def _tell(self, session: Session, method: str, target: str, code: str, started: float) -> None:
+    def _report_attempt(self, session: Session, method: str, target: str, code: str, started: float) -> None:
         if self._on_attempt is not None:
-            # The answer to a watch says when it began to be served, which is no time that it took.
+            # Watches have no meaningful latency.
             took = None if "watch=" in target else self._loop.time() - started
             self._on_attempt(session.host, method, code, took)
 
     async def json(self, method: str, path: str, **options: Any) -> Raw:
-        """Send one request; the decoded answer. Raises `ApiError`."""
+        """Send a request and return the decoded response. Raises `ApiError`."""
         response = await self.request(method, path, **options)
         try:
             found: Raw = decode(await response.read())
@@ -314,19 +307,19 @@ class Connection:
 
 @functools.lru_cache(maxsize=256)
 def _query(params: tuple[tuple[str, str], ...]) -> str:
-    """Most requests of an operator end alike."""
+    """Encode a query string. Cached, because most requests use the same few queries."""
     return urllib.parse.urlencode(params)
 
 
-async def _refused(response: Response) -> ApiError:
-    """What an answer that is none says."""
+async def _read_error(response: Response) -> ApiError:
+    """Read an unsuccessful response and return it as an `ApiError`."""
     try:
         body = await response.read()
     except OSError:
-        body = b""  # the status says enough
+        body = b""  # the status code is enough
     finally:
         response.close()
     if response.status < 400:
         place = without_credentials(response.headers.get("location", "elsewhere"))
-        return ApiError(f"the server sends its clients to {place}: use that address instead", status=response.status)
-    return refusal(response.status, response.headers, body)
+        return ApiError(f"the server redirects to {place}: use that address instead", status=response.status)
+    return response_error(response.status, response.headers, body)

@@ -1,9 +1,8 @@
 """
-Decoding: from the bytes of a response to values. kopf decodes watch events.
+Decode JSON response bodies. Watch events are decoded by kopf.
 
-Takes bytes, gives what they stand for, or raises `ValueError`. With the extra `orjson` it takes that library, which
-needs half the time and shares the keys of all objects; what it refuses, such as half of a surrogate pair, is left
-to the standard library.
+If installed, `orjson` is used, which takes half the time and shares keys between objects. Input that it rejects, such
+as lone surrogates, falls back to the standard library.
 """
 
 from __future__ import annotations
@@ -31,15 +30,15 @@ _scan = json.JSONDecoder().raw_decode
 
 
 def _loads(text: bytes) -> Any:
-    """What `json.loads` does, without looking for encodings and blanks that no API server sends."""
+    """Decode like `json.loads`, but skip its encoding detection and leading whitespace handling."""
     value, end = _scan(characters := text.decode())
     if characters[end:].strip(" \t\r\n"):
-        raise ValueError("something follows the value")
+        raise ValueError("extra data after the JSON value")
     return value
 
 
 def fallback(fast: Decode) -> Decode:
-    """A decoder that asks the standard library about what the fast one refuses."""
+    """Return a decoder that tries `fast` first, and then `json.loads`."""
 
     def decode(text: bytes) -> Any:
         try:

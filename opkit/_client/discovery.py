@@ -1,18 +1,9 @@
 """
-Discovery: what a server serves of what is asked for, while it changes.
+Discover API resources and namespaces, and follow them as CRDs and namespaces change.
 
-Takes a server that can be scanned group by group; gives topologies, a new one whenever CustomResourceDefinitions or
-namespaces come, go or change. What can't be scanned now stays as it was, and keeps nothing else from being served.
-
-Scanning: the resources of one API group, as its server names them.
-
-Takes a function that gets a path; gives resources of all versions. Odd entries are common (aggregated APIs, old
-servers): what can't be used is left out, and keeps nothing else from being found.
-
-Namespaces: those that an author's patterns mean, while they come and go.
-
-Takes a server that can be watched, and a set to be kept; tells when the set has changed. Without the permission to
-watch namespaces, those patterns are served that are just names.
+A group whose discovery fails keeps its last known resources and does not block other groups. Malformed entries, which
+are common with aggregated APIs, are skipped. Without permission to watch namespaces, only literal namespace names are
+used.
 """
 
 from __future__ import annotations
@@ -34,81 +25,81 @@ from opkit.errors import ApiError, NotFound
 
 logger = logging.getLogger("opkit.discovery")
 
-# No answer, wrong credentials, too many requests: that is not about what was asked for.
-_ABOUT_US = (0, 401, 429)
+# No response, bad credentials and throttling affect all requests, not one API version.
+_SERVER_WIDE = (0, 401, 429)
 
-# Seconds for one answer: a part of the server that hangs must not keep the others from being looked at.
-_PATIENCE = 15.0
+# The timeout in seconds for one request, so that a hanging API does not block the others.
+_TIMEOUT = 15.0
 
 Get = Callable[[str], Awaitable[Any]]
-"""Gets a path, and gives the decoded answer. Raises `ApiError`."""
+"""A function that GETs a path and returns the decoded response. Raises `ApiError`."""
 
 
 class Found(list[Resource]):
-    """The resources of a group, as far as it could be discovered."""
+    """List the discovered resources of one API group."""
 
     failed: frozenset[str] = frozenset()
-    """The versions that could not be: nothing is known of what they serve now."""
+    """The versions whose discovery failed."""
 
 
 async def scan_groups(get: Get) -> list[str]:
-    """The API groups that the server has; the core group is the empty one. Raises `ApiError`."""
-    answer = await _ask(get, "/apis", "groups")
-    return ["", *(str(group["name"]) for group in _entries(answer, "groups") if group.get("name"))]
+    """Return the server's API groups, with an empty string for the core group. Raises `ApiError`."""
+    document = await _fetch(get, "/apis", "groups")
+    return ["", *(str(group["name"]) for group in _entries(document, "groups") if group.get("name"))]
 
 
 async def scan_group(get: Get, group: str) -> Found:
-    """The resources of one group, in all its versions. Raises `ApiError`; a group that is not there has none."""
+    """Return the resources in all versions of a group; none if the group does not exist. Raises `ApiError`."""
     if not group:
-        return Found(_resources(await _ask(get, "/api/v1", "resources"), "", "v1", preferred=True))
+        return Found(_resources(await _fetch(get, "/api/v1", "resources"), "", "v1", preferred=True))
     try:
-        answer = await _ask(get, f"/apis/{group}", "versions")
+        document = await _fetch(get, f"/apis/{group}", "versions")
     except NotFound:
         return Found()
-    preferred = (answer.get("preferredVersion") or {}).get("version")
-    versions = [str(entry.get("version") or "") for entry in _entries(answer, "versions")]
-    answers = await asyncio.gather(*(_scan_version(get, group, version) for version in versions))
+    preferred = (document.get("preferredVersion") or {}).get("version")
+    versions = [str(entry.get("version") or "") for entry in _entries(document, "versions")]
+    documents = await asyncio.gather(*(_scan_version(get, group, version) for version in versions))
     found = Found()
-    found.failed = frozenset(version for version, one in zip(versions, answers, strict=True) if one is None)
-    for version, one in zip(versions, answers, strict=True):
+    found.failed = frozenset(version for version, one in zip(versions, documents, strict=True) if one is None)
+    for version, one in zip(versions, documents, strict=True):
         found += _resources(one or {}, group, version, version == preferred)
     return found
 
 
 async def _scan_version(get: Get, group: str, version: str) -> Mapping[str, Any] | None:
-    """What one version serves; `None` if it can't be discovered. Raises `ApiError` for what is not about it."""
+    """Return one version's resource list, or `None` if its discovery fails. Server-wide errors are raised."""
     try:
-        return await _ask(get, f"/apis/{group}/{version}", "resources")
+        return await _fetch(get, f"/apis/{group}/{version}", "resources")
     except NotFound:
-        return {}  # the last resource of this version is gone, and the version with it
+        return {}  # the version disappeared with its last resource
     except ApiError as error:
-        if error.status in _ABOUT_US:
+        if error.status in _SERVER_WIDE:
             raise
         logger.warning("%s/%s can't be discovered and is skipped: %s", group, version, error)
         return None
 
 
-async def _ask(get: Get, path: str, key: str) -> Mapping[str, Any]:
+async def _fetch(get: Get, path: str, key: str) -> Mapping[str, Any]:
     """
-    One document of the discovery. Raises `ApiError` for whatever else was answered, and for no answer in time.
+    Fetch one discovery document. Raises `ApiError` on a timeout or an unexpected response.
 
-    An empty answer, a page of a proxy, a Status: to believe them would be to take all resources for gone.
+    Accepting an empty response, a proxy's error page or a Status would make all resources look deleted.
     """
     try:
-        async with asyncio.timeout(_PATIENCE):
-            answer = await get(path)
+        async with asyncio.timeout(_TIMEOUT):
+            document = await get(path)
     except TimeoutError as error:
-        raise ApiError(f"{path} got no answer within {_PATIENCE:g} s", status=504) from error
-    if isinstance(answer, Mapping) and key in answer and isinstance(answer[key], list | None):
-        return answer
-    raise ApiError(f"the answer to {path} has no list of {key}", status=502)
+        raise ApiError(f"{path} got no response within {_TIMEOUT:g} s", status=504) from error
+    if isinstance(document, Mapping) and key in document and isinstance(document[key], list | None):
+        return document
+    raise ApiError(f"the response to {path} has no list of {key}", status=502)
 
 
-def _resources(answer: Mapping[str, Any], group: str, version: str, preferred: bool) -> Iterator[Resource]:
-    entries: Sequence[Mapping[str, Any]] = [entry for entry in _entries(answer, "resources") if entry.get("name")]
+def _resources(document: Mapping[str, Any], group: str, version: str, preferred: bool) -> Iterator[Resource]:
+    entries: Sequence[Mapping[str, Any]] = [entry for entry in _entries(document, "resources") if entry.get("name")]
     for entry in entries:
         name, kind = str(entry["name"]), str(entry.get("kind") or "")
-        # A subresource, which is listed with its resource below.
+        # Subresources are attached to their parent resource below.
         if "/" in name:
             continue
         yield Resource(
@@ -128,15 +119,15 @@ def _resources(answer: Mapping[str, Any], group: str, version: str, preferred: b
         )
 
 
-def _entries(answer: Any, key: str) -> list[Mapping[str, Any]]:
-    """The entries of a list that may be absent, null, or hold something else."""
-    found = answer.get(key) if isinstance(answer, Mapping) else None
+def _entries(document: Any, key: str) -> list[Mapping[str, Any]]:
+    """Return the objects in a list field, tolerating an absent field, null and other item types."""
+    found = document.get(key) if isinstance(document, Mapping) else None
     return [entry for entry in found or () if isinstance(entry, Mapping)]
 
 
 _NAMESPACES = Resource(group="", version="v1", plural="namespaces", kind="Namespace", namespaced=False)
 
-# Seconds before a watch of definitions or namespaces that has failed is asked for again, at first.
+# The initial backoff in seconds for the CRD and namespace watches.
 PAUSE = 1.0
 
 
@@ -149,26 +140,27 @@ async def watch_namespaces(
     note: Callable[[str, str], None],
 ) -> None:
     """
-    Keep the set of matching namespaces, until it is cancelled. `known` is set with the first answer.
+    Keep `namespaces` up to date with the namespaces that match the patterns, until cancelled.
 
-    What is wrong is noted in one line. Raises `ApiError` for what keeps it from a first answer.
+    `known` is set after the first result, and problems are passed to `note`. Raises `ApiError` if the first list fails
+    with anything but 403.
     """
     exact = namespace_patterns.exact(patterns)
     if exact == patterns:
-        # Plain names need no permission on namespaces, and a watch in one that is not there yet is just empty.
+        # Literal names need no RBAC permission, and a watch in a missing namespace is just empty.
         namespaces.update(exact)
         known.set()
         await asyncio.Event().wait()
-    pacing = Backoff(PAUSE, random.random)
+    backoff = Backoff(PAUSE, random.random)
     clock = asyncio.get_running_loop().time
     while True:
         started = clock()
         try:
             await _follow(cluster, patterns, namespaces, changed, known)
-            pause = pacing.ended(clock() - started)
+            pause = backoff.ended(clock() - started)
         except ApiError as error:
             if error.status != 403 and not known.is_set():
-                # No namespace is known yet, so there is nothing to keep serving: the caller reports it and tries again.
+                # There are no namespaces to fall back on, so let the caller report the error and retry.
                 raise
             if error.status == 403:
                 note("namespaces", f"Namespaces can't be watched, so only {sorted(exact)} are served: {error}")
@@ -176,9 +168,9 @@ async def watch_namespaces(
                 if not exact <= namespaces or not namespaces:
                     namespaces.update(exact)
                     changed.set()
-            elif pacing.failures == 1:
+            elif backoff.failures == 1:
                 note("namespaces", f"Namespaces can't be watched; the known ones are still served: {error}")
-            pause = pacing.failed(clock() - started)
+            pause = backoff.failed(clock() - started)
         await asyncio.sleep(pause)
 
 
@@ -215,41 +207,41 @@ async def _follow(
 
 _CRDS = ResourceSelector(name="customresourcedefinitions", group="apiextensions.k8s.io")
 
-# CRDs come in bursts, and a new one changes three times until it serves: one scan is made for all of that. Where they
-# never come to rest, the scans get rarer, up to one in so many seconds.
+# The debounce delay in seconds and its maximum. CRDs arrive in bursts, and a new one changes three times before it is
+# served.
 _SETTLE = 0.1
 _LONGEST_SETTLE = 1.0
 
-# A server answers discovery a little later than it shows a definition: look again, for what is missing and for what has
-# changed. Where definitions can't be watched, the last of these is how late a change may be noticed.
-_LOOK_AGAIN = (0.5, 1.0, 2.0, 5.0, 10.0, 30.0)
+# Rescan delays in seconds, because discovery lags behind CRD changes. If CRDs can't be watched, the last value is the
+# polling interval.
+_RESCAN_DELAYS = (0.5, 1.0, 2.0, 5.0, 10.0, 30.0)
 
-# Seconds between two renewals of what is known of a group, while they bring nothing new: from the first to the most.
+# The minimum and maximum seconds between on-demand rescans of a group.
 _RENEW_AGAIN = (0.25, 5.0)
 
-# The same for looks at everything since a path was not known to the server.
-_DOUBT_AGAIN = (0.5, 30.0)
+# The minimum and maximum seconds between full rescans after a 404 for an unknown path.
+_RESCAN_INTERVALS = (0.5, 30.0)
 
-# No answer, wrong credentials: nothing else will be answered either.
-_ABOUT_THE_SERVER = (0, 401)
+# No response or bad credentials: all other requests would fail too.
+_FATAL_STATUSES = (0, 401)
 
 _SERVABLE = frozenset({"list", "watch"})
 
 
 class Scannable(Watchable, Protocol):
-    """A server, as far as discovery needs it. All requests raise `ApiError`."""
+    """Provide the requests that discovery needs. All of them raise `ApiError`."""
 
     async def groups(self) -> Sequence[str]:
-        """The API groups; the core group is the empty one."""
+        """Return the API groups, with an empty string for the core group."""
 
     async def scan(self, group: str) -> Sequence[Resource]:
-        """The resources of one group in all its versions; a `Found` where some of them can't be discovered."""
+        """Return the resources in all versions of a group, as a `Found` if some versions failed."""
 
     async def get(self, resource: Resource, name: str, namespace: str | None = None) -> Raw: ...
 
 
 class Discovery:
-    """The resources and namespaces of one server."""
+    """Discover and cache the resources and namespaces of one server."""
 
     def __init__(self, cluster: Scannable) -> None:
         self._cluster = cluster
@@ -257,26 +249,28 @@ class Discovery:
         self._failed: set[str] = set()
         self._stale: set[str] = set()
         self._renewals: dict[str, RateLimit] = {}
-        self._doubts = RateLimit(*_DOUBT_AGAIN)
+        self._rescans = RateLimit(*_RESCAN_INTERVALS)
         self._noted: set[tuple[str, str]] = set()
         self._resolved: dict[ResourceSelector, tuple[Sequence[Resource], Resource]] = {}
-        """What was found by name, and in what: handlers name the same few kinds at each run."""
+        """
+        Resolved selectors, each with the scan result that it came from. Handlers resolve the same kinds in every run.
+        """
         self._claims: dict[ResourceSelector, Resource] = {}
         self._namespaces: dict[frozenset[str], frozenset[str | None]] = {}
-        """Those that were served last, by their patterns."""
+        """The last known namespaces, by set of patterns."""
         self._followers: set[asyncio.Event] = set()
         self._definitions: dict[str, str] | None = None
-        self._is_blind = False
+        self._is_polling = False
         self._has_groups = False
 
-    # For those who ask once.
+    # One-off lookups
 
     async def resolve(self, selector: ResourceSelector) -> Resource:
-        """The one resource that is named; scans again before it says that there is none."""
+        """Return the resource that a selector names. Rescans before reporting that there is none."""
         among = None if selector.group is None or selector.group in self._stale else self._known.get(selector.group)
         if (resolved := self._resolved.get(selector)) is not None and resolved[0] is among:
             return resolved[1]
-        # The second time with a new scan: a definition may have been added since the last one.
+        # Retry with a fresh scan, because a CRD may have been added.
         for fresh in (False, True):
             known, failed = await self._find(selector, fresh=fresh)
             found = selector.select(known)
@@ -292,10 +286,10 @@ class Discovery:
         """Return the groups of which some version could not be discovered."""
         return {group for group, found in self._known.items() if isinstance(found, Found) and found.failed}
 
-    def doubt(self, group: str) -> None:
-        """The server did not know a path of this group: what is known of it may not be true any more."""
+    def mark_stale(self, group: str) -> None:
+        """Mark a group as stale, because the server returned 404 for one of its paths."""
         self._stale.add(group)
-        if self._followers and self._doubts.passes(_now()):
+        if self._followers and self._rescans.passes(_now()):
             for changed in self._followers:
                 changed.set()
 
@@ -325,15 +319,15 @@ class Discovery:
         self._stale.discard(group)
         return found
 
-    # For those who follow.
+    # Continuous discovery
 
     async def topology(
         self, selectors: frozenset[ResourceSelector], patterns: frozenset[str], clusterwide: bool
     ) -> AsyncGenerator[Topology, None]:
-        """Topologies, the first as soon as it is known."""
+        """Yield the current topology, and a new one after each change."""
         changed = asyncio.Event()
         self._followers.add(changed)
-        # A new watch of namespaces begins with those of the last one: as long as it has no answer, they are served.
+        # Start with the previous namespaces, so that they stay watched until the new list arrives.
         namespaces: set[str | None] = {None} if clusterwide else set(self._namespaces.get(patterns, ()))
         watchers = [asyncio.ensure_future(self._watch_crds(changed))]
         try:
@@ -341,11 +335,11 @@ class Discovery:
                 known = asyncio.Event()
                 following = watch_namespaces(self._cluster, patterns, namespaces, changed, known, self._note)
                 watchers.append(asyncio.ensure_future(following))
-                # Definitions may tell of a change before that. A topology without the namespaces would take all objects
-                # in them for gone.
+                # Wait for the namespaces, even if a CRD changes first: a topology without them would make their objects
+                # look deleted.
                 await self._wait(known, watchers, None)
             last: Topology | None = None
-            looks, settle = iter(_LOOK_AGAIN), _SETTLE
+            looks, settle = iter(_RESCAN_DELAYS), _SETTLE
             has_changed = True
             while True:
                 changed.clear()
@@ -358,14 +352,14 @@ class Discovery:
                 if current != last:
                     last = current
                     yield current
-                wait = next(looks, _LOOK_AGAIN[-1] if self._is_unsettled(selectors) else None)
+                wait = next(looks, _RESCAN_DELAYS[-1] if self._is_unsettled(selectors) else None)
                 if has_changed := await self._wait(changed, watchers, wait):
-                    looks = iter(_LOOK_AGAIN)
-                    self._stale |= self._known.keys()  # those who ask once are to see the change, too
+                    looks = iter(_RESCAN_DELAYS)
+                    self._stale |= self._known.keys()  # so that `resolve` also sees the change
                     await asyncio.sleep(settle)
                     settle = min(2 * settle, _LONGEST_SETTLE)
                 elif wait is None or wait > _LONGEST_SETTLE:
-                    # The burst is over, so the next definition is served quickly again.
+                    # The burst is over, so reset the debounce delay.
                     settle = _SETTLE
         finally:
             self._followers.discard(changed)
@@ -386,7 +380,7 @@ class Discovery:
             return True
         groups = self._groups_of(selectors)
         # The group of a CRD always contains a dot.
-        is_unwatched = self._is_blind and any("." in group for group in groups)
+        is_unwatched = self._is_polling and any("." in group for group in groups)
         return is_unwatched or not groups.isdisjoint(self._failed | self._incomplete())
 
     def _groups_of(self, selectors: Iterable[ResourceSelector]) -> set[str]:
@@ -395,7 +389,7 @@ class Discovery:
         return {group for group in groups if group is not None}
 
     async def _wait(self, event: asyncio.Event, watchers: Sequence[asyncio.Future[None]], within: float | None) -> bool:
-        """Wait for an event, at most so many seconds; whether there was one. Raises what has ended a watcher."""
+        """Wait up to `within` seconds and return whether the event is set. Re-raises a watcher's exception."""
         waiting = asyncio.ensure_future(event.wait())
         both: list[asyncio.Future[Any]] = [waiting, *watchers]
         try:
@@ -437,16 +431,16 @@ class Discovery:
     ) -> None:
         """Scan groups, keeping the known resources of those that fail. If `is_required`, not all of them may fail."""
         named, errors = sorted(groups), list(earlier)
-        for group, answer in zip(
+        for group, document in zip(
             named, await asyncio.gather(*map(self._scan, named), return_exceptions=True), strict=True
         ):
-            if not isinstance(answer, BaseException):
+            if not isinstance(document, BaseException):
                 self._failed.discard(group)
-            elif isinstance(answer, ApiError):
+            elif isinstance(document, ApiError):
                 self._failed.add(group)
-                errors.append(answer)
+                errors.append(document)
             else:
-                raise answer
+                raise document
         if errors and ((is_required and self._failed >= groups) or any(error.status == 401 for error in errors)):
             raise errors[0]
         for group in self._failed:
@@ -454,11 +448,10 @@ class Discovery:
 
     async def _choose(self, selector: ResourceSelector) -> Resource | None:
         """
-        What serves those who name a resource so. The unclear is left out, and told once.
+        Return the resource to watch for a selector. A missing or ambiguous one is logged once and skipped.
 
-        What was served stays served, in the version that there is now, until it is really gone: a server that starts
-        answers discovery before it knows all of its resources, and to believe it would be to take all of their objects
-        for deleted.
+        A resource that was already watched is kept until its CRD is confirmed gone. A starting server returns
+        incomplete discovery data, and trusting it would make all objects look deleted.
         """
         known = [resource for found in self._known.values() for resource in found]
         before = self._claims.get(selector)
@@ -485,24 +478,24 @@ class Discovery:
         return None
 
     def _is_unsure(self, resource: Resource) -> bool:
-        """Whether the place where this resource was found can't be looked at now."""
+        """Return whether discovery is failing for a resource's group or version."""
         found = self._known.get(resource.group)
         return resource.group in self._failed or (isinstance(found, Found) and resource.version in found.failed)
 
     async def _is_gone(self, resource: Resource, in_this_version: bool) -> bool:
-        """Whether the definition of a resource is gone, or serves nothing any more, in the server's own words."""
+        """Return whether the server confirms that a resource's CRD is deleted or no longer serves it."""
         try:
             crds = await self.resolve(_CRDS)
             definition = await self._cluster.get(crds, f"{resource.plural}.{resource.group}")
         except NotFound as error:
             return error.is_about_an_object
         except ApiError:
-            return False  # who can't be asked has not said so
+            return False  # unconfirmed
         spec = definition.get("spec") if isinstance(definition, dict) else None
         if not isinstance(spec, dict):
             return False
         versions = [one for one in spec.get("versions") or () if isinstance(one, dict) and one.get("served")]
-        # Whoever names no version is served in another one, as soon as discovery shows it.
+        # A selector without a version switches to another one once discovery lists it.
         return not any(not in_this_version or one.get("name") == resource.version for one in versions)
 
     def _note(self, what: str, message: str) -> None:
@@ -510,28 +503,26 @@ class Discovery:
             self._noted.add((what, message))
             logger.warning("%s", message)
 
-    # What is watched for that.
-
     async def _watch_crds(self, changed: asyncio.Event) -> None:
-        """Tell when definitions come, go or change. Without the permission, others have to look from time to time."""
-        pacing = Backoff(PAUSE, random.random)
+        """Set `changed` whenever a CRD changes. If CRDs can't be watched, switch `topology` to polling."""
+        backoff = Backoff(PAUSE, random.random)
         while True:
             started = _now()
             try:
                 crds = await self.resolve(_CRDS)
                 await self._follow_crds(crds, changed)
-                pause = pacing.ended(_now() - started)
+                pause = backoff.ended(_now() - started)
             except ApiError as error:
-                if error.status in _ABOUT_THE_SERVER:
-                    raise  # the stream of topologies ends with it, and whoever reads that decides when to try again
-                pause = pacing.failed(_now() - started)
-                if error.status == 410 and pacing.failures == 1:
-                    continue  # it has grown old: list at once
+                if error.status in _FATAL_STATUSES:
+                    raise  # ends `topology`, whose caller decides when to retry
+                pause = backoff.failed(_now() - started)
+                if error.status == 410 and backoff.failures == 1:
+                    continue  # the resourceVersion expired: relist immediately
                 self._note(
                     "crds", f"CustomResourceDefinitions can't be watched, so new ones are noticed more slowly: {error}"
                 )
-                if not self._is_blind:
-                    self._is_blind = True
+                if not self._is_polling:
+                    self._is_polling = True
                     changed.set()
             await asyncio.sleep(pause)
 
@@ -541,9 +532,9 @@ class Discovery:
             if batch is Mark.BEGIN_LIST:
                 listed = {}
             elif batch is Mark.END_LIST:
-                if self._is_blind or (self._definitions is not None and self._definitions != listed):
-                    changed.set()  # between two watches
-                self._definitions, self._is_blind = listed, False
+                if self._is_polling or (self._definitions is not None and self._definitions != listed):
+                    changed.set()  # changed between two watches
+                self._definitions, self._is_polling = listed, False
             elif not isinstance(batch, Mark):
                 for type_, raw in batch:
                     name, version = _name_and_version(raw)
@@ -562,7 +553,7 @@ def _now() -> float:
 
 
 def _name_and_version(raw: Any) -> tuple[str, str]:
-    """Of whatever a watch shows; empty where there is none."""
+    """Return the name and resourceVersion of a watch event's object, or empty strings."""
     meta = raw.get("metadata") if isinstance(raw, dict) else None
     meta = meta if isinstance(meta, dict) else {}
     return str(meta.get("name") or ""), str(meta.get("resourceVersion") or "")

@@ -1,8 +1,8 @@
 """
-Listing: from the bytes of a list to its objects, while they arrive.
+Decode a list response incrementally, as its bytes arrive.
 
-A server may answer with all objects of a large resource at once. Decoded at its end, such an answer takes its memory
-twice and stops the event loop for seconds; here what is complete is decoded piece by piece.
+A server may return all objects of a resource in one response. Decoding that at the end would double its memory use and
+block the event loop for seconds.
 """
 
 from __future__ import annotations
@@ -15,26 +15,26 @@ from opkit._client.decoding import Decode, decode
 from opkit._client.undecodable import containers, with_stubs
 from opkit._core.api.body import Raw
 
-# Where the objects begin, in the compact form that API servers write. Other forms are decoded at the end, as a whole.
+# The start of the items in the compact JSON that API servers write. Other formats are decoded at the end.
 _ITEMS = b'"items":['
 
-# How an object begins, up to the first thing that is its own.
+# The prefix that all items of a list share.
 _BEGINNING = re.compile(rb'\{(?:"apiVersion":"[^"\\]*",)?(?:"kind":"[^"\\]*",)?"metadata":\{')
 
-# Bytes that are worth a call of the decoder, and a turn of the loop: some hundred small objects.
+# The minimum number of bytes per decoder call: a few hundred small objects.
 _ENOUGH = 2**17
 
 
 class ListDecoder:
     """
-    Decodes one list.
+    Decode one list response incrementally.
 
-    `feed` it with chunks as the network cuts them, and take the objects that are complete; then `end` gives the rest of
-    them in the list as it was, with its metadata. What was given stays valid only if `end` does not raise.
+    Pass each chunk to `feed`, which returns the completed objects. Then call `end` for the list's metadata and
+    remaining items. The results are valid only if `end` does not raise.
     """
 
     def __init__(self, decode_items: Decode = decode) -> None:
-        """`decode_items` gives the objects of a part of the list."""
+        """Use `decode_items` to decode each JSON array of completed objects."""
         self._decode_items = decode_items
         self._pieces: list[bytes] = []
         self._size = 0
@@ -43,7 +43,7 @@ class ListDecoder:
         self._separator = b""
 
     def feed(self, chunk: bytes) -> Sequence[Raw]:
-        """Add a chunk; the objects that are complete by it, once they are enough to be worth it."""
+        """Add a chunk, and return the completed objects once enough data is buffered."""
         self._pieces.append(chunk)
         self._size += len(chunk)
         if self._size < self._enough:
@@ -53,16 +53,16 @@ class ListDecoder:
             text = self._begin(text)
         items, rest = self._split(text) if self._head else ((), text)
         self._pieces, self._size = [rest], len(rest)
-        # An object of megabytes is looked at each time that it has grown by half: all of it stays linear.
+        # Retry a huge object only after it grows by half, which keeps the total time linear.
         self._enough = max(_ENOUGH, self._size * 3 // 2)
         return items
 
     def end(self) -> Any:
-        """The list, with the objects that `feed` has not given. Raises `ValueError` if it is no JSON."""
+        """Return the list with the items that `feed` has not returned. Raises `ValueError` for invalid JSON."""
         return _with_stubs(decode, b"".join((self._head, *self._pieces)), depth=2)
 
     def _begin(self, text: bytes) -> bytes:
-        """Keep what stands before the objects, and see how they are told apart; the objects' part of the text."""
+        """Store the text before the items, derive the item separator, and return the remaining text."""
         before, items, rest = text.partition(_ITEMS)
         beginning = _BEGINNING.match(rest)
         if beginning is None or not _is_whole(before + items + b"]}"):
@@ -72,10 +72,10 @@ class ListDecoder:
 
     def _split(self, text: bytes) -> tuple[Sequence[Raw], bytes]:
         """
-        The objects up to the last separator, and the rest of the text.
+        Return the objects before the last separator, and the remaining text.
 
-        What looks like a separator may be part of an object. Then the text before it is no list of whole objects, which
-        the decoder notices. An object may be full of them, so not each is tried.
+        A separator may also occur inside an object, which makes decoding fail. The boundary is then found by a bracket
+        scan, because trying every separator could be slow.
         """
         cut = text.rfind(self._separator)
         if cut > 0:

@@ -1,8 +1,7 @@
 """
-Managed fields: left out while lists are decoded.
+Strip `metadata.managedFields` from list responses before decoding them.
 
-Who has set which field of an object is often half of its text, and hardly anybody looks at it. Takes the text of
-objects; gives them as the decoder does, but for `metadata.managedFields`. Whatever else is called so stays.
+The field is often half of an object's size and is rarely used. Other fields of that name are preserved.
 """
 
 from __future__ import annotations
@@ -13,19 +12,18 @@ from opkit._client.decoding import decode
 
 _LIST = b'"managedFields":['
 
-# Stands where a list was: no server writes that, so it is known again.
+# A sentinel that no server writes, so it can be recognized after decoding.
 _CUT = b'"managedFields":0'
 
-# The list did not end there, or these are no objects, which is for others to tell.
+# Errors from a wrong cut or unexpected items. The plain decoder then takes over.
 _ODD = (ValueError, LookupError, TypeError, AttributeError)
 
-# These lists hold no others. A bracket in a string, at which one would be cut too early, leaves no JSON behind: from
-# there on, all that was in quotes is outside of them.
+# `managedFields` contains no nested lists. A cut at a bracket inside a string yields invalid JSON, which is detected.
 _END = b"]"
 
 
 def decode_items(text: bytes) -> Any:
-    """The objects of a list, from its text. Raises `ValueError` if it is no JSON."""
+    """Decode a JSON array of objects without their managed fields. Raises `ValueError` for invalid JSON."""
     before, *others = text.split(_LIST)
     if others:
         try:

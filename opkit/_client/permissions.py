@@ -1,8 +1,7 @@
 """
-What a 403 wants: the verb, the resource and the rule to add to a Role, in the words of the error.
+Add the missing RBAC rule to the message of a 403 error.
 
-Takes an error and the request that was refused; gives the error with what is missing, in one line. Leaves alone
-what is no matter of rights: quotas, admission webhooks, namespaces that are being deleted.
+Errors unrelated to RBAC, such as those from quotas, admission webhooks and terminating namespaces, are unchanged.
 """
 
 from __future__ import annotations
@@ -17,28 +16,28 @@ from opkit.errors import ApiError, Forbidden
 
 _APPLY = "application/apply-patch+yaml"
 
-# What the authorizer says, in all versions of Kubernetes.
+# The authorizer's message, which is the same in all Kubernetes versions.
 _RESOURCE = re.compile(
     r'cannot (?P<verb>\S+) resource "(?P<resource>[^"]+)"(?: in API group "(?P<group>[^"]*)")?'
     r'(?: in the namespace "(?P<namespace>[^"]*)")?'
 )
 _PATH = re.compile(r'cannot (?P<verb>\S+) path "(?P<path>[^"]+)"')
 
-# What an older server says where it asks the authorizer a second time: nothing.
+# Older servers give no reason when a second authorization check fails.
 _SILENT = re.compile(r"(^|is forbidden:)\s*$")
 
 _OWNER = "cannot set blockOwnerDeletion"
 
-# Subresources of namespaces, which look like resources in them.
+# Subresources of a Namespace, whose paths look like those of namespaced resources.
 _OF_NAMESPACES = ("status", "finalize")
 
-# What is asked for together with a verb: a list that is followed, an object that is made if there is none.
+# Verbs that are needed together: a watch starts with a list.
 _TOGETHER = {"watch": ("list", "watch")}
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Right:
-    """What somebody may do."""
+class _Permission:
+    """Describe one RBAC permission."""
 
     verbs: Sequence[str]
     group: str
@@ -46,7 +45,7 @@ class _Right:
     namespace: str | None
 
     def rule(self) -> str:
-        """Where to add which rule."""
+        """Return the hint that says which rule to add to which role."""
         role = f"a Role in the namespace {self.namespace}" if self.namespace else "a ClusterRole"
         group = self.group or '""'
         return (
@@ -65,38 +64,38 @@ def explained(
 ) -> ApiError:
     """Return the error without the data of a Secret, and with the RBAC rule to add if one is missing."""
     if is_secret_path(path):
-        # The authorizer never sees the payload, and the rule needs its words even if a value equals one of them.
+        # The authorizer never sees the payload, and its message must stay parsable even if it contains a value.
         redact_error(error, None if _RESOURCE.search(error.message) else payload)
     if error.status != 403 or error.reason != Forbidden.reason:
         return error
-    hint = _hint(error.message, _asked(method, path, params or {}), media_type == _APPLY, payload)
+    hint = _hint(error.message, _required_permission(method, path, params or {}), media_type == _APPLY, payload)
     if hint is None:
         return error
-    said = error.message.strip().removesuffix(":")
-    message = f"{said}; {hint}" if said else hint
+    original = error.message.strip().removesuffix(":")
+    message = f"{original}; {hint}" if original else hint
     return Forbidden(message, details=error.details, retry_after=error.retry_after)
 
 
-def _hint(message: str, asked: _Right | None, is_apply: bool, payload: Any) -> str | None:
+def _hint(message: str, required: _Permission | None, is_apply: bool, payload: Any) -> str | None:
     if _OWNER in message:
         return _owner_hint(payload)
     if found := _PATH.search(message):
         return f"add to a ClusterRole: {{nonResourceURLs: [{found['path']}], verbs: [{found['verb']}]}}"
     if found := _RESOURCE.search(message):
-        asked = _Right((found["verb"],), found["group"] or "", found["resource"], found["namespace"])
-    elif asked is None or not _SILENT.search(message):
+        required = _Permission((found["verb"],), found["group"] or "", found["resource"], found["namespace"])
+    elif required is None or not _SILENT.search(message):
         return None
-    # An apply may have to create the object, so the server checks for both rights, one after the other.
-    if is_apply and "/" not in asked.resource and asked.verbs[0] in ("patch", "create"):
-        right = dataclasses.replace(asked, verbs=("patch", "create"))
+    # An apply may create the object, so the server checks both permissions in turn.
+    if is_apply and "/" not in required.resource and required.verbs[0] in ("patch", "create"):
+        permission = dataclasses.replace(required, verbs=("patch", "create"))
         why = "create is missing" if not found else f"{found['verb']} is missing"
-        return f"apply needs both patch and create ({why}): {right.rule()}"
-    right = dataclasses.replace(asked, verbs=_TOGETHER.get(asked.verbs[0], asked.verbs))
-    return right.rule()
+        return f"apply needs both patch and create ({why}): {permission.rule()}"
+    permission = dataclasses.replace(required, verbs=_TOGETHER.get(required.verbs[0], required.verbs))
+    return permission.rule()
 
 
-def _asked(method: str, path: str, params: Mapping[str, str]) -> _Right | None:
-    """What a request needs, by its path; `None` for one that is about no resource."""
+def _required_permission(method: str, path: str, params: Mapping[str, str]) -> _Permission | None:
+    """Return the permission that a request needs, or `None` for a non-resource URL."""
     parts = path.partition("?")[0].strip("/").split("/")
     if parts[0] == "api" and len(parts) > 2:
         group, rest = "", parts[2:]
@@ -111,7 +110,7 @@ def _asked(method: str, path: str, params: Mapping[str, str]) -> _Right | None:
             rest = rest[2:]
     has_name = len(rest) > 1
     resource = "/".join((rest[0], *rest[2:]))
-    return _Right((_verb(method.lower(), has_name, params),), group, resource, namespace)
+    return _Permission((_verb(method.lower(), has_name, params),), group, resource, namespace)
 
 
 def _verb(method: str, has_name: bool, params: Mapping[str, str]) -> str:
@@ -123,7 +122,7 @@ def _verb(method: str, has_name: bool, params: Mapping[str, str]) -> str:
 
 
 def _owner_hint(payload: Any) -> str:
-    """The owner is known by its kind alone: its resource has to be put in by the reader."""
+    """Return the hint for `blockOwnerDeletion`. Only the owner's kind is known, so the plural is a placeholder."""
     meta = payload.get("metadata") if isinstance(payload, Mapping) else None
     given = meta.get("ownerReferences") if isinstance(meta, Mapping) else None
     owners = [one for one in given if isinstance(one, Mapping)] if isinstance(given, list) else []

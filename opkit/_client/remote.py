@@ -1,9 +1,4 @@
-"""
-The cluster protocol over HTTP: reads, writes, lists and watches of an API server.
-
-Takes what the flow asks for; gives decoded objects, and the batches of a watch as they come. Never reconnects: that is
-the stream's business.
-"""
+"""Read, write, list and watch objects over HTTP. Reconnecting a watch is left to the caller."""
 
 from __future__ import annotations
 
@@ -50,11 +45,10 @@ _MEDIA_TYPES = {
 
 class RemoteCluster(Connection):
     """
-    An API server behind a URL. To be made in the loop that it works in; `close` ends it.
+    Implement `ClusterApi` over HTTP. Create it in the event loop that uses it, and call `close` at the end.
 
-    `chunk_size` is the number of objects in a page of a list, `server_timeout` the seconds after which the server is
-    asked to end a watch. Without `keep_managed_fields`, the list before a watch may omit `managedFields`. The other
-    arguments are those of the connection.
+    `chunk_size` is the page size of lists, and `server_timeout` the `timeoutSeconds` of watches. Without
+    `keep_managed_fields`, the list before a watch may omit `managedFields`. Other arguments go to `Connection`.
     """
 
     def __init__(
@@ -73,12 +67,12 @@ class RemoteCluster(Connection):
         self._expired: set[WatchScope] = set()
         """Scopes whose last list lost its continue token. Their next list is not paged."""
 
-    def _note_refusal(self, error: ApiError, path: str) -> None:
+    def _on_failure(self, error: ApiError, path: str) -> None:
         if isinstance(error, NotFound) and not error.is_about_an_object:
             error.details["path"] = path
             parts = path.split("/")
             if parts[1] == "apis" and len(parts) > 4:
-                self._discovery.doubt(parts[2])  # it is not served any more, or not in this version
+                self._discovery.mark_stale(parts[2])  # the resource or version is no longer served
 
     # Reads and writes.
 
@@ -193,10 +187,10 @@ class RemoteCluster(Connection):
         decode_items: Decode = decode,
     ) -> AsyncGenerator[tuple[Sequence[Raw], Raw], None]:
         """
-        The objects of a list in parts, each with the metadata of its page if they are known by then.
+        Yield batches of listed objects, each with the page's metadata once that is known.
 
-        An expired token of a page raises 410: the list starts over. The next page is on its way while one is worked
-        on: the server needs as long for it as we do.
+        Raises 410 if a continue token expires. The next page is prefetched, because the server needs about as long to
+        produce a page as we need to process it.
         """
         path, params = scope.resource.path(scope.namespace), _selecting(scope)
         if self._chunk_size and is_paged:
@@ -204,11 +198,11 @@ class RemoteCluster(Connection):
 
         send = functools.partial(self.request, backoffs=backoffs, is_list=True)
 
-        def ask(**more: str) -> asyncio.Task[Response]:
+        def fetch(**more: str) -> asyncio.Task[Response]:
             return asyncio.ensure_future(kopf_adapter.list_page(send, path, {**params, **more}))
 
-        # Servers with a cache give all of it at once, whatever the limit; those without still make pages.
-        coming = ask(resourceVersion="0") if cached else ask()
+        # A server with a watch cache ignores the limit here; one without still paginates.
+        coming = fetch(resourceVersion="0") if cached else fetch()
         token: str | None = None
         tokens: set[str] = set()
         empty = 0
@@ -224,16 +218,16 @@ class RemoteCluster(Connection):
                                 why = "its continue tokens lead to no further objects"
                                 raise ApiError(f"the pages of {path} never end: {why}", status=502)
                             tokens.add(token)
-                            coming = ask(**{"continue": token})
+                            coming = fetch(**{"continue": token})
                         yield _with_kind(items, scope.resource), meta
-                        del items  # not to be kept while the next ones are made
+                        del items  # free the batch before decoding the next one
                 if not token:
                     return
         finally:
             coming.cancel()
-            for answer in await asyncio.gather(coming, return_exceptions=True):
-                if not isinstance(answer, BaseException):
-                    answer.close()
+            for response in await asyncio.gather(coming, return_exceptions=True):
+                if not isinstance(response, BaseException):
+                    response.close()
 
     async def watch(
         self, scope: WatchScope, *, since: str | None = None, cached: bool = False, patience: float | None = None
@@ -272,7 +266,7 @@ class RemoteCluster(Connection):
             async for batch in batches:
                 yield batch
 
-    # What is served.
+    # Discovery.
 
     def topology(
         self, selectors: frozenset[ResourceSelector], namespaces: frozenset[str], clusterwide: bool
@@ -280,11 +274,11 @@ class RemoteCluster(Connection):
         return self._discovery.topology(selectors, namespaces, clusterwide)
 
     async def groups(self) -> Sequence[str]:
-        """The API groups that the server has; the core group is the empty one. Raises `ApiError`."""
+        """Return the server's API groups, with an empty string for the core group. Raises `ApiError`."""
         return await scan_groups(self._get_path)
 
     async def scan(self, group: str) -> Sequence[Resource]:
-        """The resources of one group, in all its versions. Raises `ApiError`."""
+        """Return the resources in all versions of a group. Raises `ApiError`."""
         return await scan_group(self._get_path, group)
 
     async def _get_path(self, path: str) -> Any:
@@ -293,55 +287,55 @@ class RemoteCluster(Connection):
 
 async def _let_others_work(count: int) -> None:
     """
-    Give so many objects the time to be run, if their handlers have little to do.
+    Yield to the event loop often enough to reconcile `count` objects with fast handlers.
 
-    They are still near to the processor then, and don't pile up in memory. Handlers that wait hold nothing up: without
-    work, a turn of the loop takes next to no time.
+    The objects are then still in the CPU cache and do not pile up in memory. Slow handlers do not delay the list,
+    because an idle loop iteration is almost free.
     """
-    for _ in range(count // 2):  # with two cores, four runs take two turns
+    for _ in range(count // 2):  # with two cores, four runs take two loop iterations
         await asyncio.sleep(0)
 
 
 async def _parts(
-    answer: Response, request: str, decode_items: Decode
+    response: Response, request: str, decode_items: Decode
 ) -> AsyncGenerator[tuple[Sequence[Raw], Raw], None]:
-    """The objects of one page as they arrive, with the list's metadata, which is empty before the last of them."""
+    """Yield the objects of one page as they arrive. Only the last batch has the list's metadata."""
     decoder = ListDecoder(decode_items)
     try:
-        async for piece in answer:
+        async for piece in response:
             if items := decoder.feed(piece):
                 yield items, {}
         rest = decoder.end()
     except (OSError, ValueError) as error:
         raise unreadable(error, request) from error
     finally:
-        answer.close()
+        response.close()
     yield _contents(rest, request)
 
 
-def _contents(answer: Any, request: str) -> tuple[Sequence[Raw], Raw]:
+def _contents(response: Any, request: str) -> tuple[Sequence[Raw], Raw]:
     """
-    The objects of a list, and its metadata. Raises `ApiError` for anything else.
+    Return the items and metadata of a list response. Raises `ApiError` for anything else.
 
-    What is taken for an empty list by mistake is taken for the end of all objects.
+    Mistaking another response for an empty list would make all objects look deleted.
     """
-    if isinstance(answer, dict) and "items" in answer:
-        items, meta = answer["items"], answer.get("metadata")
+    if isinstance(response, dict) and "items" in response:
+        items, meta = response["items"], response.get("metadata")
         if isinstance(items, list | None) and isinstance(meta, dict | None):
-            return items or [], meta or {}  # some servers say null for an empty list
-    raise ApiError(f"the response to {request} is not a Kubernetes list, but {_shape(answer)}", status=502)
+            return items or [], meta or {}  # some servers send null for an empty list
+    raise ApiError(f"the response to {request} is not a Kubernetes list, but {_shape(response)}", status=502)
 
 
-def _shape(answer: Any) -> str:
-    """What an answer is, without its values: there may be secrets among them."""
-    if not isinstance(answer, dict):
-        return f"of the type {type(answer).__name__}"
-    fields = f"with the fields {', '.join(answer)}" if answer else "without fields"
-    return f"{answer.get('kind') or 'an object'} {fields}"
+def _shape(response: Any) -> str:
+    """Describe a response without its values, which may be secret."""
+    if not isinstance(response, dict):
+        return f"of the type {type(response).__name__}"
+    fields = f"with the fields {', '.join(response)}" if response else "without fields"
+    return f"{response.get('kind') or 'an object'} {fields}"
 
 
 def _with_kind(items: Sequence[Raw], resource: Resource) -> Sequence[Raw]:
-    """The objects of a list, each with its kind, which the items of built-in lists don't name."""
+    """Add `apiVersion` and `kind` to list items, because lists of built-in kinds omit them."""
     for item in items:
         if isinstance(item, dict) and "kind" not in item:
             item["apiVersion"], item["kind"] = resource.api_version, resource.kind

@@ -38,7 +38,7 @@ async def resumable_watch(cluster: Watchable, scope: WatchScope) -> AsyncGenerat
                         version = metadata(raw).get("resourceVersion") if isinstance(raw, dict) else None
                     yield batch
         except Unreachable:
-            # Load balancers close quiet connections, which says nothing about the API server.
+            # Load balancers close idle connections, which does not mean that the API server is down.
             if not has_responded or version is None or now() - started < TOO_SHORT:
                 raise
         # Some servers end a watch at once, without an error, if its version is too old.

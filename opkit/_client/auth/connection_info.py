@@ -1,8 +1,8 @@
 """
-Connection info: all that it takes to reach a server and to be somebody there.
+Describe how to connect and authenticate to an API server.
 
-The fields and methods are those of `kopf.ConnectionInfo`, which authors' login handlers return: either can stand for
-the other. Unlike kopf's, this one keeps secrets out of its repr.
+`ConnectionInfo` is interchangeable with `kopf.ConnectionInfo`, which login handlers return, but keeps secrets out of
+its repr.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _PEM_BLOCK = re.compile(rb"-----BEGIN [A-Z0-9 ]+-----[A-Za-z0-9+/=\s]+-----END [
 
 @dataclasses.dataclass(frozen=True, kw_only=True, repr=False)
 class ConnectionInfo:
-    """One server with one identity. Of each certificate and key there is a path or the data, as PEM or base64 of it."""
+    """Hold a server URL and its credentials. Certificates and keys are paths, PEM data or base64-encoded PEM."""
 
     server: str
     ca_path: str | None = None
@@ -48,7 +48,7 @@ class ConnectionInfo:
     impersonation: tuple[tuple[str, str], ...] = ()
 
     def as_http_headers(self) -> dict[str, str]:
-        """Who is asking, unless it is the certificate that says so."""
+        """Return the `Authorization` header, if the credentials have a token or password."""
         if self.username and self.password:
             pair = base64.b64encode(f"{self.username}:{self.password}".encode()).decode()
             return {"Authorization": f"Basic {pair}"}
@@ -57,7 +57,7 @@ class ConnectionInfo:
         return {}
 
     def as_ssl_context(self) -> ssl.SSLContext:
-        """Raises `OSError` and `ValueError` for certificates that can't be used."""
+        """Return a TLS context. Raises `OSError` or `ValueError` for unusable certificates."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         if self.insecure:
             context.check_hostname = False
@@ -75,7 +75,7 @@ class ConnectionInfo:
 
 
 Infos = tuple[ConnectionInfo, ...]
-"""All that a login gave, the preferred ones first. Those of login handlers are kopf's, which are the same."""
+"""The credentials from one login, in order of priority. Login handlers supply kopf's equivalent class."""
 
 
 def tls_context(info: ConnectionInfo) -> ssl.SSLContext:
@@ -122,7 +122,7 @@ def _pem_blocks(data: str | bytes) -> list[bytes]:
 
 
 def _file(data: str | bytes | None, stack: contextlib.ExitStack) -> str | None:
-    """A file that holds this for a moment, readable by this user only: OpenSSL takes no other."""
+    """Write PEM data to a private temporary file, because `load_cert_chain` accepts only paths."""
     if not data:
         return None
     handle, name = tempfile.mkstemp(prefix="opkit-", suffix=".pem")

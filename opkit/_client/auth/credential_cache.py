@@ -1,9 +1,8 @@
 """
-Credentials that are kept fresh: when they are asked for again, and how often at most.
+Cache credentials and refresh them when needed. The cache is thread-safe.
 
-Takes a function that reads them, which may take its time; gives what it read last. Asks again when a file behind them
-has changed, once a minute if that costs nothing, shortly before they expire, and when the server refuses them: then
-with pauses that grow for as long as that is no help. May be used from any thread. Knows nothing of what it keeps.
+Credentials are reloaded when their files change, once a minute if reloading is cheap, shortly before they expire, and
+when the server rejects them. Repeated rejections cause exponential backoff.
 """
 
 from __future__ import annotations
@@ -24,14 +23,14 @@ logger = logging.getLogger("opkit.cluster")
 
 T = TypeVar("T")
 
-# Seconds after which files are read again, changed or not: some file systems tell no time of a change.
+# Seconds after which files are reread regardless, because some file systems have no reliable modification time.
 _AGE = 60.0
 
-# The longest pauses (seconds) between two attempts while the server refuses what they give: files cost nothing, while
-# a plugin or a login handler may bother a person, or a service that counts.
+# The maximum backoff in seconds after rejections. Files are cheap to read, but a plugin or login handler may prompt the
+# user or call a rate-limited service.
 _LONGEST, _LONGEST_OF_FILES = 60.0, 1.0
 
-# Seconds between two attempts that were some help.
+# The minimum seconds between reloads after one has succeeded.
 _SPACING = 1.0
 
 _Signature = tuple[tuple[int, int, int] | None, ...]
@@ -40,9 +39,9 @@ _Signature = tuple[tuple[int, int, int] | None, ...]
 @dataclasses.dataclass(frozen=True, slots=True, repr=False)
 class Reading(Generic[T]):
     """
-    What was read; the files that it comes from, whether asking again costs nothing, and when it expires.
+    Hold loaded credentials, their source files, their expiry, and whether reloading them is cheap.
 
-    `slow_files` are others that matter less often: a change of those may be seen a minute later, or after a failure.
+    `slow_files` are checked only once a minute, or after a connection failure.
     """
 
     value: T
@@ -57,7 +56,7 @@ class Reading(Generic[T]):
 
 
 class CredentialCache(Generic[T]):
-    """The newest credentials. What did not change stays the same object: its identity is its version."""
+    """Cache the latest credentials. Unchanged credentials stay the same object, so callers can compare with `is`."""
 
     def __init__(
         self,
@@ -72,72 +71,74 @@ class CredentialCache(Generic[T]):
         self._now, self._wall = now, wall
         self._lock = threading.RLock()
         self._reading: Reading[T] | None = None
-        # Of the files: as they were when they were read, and when that was last tried.
+        # The file signatures at the last successful read, and at the last attempt.
         self._signature: _Signature = ()
         self._seen: _Signature = ()
         self._has_failed = False
-        self._is_doubted = False
-        self._asked = 0.0
+        self._must_check_files = False
+        self._loaded_at = 0.0
         self._expires: float | None = None
         self._pause = 0.0
         self._not_before = 0.0
-        self._complaint = ""
+        self._last_error = ""
 
     @property
     def value(self) -> T:
-        """What was read last."""
+        """Return the most recently loaded credentials."""
         if self._reading is None:
-            raise CredentialsError("there was no login yet")
+            raise CredentialsError("no credentials have been loaded yet")
         return self._reading.value
 
     def start(self) -> T:
-        """Read for the first time. Raises `CredentialsError`."""
+        """Load the credentials for the first time. Raises `CredentialsError`."""
         with self._lock:
-            self._ask()
+            self._load()
             return self.value
 
     def is_due(self) -> bool:
-        """Whether to ask again though the server refuses nothing. Quick."""
+        """Return whether the credentials should be reloaded, without reloading them."""
         if self._reading is None:
             return False
         reading, now = self._reading, self._now()
-        files = reading.all_files if self._is_doubted or now >= self._asked + _AGE else reading.files
+        files = reading.all_files if self._must_check_files or now >= self._loaded_at + _AGE else reading.files
         if files and _signature(files) != self._seen[: len(files)]:
             return True
-        self._is_doubted = False
-        if now < self._asked + self._pause:
+        self._must_check_files = False
+        if now < self._loaded_at + self._pause:
             return False
         is_over = self._expires is not None and now >= self._expires
-        is_old = bool(files) and reading.is_cheap and now >= self._asked + _AGE
+        is_old = bool(files) and reading.is_cheap and now >= self._loaded_at + _AGE
         return self._has_failed or is_over or is_old
 
-    def doubt(self) -> None:
-        """Something has failed, and any of the files may be why: all of them are looked at the next time."""
-        self._is_doubted = True
+    def recheck_files(self) -> None:
+        """Check all files, including the slow ones, on the next use. Call this after a connection failure."""
+        self._must_check_files = True
 
     def renewed(self) -> T:
-        """What is to be used now, asked for again if that is due. The old one stays where nothing new is to be had."""
+        """Return the credentials, reloading them if due. If reloading fails, the old ones are kept."""
         with self._lock:
             if self.is_due() and not self._try():
                 self._grow()
             return self.value
 
-    def after_refusal(self, refused: T) -> T | None:
-        """What to use instead of what the server has refused; `None` if there is nothing else at this time."""
+    def after_rejection(self, rejected: T) -> T | None:
+        """Return a replacement for rejected credentials, or `None` if there is none yet."""
         with self._lock:
-            if self.value is refused and (self.is_due() or self._now() >= self._not_before):
-                # The pause grows before the attempt: only `helped` shows that it was of any use.
+            if self.value is rejected and (self.is_due() or self._now() >= self._not_before):
+                # Increase the backoff first; `mark_accepted` resets it if the new credentials work.
                 self._grow()
                 self._not_before = self._now() + self._pause
                 self._try()
-            return self.value if self.value is not refused else None
+            return self.value if self.value is not rejected else None
 
-    def helped(self, value: T) -> None:
-        """The server takes what was given after a refusal: the next one is met without a pause."""
+    def mark_accepted(self, value: T) -> None:
+        """Reset the backoff, because the server accepted the reloaded credentials."""
         with self._lock:
             if self._reading is not None and value is self._reading.value and self._pause:
                 self._pause = 0.0
-                self._not_before = self._asked + (0.0 if self._reading.is_cheap else min(_SPACING, self._first_pause))
+                self._not_before = self._loaded_at + (
+                    0.0 if self._reading.is_cheap else min(_SPACING, self._first_pause)
+                )
 
     def _grow(self) -> None:
         longest = _LONGEST_OF_FILES if self._reading is not None and self._reading.is_cheap else _LONGEST
@@ -145,24 +146,24 @@ class CredentialCache(Generic[T]):
 
     def _try(self) -> bool:
         try:
-            self._ask()
+            self._load()
         except CredentialsError as error:
-            if str(error) != self._complaint:
+            if str(error) != self._last_error:
                 logger.warning("%s; the previous credentials are used for now", error)
-            self._complaint = str(error)
+            self._last_error = str(error)
             return False
-        self._complaint = ""
+        self._last_error = ""
         return True
 
-    def _ask(self) -> None:
+    def _load(self) -> None:
         old = self._reading
-        # Looked at before: what changes while it is read is then read again.
+        # Take the signature first, so that a change during the read causes another read.
         self._seen = _signature(old.all_files) if old is not None else ()
         self._has_failed = True
         try:
             new = self._read()
         finally:
-            self._asked = self._now()
+            self._loaded_at = self._now()
         self._has_failed = False
         is_seen = old is not None and new.all_files == old.all_files
         signature = self._seen if is_seen else _signature(new.all_files)
@@ -172,7 +173,7 @@ class CredentialCache(Generic[T]):
         self._expires = self._end(new.expiration)
 
     def _end(self, expiration: datetime.datetime | None) -> float | None:
-        """When to ask again, by the monotonic clock. What has expired when it comes is used until it is refused."""
+        """Convert an expiry to monotonic time. Credentials that are already expired are used until rejected."""
         if expiration is None:
             return None
         if expiration.tzinfo is None:
@@ -182,7 +183,7 @@ class CredentialCache(Generic[T]):
 
 
 def _signature(files: Sequence[str]) -> _Signature:
-    """What changes when a file does."""
+    """Return the modification time, inode and size of each file."""
 
     def one(path: str) -> tuple[int, int, int] | None:
         try:

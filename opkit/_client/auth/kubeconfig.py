@@ -1,14 +1,8 @@
 """
-Kubeconfig files: from `KUBECONFIG` (or `~/.kube/config`) to the credentials of the current context.
+Read the credentials of a context from `KUBECONFIG` or `~/.kube/config`.
 
-Takes files as kubectl does: several are merged and the first value of a name wins, missing ones are skipped, and
-relative paths in a file start at its folder. Credential plugins are run. Gives plain values, or raises
-`CredentialsError` that names file and field. Never shows a secret, and never connects.
-
-The fields of a kubeconfig file, with their types: what is of another type is refused, not guessed at.
-
-Takes the text of one file; gives its mapping, in which what was null is left out. Raises `CredentialsError` with one
-line that names file and field, and never shows a value: it may be a secret.
+As in kubectl, files are merged with the first entry of each name winning, missing files are skipped, and relative paths
+start at the file's directory. Errors are `CredentialsError` and name the file and field, but never a secret.
 """
 
 from __future__ import annotations
@@ -31,9 +25,9 @@ from opkit.errors import CredentialsError
 
 _Check = Callable[[Any, str, Path], Any]
 
-# As they are called in YAML and JSON.
+# Type names for error messages.
 _TYPES: dict[type, str] = {
-    str: "a text",
+    str: "a string",
     bool: "true or false",
     int: "a number",
     float: "a number",
@@ -43,7 +37,7 @@ _TYPES: dict[type, str] = {
 
 
 def read_fields(path: Path) -> dict[str, Any]:
-    """The content of one file, checked. Raises `CredentialsError`."""
+    """Return the type-checked content of one kubeconfig, without null fields. Raises `CredentialsError`."""
     try:
         # kubectl reads only the first document.
         content = next(iter(read_documents(path, allow_duplicate_keys=True)), None)
@@ -58,19 +52,19 @@ def read_fields(path: Path) -> dict[str, Any]:
     checked: dict[str, Any] = _FILE(content, "", path)
     for field, wanted in (("kind", "Config"), ("apiVersion", "v1")):
         if checked.get(field, wanted) != wanted:
-            _refuse(path, field, f"has to be {wanted}")
+            _reject(path, field, f"has to be {wanted}")
     return checked
 
 
-def _refuse(path: Path, field: str, why: str) -> NoReturn:
+def _reject(path: Path, field: str, why: str) -> NoReturn:
     raise CredentialsError(f"the kubeconfig {path}: {field} {why}")
 
 
 def _is(wanted: type) -> _Check:
     def check(value: Any, field: str, path: Path) -> Any:
-        # Exactly this type: true is an int for Python, and the text "false" would be true for it.
+        # Check the exact type, because `bool` is a subclass of `int`.
         if type(value) is not wanted:
-            _refuse(path, field, f"has to be {_TYPES[wanted]}, not {_TYPES.get(type(value), 'something else')}")
+            _reject(path, field, f"has to be {_TYPES[wanted]}, not {_TYPES.get(type(value), 'something else')}")
         return value
 
     return check
@@ -87,7 +81,7 @@ def _list_of(item: _Check) -> _Check:
 
 
 def _fields(known: Mapping[str, _Check]) -> _Check:
-    """A mapping; fields that are not known are left alone, as those of a newer version."""
+    """Return a validator for a mapping. Unknown fields are kept, because a newer version may define them."""
 
     def check(value: Any, field: str, path: Path) -> dict[str, Any]:
         found: dict[str, Any] = {}
@@ -105,7 +99,7 @@ def _lists_by_key(value: Any, field: str, path: Path) -> dict[str, Any]:
 
 
 def _named(key: str, known: Mapping[str, _Check]) -> _Check:
-    """A list of entries, each with a name of its own."""
+    """Return a validator for a list of uniquely named entries."""
     entry = _fields({"name": _text, key: _fields(known)})
 
     def check(value: Any, field: str, path: Path) -> dict[str, dict[str, Any]]:
@@ -113,9 +107,9 @@ def _named(key: str, known: Mapping[str, _Check]) -> _Check:
         for at, item in enumerate(_list_of(entry)(value, field, path)):
             name = item.get("name")
             if not name:
-                _refuse(path, f"{field}[{at}].name", "is missing")
+                _reject(path, f"{field}[{at}].name", "is missing")
             if name in found:
-                _refuse(path, f"{field}[{at}].name", f"is {name!r}, the name of another entry in this file")
+                _reject(path, f"{field}[{at}].name", f"is {name!r}, the name of another entry in this file")
             found[name] = item.get(key, {})
         return found
 
@@ -178,13 +172,13 @@ _FILE = _fields(
 
 _KINDS = ("clusters", "users", "contexts")
 
-# What of these names a file; a plugin's command does so if there is a slash in it, and is else looked up in PATH.
+# Fields that hold paths. A plugin's command is a path only if it contains a slash; otherwise it is found in PATH.
 _FILES = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
 
 
 @dataclasses.dataclass(frozen=True, repr=False, slots=True)
 class Credentials:
-    """The way into a cluster. Its repr shows the server only."""
+    """Hold the server and credentials of a kubeconfig context. The repr shows only the server."""
 
     server: str
     namespace: str | None = None
@@ -207,13 +201,13 @@ class Credentials:
     impersonation: tuple[tuple[str, str], ...] = ()
 
     def __repr__(self) -> str:
-        # Not the whole address: a proxy's, or that of the embedded server, may have a secret in it.
+        # Omit the user and path: the URL of a proxy or the embedded server may contain a secret.
         parts = urllib.parse.urlsplit(self.server)
         return f"<credentials for {parts.scheme}://{parts.netloc.rpartition('@')[2]}>"
 
 
 def paths() -> list[Path]:
-    """The files that are looked at, whether they exist or not."""
+    """Return the kubeconfig paths to search, whether or not they exist."""
     named = os.environ.get("KUBECONFIG")
     if named:
         return [Path(part).expanduser() for part in named.split(os.pathsep) if part.strip()]
@@ -221,7 +215,7 @@ def paths() -> list[Path]:
 
 
 def exists() -> bool:
-    """Whether there is anything to look at: a file, or a variable that names one."""
+    """Return whether `KUBECONFIG` is set or the default file exists."""
     return bool(os.environ.get("KUBECONFIG")) or paths()[0].exists()
 
 
@@ -232,12 +226,12 @@ def is_selected() -> bool:
 
 
 def check(*, path: str | Path | None = None, context: str | None = None) -> None:
-    """Read the files, and look for all that the context needs. Raises `CredentialsError`. Runs no plugin."""
+    """Check that the context, its cluster and its user exist, without running a plugin. Raises `CredentialsError`."""
     _Merged(path, context)
 
 
 def needs_another_client(*, path: str | Path | None = None, context: str | None = None) -> bool:
-    """Whether the current user logs in by an auth provider, which only the client libraries know."""
+    """Return whether the user entry has an `auth-provider`, which only client libraries support."""
     return bool(_Merged(path, context).user.get("auth-provider"))
 
 
@@ -248,15 +242,15 @@ def overrides() -> dict[str, Any]:
 
 def load(*, path: str | Path | None = None, context: str | None = None) -> Credentials:
     """
-    The credentials of the current context, or of the one that is named, in that one file if one is named.
+    Return the credentials of a context, running its credential plugin if needed. Raises `CredentialsError`.
 
-    Runs its credential plugin. Raises `CredentialsError`.
+    `path` and `context` default to the standard files and the current context.
     """
     merged = _Merged(path, context)
     cluster, user, origin = merged.cluster, merged.user, merged.file_of(merged.user)
-    way = _way(cluster, merged.file_of(cluster))
+    way = _connection_fields(cluster, merged.file_of(cluster))
     identity, given = _identity(user, origin), {}
-    # A user that names itself is not asked to do so by a plugin.
+    # Static credentials take precedence over a plugin.
     if user.get("exec") and not identity:
         given = run_plugin(user["exec"], cluster, origin)
         identity = {"token": given.get("token"), "expiration": given.get("expiration"), "from_plugin": True}
@@ -290,8 +284,8 @@ def _impersonation(user: Mapping[str, Any], origin: str) -> tuple[tuple[str, str
     return ()
 
 
-def _way(cluster: Mapping[str, Any], origin: str) -> dict[str, Any]:
-    """The server, the proxy before it, and whom to trust."""
+def _connection_fields(cluster: Mapping[str, Any], origin: str) -> dict[str, Any]:
+    """Return the server, proxy and certificate authority of a cluster entry."""
     if not cluster.get("server"):
         raise CredentialsError(f"{origin} names no server for its current context")
     insecure = cluster.get("insecure-skip-tls-verify", False)
@@ -313,7 +307,7 @@ def _way(cluster: Mapping[str, Any], origin: str) -> dict[str, Any]:
 
 
 def _server(cluster: Mapping[str, Any], origin: str) -> str:
-    """The server's address. Without a scheme it is HTTPS if anything is said of TLS, as kubectl has it."""
+    """Return the server URL. As in kubectl, a missing scheme means HTTPS only if a TLS option is set."""
     server: str = cluster["server"].strip()
     try:
         if "://" not in server:
@@ -331,7 +325,7 @@ def _server(cluster: Mapping[str, Any], origin: str) -> str:
 
 
 def _identity(user: Mapping[str, Any], origin: str) -> dict[str, Any]:
-    """One scheme only: a token (that of the file is the newest one), or else name and password."""
+    """Return the token, preferring `tokenFile`, or else the username and password."""
     path = user.get("tokenFile")
     token = user.get("token", "").strip()
     if path:
@@ -352,19 +346,19 @@ def _identity(user: Mapping[str, Any], origin: str) -> dict[str, Any]:
 
 
 def _certificate(user: Mapping[str, Any], origin: str, *, is_checked: bool) -> dict[str, Any]:
-    """The client's certificate with its key; a key alone means nothing. A plugin's is not in the file to be checked."""
+    """Return the client certificate and key. A key alone is ignored, and plugin output is not checked."""
     path, data = _file_or_data(user, "client-certificate", origin, is_checked=is_checked)
     if not path and not data:
         return {}
     key_path, key_data = _file_or_data(user, "client-key", origin, is_checked=is_checked)
     if not key_path and not key_data:
         raise CredentialsError(f"{origin}: client-key (or client-key-data) is missing for its client-certificate")
-    _refuse_encrypted(key_path, key_data, origin, in_base64=is_checked)
+    _reject_encrypted(key_path, key_data, origin, in_base64=is_checked)
     return {"certificate_path": path, "certificate_data": data, "key_path": key_path, "key_data": key_data}
 
 
-def _refuse_encrypted(path: str | None, data: str | None, origin: str, *, in_base64: bool) -> None:
-    """For a key that needs a password, OpenSSL would ask at the terminal, and everything would wait for the answer."""
+def _reject_encrypted(path: str | None, data: str | None, origin: str, *, in_base64: bool) -> None:
+    """Reject an encrypted key, because OpenSSL would block on a password prompt."""
     if path:
         content, field = Path(path).read_bytes(), f"client-key: {path}"
     else:
@@ -379,7 +373,7 @@ def _refuse_encrypted(path: str | None, data: str | None, origin: str, *, in_bas
 def _file_or_data(
     values: Mapping[str, Any], field: str, origin: str, *, is_checked: bool = True
 ) -> tuple[str | None, str | None]:
-    """The path or the data of something in PEM; the data wins."""
+    """Return the path and inline data of a PEM field, one of which is `None`. Inline data takes precedence."""
     if data := values.get(f"{field}-data"):
         if is_checked:
             _check_data(data, f"{origin}: {field}-data")
@@ -417,7 +411,7 @@ def _why(error: Exception) -> str:
 
 
 def _is_there(path: Path) -> bool:
-    """Whether there is such a file; also one that nobody may look at, so that it is told when it is read."""
+    """Return whether a file exists. An inaccessible path counts, so that reading it reports the error."""
     try:
         return path.exists()
     except OSError:
@@ -425,7 +419,7 @@ def _is_there(path: Path) -> bool:
 
 
 class _Merged:
-    """All files as one: the current context with its cluster and its user."""
+    """Merge the kubeconfig files and select a context with its cluster and user."""
 
     def __init__(self, path: str | Path | None, context: str | None) -> None:
         looked_at = [Path(path)] if path is not None else paths()
@@ -465,7 +459,7 @@ class _Merged:
                     self._files[id(values)] = path
 
     def file_of(self, entry: Mapping[str, Any]) -> str:
-        """Where an entry is written, in words."""
+        """Name the file that defines an entry, for error messages."""
         path = self._files.get(id(entry))
         return f"the kubeconfig {path}" if path is not None else self.origin
 

@@ -1,5 +1,5 @@
 """
-Logins: where the credentials come from.
+Choose the source of the operator's credentials.
 
 The order is: a kubeconfig or context given as an option, login handlers, `KUBECONFIG`, the pod's service account,
 `~/.kube/config`, and kopf's built-in logins.
@@ -21,7 +21,7 @@ from opkit._client.auth.proxies import proxy_of_environment
 from opkit.errors import CredentialsError
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-"""Where the kubelet writes a pod's credentials, and renews them every hour."""
+"""The directory in which the kubelet mounts and rotates a pod's credentials."""
 
 # Used only if the kubelet's variables are missing, because it depends on cluster DNS.
 _SERVICE = "https://kubernetes.default.svc"
@@ -29,7 +29,7 @@ _SERVICE = "https://kubernetes.default.svc"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Login:
-    """A way to log in; `is_blocking` if it needs no loop."""
+    """Hold a source of credentials. `is_blocking` means that `read` does not need the event loop."""
 
     read: Callable[[], Reading[Infos]]
     is_blocking: bool = True
@@ -74,7 +74,7 @@ def _with_overrides(reading: Reading[Infos]) -> Reading[Infos]:
 
 
 def read_service_account(trust_env: bool = False) -> Reading[Infos]:
-    """The credentials of the pod that this process runs in."""
+    """Read the credentials of this pod's service account."""
     token, authority = SERVICE_ACCOUNT / "token", SERVICE_ACCOUNT / "ca.crt"
     server = _in_cluster_server()
     info = ConnectionInfo(
@@ -103,7 +103,7 @@ def _text(file: Path) -> str | None:
 
 
 class _KubeconfigLogin:
-    """A kubeconfig that is read again and again, and that stays with its context and its server."""
+    """Reload credentials from a kubeconfig, keeping the initial context and server."""
 
     def __init__(self, trust_env: bool, path: str | Path | None, context: str | None) -> None:
         self._trust_env, self._path, self._context = trust_env, path, context
@@ -113,7 +113,7 @@ class _KubeconfigLogin:
         found = kubeconfigs.load(path=self._path, context=self._context)
         if self._server is not None and found.server != self._server:
             raise CredentialsError("the kubeconfig now points to another server: restart the operator to use it")
-        # Somebody who switches contexts for himself must not take the operator along.
+        # Pin the context, so that `kubectl config use-context` does not affect the operator.
         self._server, self._context = found.server, found.context
         files = (found.token_path, found.certificate_path, found.key_path)
         return Reading(
@@ -121,15 +121,15 @@ class _KubeconfigLogin:
             files=tuple(file for file in files if file),
             is_cheap=not found.from_plugin,
             expiration=found.expiration,
-            # Whom to trust matters to new connections only, while the others are looked at before each request.
+            # The CA matters only for new connections; the other files are checked before each request.
             slow_files=(found.ca_path,) if found.ca_path else (),
         )
 
 
 def connection_info(found: kubeconfigs.Credentials, trust_env: bool = False) -> ConnectionInfo:
-    """What a kubeconfig says. The proxies of the environment count if they are trusted and it names none."""
+    """Convert kubeconfig credentials. With `trust_env`, proxy variables apply unless `proxy-url` is set."""
     identity: dict[str, Any] = {"username": found.username, "password": found.password, "token": found.token}
-    if found.username and not found.password:  # other clients would send nothing at all
+    if found.username and not found.password:  # an empty password would otherwise omit the header
         identity = {"scheme": "Basic", "token": base64.b64encode(f"{found.username}:".encode()).decode()}
     return ConnectionInfo(
         server=found.server,
@@ -149,5 +149,5 @@ def connection_info(found: kubeconfigs.Credentials, trust_env: bool = False) -> 
 
 
 def _proxy(server: str, trust_env: bool) -> str | None:
-    """The proxy of the environment, if it is trusted. aiohttp's own reading of it knows no networks."""
+    """Return the proxy from the environment if `trust_env` is set. aiohttp's own lookup does not support CIDRs."""
     return proxy_of_environment(server, os.environ) if trust_env else None

@@ -1,8 +1,7 @@
 """
-Credential plugins: programs that a kubeconfig names, which print a token or a certificate.
+Run a kubeconfig's `exec` credential plugin to get a token or certificate.
 
-Takes the `exec` entry of a user and its cluster; gives the fields of a user. Blocks, so it is to be called in a
-thread. Raises `CredentialsError` that names the command, and never shows what the plugin printed: it may be a secret.
+Running a plugin blocks, so do it in a thread. Errors never include the plugin's output, which may be secret.
 """
 
 from __future__ import annotations
@@ -23,15 +22,15 @@ _GROUP = "client.authentication.k8s.io"
 _VERSIONS = (f"{_GROUP}/v1", f"{_GROUP}/v1beta1")
 _MODES = ("Never", "IfAvailable", "Always")
 
-# Seconds that a plugin may take: some open a browser for the user.
-_PATIENCE = 120.0
+# The plugin timeout in seconds. It is long because some plugins open a browser.
+_TIMEOUT = 120.0
 
-# What it gives is renewed so long before it expires (seconds).
+# Credentials are refreshed this many seconds before they expire.
 _EARLY = 10.0
 
 
 def run_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], origin: str) -> dict[str, Any]:
-    """What the plugin gives, as fields of a user. `origin` names the kubeconfig."""
+    """Run a plugin and return its credentials as kubeconfig user fields. `origin` names the kubeconfig in errors."""
     command = plugin.get("command")
     if not command:
         raise CredentialsError(f"{origin}: exec.command is missing: there is no credential plugin to run")
@@ -48,14 +47,14 @@ def run_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], origin: st
         if not entry.get("name"):
             raise CredentialsError(f"{origin}: an entry of exec.env has no name")
         extra[entry["name"]] = entry.get("value", "")
-    # This variable tells plugins which version to answer in, and whether they may prompt the user.
+    # This variable gives the plugin the API version to use, and whether it may prompt the user.
     environment = {**os.environ, **extra, "KUBERNETES_EXEC_INFO": request}
     printed = _printed([command, *plugin.get("args", ())], environment, interactive, plugin.get("installHint", ""))
     return _status(printed, command, version)
 
 
 def _checked(plugin: Mapping[str, Any], command: str, origin: str) -> tuple[str, bool]:
-    """The version that is spoken, and whether the plugin may ask the user."""
+    """Validate the `exec` entry, and return its API version and whether the plugin may prompt the user."""
     version, mode = plugin.get("apiVersion", _VERSIONS[0]), plugin.get("interactiveMode")
     if version not in _VERSIONS:
         raise CredentialsError(
@@ -76,7 +75,7 @@ def _checked(plugin: Mapping[str, Any], command: str, origin: str) -> tuple[str,
 
 
 def _cluster_info(cluster: Mapping[str, Any]) -> dict[str, Any]:
-    """The cluster as plugins are told of it; the authority's file as data."""
+    """Return the cluster information for a plugin, with the CA file inlined."""
     info = {
         key: cluster[key]
         for key in (
@@ -98,18 +97,18 @@ def _cluster_info(cluster: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _printed(command: list[str], environment: dict[str, str], interactive: bool, hint: str) -> bytes:
-    # Who may ask the user does it by the terminal; what others complain of may have secrets in it.
+    # Interactive plugins need the terminal. Otherwise, hide stderr, which may contain secrets.
     streams: dict[str, Any] = {} if interactive else {"stdin": subprocess.DEVNULL, "stderr": subprocess.PIPE}
     try:
         done: subprocess.CompletedProcess[bytes] = subprocess.run(
-            command, env=environment, stdout=subprocess.PIPE, timeout=_PATIENCE, check=False, **streams
+            command, env=environment, stdout=subprocess.PIPE, timeout=_TIMEOUT, check=False, **streams
         )
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) else "its command or env can't be used"
         how = f"; {' '.join(hint.split())}" if hint.strip() else ""
         raise CredentialsError(f"the credential plugin {command[0]} can't be run: {why}{how}") from None
     except subprocess.TimeoutExpired:
-        raise CredentialsError(f"the credential plugin {command[0]} did not respond within {_PATIENCE:g} s") from None
+        raise CredentialsError(f"the credential plugin {command[0]} did not respond within {_TIMEOUT:g} s") from None
     if done.returncode != 0:
         raise CredentialsError(f"the credential plugin {command[0]} failed with exit status {done.returncode}")
     return done.stdout
@@ -117,19 +116,19 @@ def _printed(command: list[str], environment: dict[str, str], interactive: bool,
 
 def _status(printed: bytes, command: str, version: str) -> dict[str, Any]:
     try:
-        answer = json.loads(printed)
-        status = answer["status"]
-        spoken = answer.get("apiVersion", version)
+        credential = json.loads(printed)
+        status = credential["status"]
+        returned_version = credential.get("apiVersion", version)
         texts = {name: status.get(name) or "" for name in ("token", "clientCertificateData", "clientKeyData")}
         expiration = _expiration(status.get("expirationTimestamp"))
         if not all(isinstance(text, str) for text in texts.values()):
             raise TypeError
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        # Neither what it said nor why it is wrong: both may be the secret.
+        # Omit the output and the parser's error, because both may contain the secret.
         raise CredentialsError(f"the credential plugin {command} did not print an ExecCredential") from None
-    if spoken != version:
+    if returned_version != version:
         raise CredentialsError(
-            f"the credential plugin {command} did not answer in version {version}, which the kubeconfig names as "
+            f"the credential plugin {command} did not respond in version {version}, which the kubeconfig names as "
             "exec.apiVersion"
         )
     token, certificate, key = texts.values()

@@ -1,8 +1,7 @@
 """
-Proxies on the way to an API server: those that a kubeconfig names, and those of the environment, as Go reads them.
+Validate proxy URLs, and read the proxy environment variables as Go does.
 
-Takes addresses; gives the proxy's address, or none. Raises `CredentialsError` for what can't be used. Never shows more
-of an address than its scheme and host: there may be a password in it.
+Errors never quote a URL, which may contain a password.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ _PORTS = {"http": 80, "https": 443}
 
 
 def checked_proxy(url: str, origin: str) -> str:
-    """This address, if it is one of a proxy that can be used. `origin` says where it is written."""
+    """Return a proxy URL, or raise `CredentialsError` if it is unusable. `origin` names its source in errors."""
     try:
         parts = urllib.parse.urlsplit(url)
         scheme, host, _port = parts.scheme, parts.hostname, parts.port
@@ -54,9 +53,9 @@ def ignored_proxy_hint(info: ConnectionInfo, environment: Mapping[str, str]) -> 
 
 
 def proxy_of_environment(server: str, environment: Mapping[str, str]) -> str | None:
-    """The proxy that `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` (or in lower case) mean for this server."""
+    """Return the proxy for a server from `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, in upper or lower case."""
     variable, host, port = _variable(server, environment)
-    # As in Go, whatever NO_PROXY says: through a proxy, `localhost` would be another machine.
+    # As in Go, loopback addresses are never proxied: they would refer to the proxy's machine.
     if variable is None or _is_loopback(host) or _is_excluded(host, port, environment):
         return None
     url = environment[variable]
@@ -86,7 +85,7 @@ def _is_excluded(host: str, port: int, environment: Mapping[str, str]) -> bool:
 
 
 def _means(entry: str, host: str, port: int, address: ipaddress.IPv4Address | ipaddress.IPv6Address | None) -> bool:
-    """Whether one entry of `NO_PROXY` means this host: a name with all below it, an address, a network; with a port."""
+    """Return whether a `NO_PROXY` entry (a domain, IP address or CIDR, with an optional port) matches a host."""
     if entry == "*":
         return True
     if "/" in entry:
@@ -103,7 +102,7 @@ def _means(entry: str, host: str, port: int, address: ipaddress.IPv4Address | ip
     if (given := _address(entry)) is not None:
         return given == address
     below = entry.removeprefix("*")
-    if below.startswith("."):  # only what is below it
+    if below.startswith("."):  # subdomains only
         return host.endswith(below)
     return host == below or host.endswith(f".{below}")
 

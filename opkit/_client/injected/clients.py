@@ -1,9 +1,8 @@
 """
-Clients: other libraries' API clients for handlers that are annotated with them, with the operator's own credentials.
+Create `kubernetes` and pykube clients for handlers, using the operator's credentials.
 
-Takes the credentials that kopf holds; gives a ready client, which follows them: a token or certificate that rotates
-reaches the client that a handler has, and what the server refuses is asked for again. The libraries are extras,
-imported when first asked for.
+The clients pick up rotated tokens and certificates, and refresh credentials after a 401. Both libraries are optional
+and imported on first use.
 """
 
 from __future__ import annotations
@@ -25,12 +24,12 @@ from opkit.errors import CredentialsError
 _PACKAGES = {"kubernetes": "kubernetes", "pykube": "pykube-ng"}
 
 
-class LiveCredentials(Protocol):
-    """Credentials that change; see `opkit._client.transport.sessions`."""
+class CredentialSource(Protocol):
+    """Provide self-refreshing credentials; see `opkit._client.transport.sessions`."""
 
     def current(self) -> ConnectionInfo: ...
-    def after_refusal(self, refused: ConnectionInfo) -> ConnectionInfo | None: ...
-    def helped(self) -> None: ...
+    def after_rejection(self, rejected: ConnectionInfo) -> ConnectionInfo | None: ...
+    def mark_accepted(self) -> None: ...
 
 
 OnWrite = Callable[[ClientWrite], None]
@@ -38,7 +37,7 @@ OnWrite = Callable[[ClientWrite], None]
 
 def make_client(
     library: str,
-    source: LiveCredentials,
+    source: CredentialSource,
     fence: Fence | None = None,
     on_write: OnWrite = lambda write: None,
     warnings: ServerWarnings | None = None,
@@ -60,9 +59,9 @@ def make_client(
 
 
 class _Followed:
-    """The credentials of one client, with the files that it reads them from; used from any thread."""
+    """Keep one client's credentials and certificate files up to date. Thread-safe."""
 
-    def __init__(self, source: LiveCredentials, fence: Fence | None, warnings: ServerWarnings) -> None:
+    def __init__(self, source: CredentialSource, fence: Fence | None, warnings: ServerWarnings) -> None:
         self.warnings = warnings
         self._source = source
         self._fence = fence
@@ -72,10 +71,10 @@ class _Followed:
         self.certificate = _file(info.certificate_path, info.certificate_data)
         self.key = _file(info.private_key_path, info.private_key_data)
         self.reconnect: Callable[[ConnectionInfo], object] = lambda info: None
-        """Replace the client's pools, whose TLS context holds the certificates."""
+        """A callback that replaces the client's pools, whose TLS context holds the certificates."""
 
     def follow(self, info: ConnectionInfo | None = None) -> ConnectionInfo:
-        """The credentials of this moment. Certificates are put where the client reads them."""
+        """Return the current credentials, updating the client's certificate files if they changed."""
         newest = info or self._source.current()
         with self._lock:
             if newest is not self.info:
@@ -88,11 +87,11 @@ class _Followed:
                     self.reconnect(newest)
         return newest
 
-    def sent(self, method: str, send: Callable[[ConnectionInfo], Any], is_refused: Callable[[Any], bool]) -> Any:
+    def sent(self, method: str, send: Callable[[ConnectionInfo], Any], is_rejected: Callable[[Any], bool]) -> Any:
         """
-        The answer to what `send` sends; sent once more if the server wants other credentials, and there are some.
+        Send a request, and resend it once after a 401 if there are new credentials.
 
-        Raises `ApiError` for what must not be sent at this moment.
+        Raises `ApiError` if the fence rejects a write.
         """
 
         def checked(info: ConnectionInfo) -> Any:
@@ -101,12 +100,12 @@ class _Followed:
             return send(info)
 
         used = self.follow()
-        answer = checked(used)
-        if is_refused(answer) and (newer := self._source.after_refusal(used)) is not None:
-            answer = checked(self.follow(newer))
-            if not is_refused(answer):
-                self._source.helped()
-        return answer
+        response = checked(used)
+        if is_rejected(response) and (newer := self._source.after_rejection(used)) is not None:
+            response = checked(self.follow(newer))
+            if not is_rejected(response):
+                self._source.mark_accepted()
+        return response
 
 
 def _reported(
@@ -176,19 +175,19 @@ def _kubernetes(followed: _Followed, on_write: OnWrite) -> Any:
 
         # Older versions of the library pass the query separately.
         write = parse_write(configuration.host, method, url, options.get("body"), options.get("query_params") or ())
-        answer = _reported(
+        response = _reported(
             write,
             on_write,
-            lambda: followed.sent(method, send, lambda answer: answer.status == 401),
-            lambda answer: answer.status or 0,
+            lambda: followed.sent(method, send, lambda response: response.status == 401),
+            lambda response: response.status or 0,
             _kubernetes_content,
         )
-        followed.warnings.log(_kubernetes_warnings(answer))
-        if answer.status >= 400 and is_secret_path(url):
-            _redact_kubernetes(answer, options.get("body"))
-        if isinstance(answer, client.ApiException):
-            raise answer
-        return answer
+        followed.warnings.log(_kubernetes_warnings(response))
+        if response.status >= 400 and is_secret_path(url):
+            _redact_kubernetes(response, options.get("body"))
+        if isinstance(response, client.ApiException):
+            raise response
+        return response
 
     rest.request = request
     followed.reconnect = reconnect
@@ -211,41 +210,41 @@ def _retries() -> Any:
     return Policy(Retry.DEFAULT.total, allowed_methods=Retry.DEFAULT_ALLOWED_METHODS - writes)
 
 
-def _kubernetes_warnings(answer: Any) -> list[str]:
+def _kubernetes_warnings(response: Any) -> list[str]:
     """Return the `Warning` headers of a response, which the library's versions wrap in different ways."""
-    response = getattr(answer, "response", None) or getattr(answer, "urllib3_response", None) or answer
+    response = getattr(response, "response", None) or getattr(response, "urllib3_response", None) or response
     return [(response.headers or {}).get("Warning", "")]
 
 
-def _kubernetes_content(answer: Any) -> str | bytes:
+def _kubernetes_content(response: Any) -> str | bytes:
     """Return the body of a response, which the caller can then still read."""
-    if hasattr(answer, "response"):
-        _replace_body(answer, answer.read())
-    elif hasattr(answer, "release_conn"):
+    if hasattr(response, "response"):
+        _replace_body(response, response.read())
+    elif hasattr(response, "release_conn"):
         # Older versions of the library return urllib3's own response if it is not preloaded.
-        answer.read = io.BytesIO(answer.data).read
-    content: str | bytes = answer.data
+        response.read = io.BytesIO(response.data).read
+    content: str | bytes = response.data
     return content
 
 
-def _redact_kubernetes(answer: Any, payload: Any) -> None:
+def _redact_kubernetes(response: Any, payload: Any) -> None:
     """Redact a failure, which is an exception in older versions of the library and an unread response in newer ones."""
-    if hasattr(answer, "body"):
-        text = redacted_response(answer.body or "", payload)
-        answer.body = text.encode() if isinstance(answer.body, bytes) else text
+    if hasattr(response, "body"):
+        text = redacted_response(response.body or "", payload)
+        response.body = text.encode() if isinstance(response.body, bytes) else text
     else:
-        _replace_body(answer, redacted_response(answer.read(), payload).encode())
+        _replace_body(response, redacted_response(response.read(), payload).encode())
 
 
-def _replace_body(answer: Any, body: bytes) -> None:
+def _replace_body(response: Any, body: bytes) -> None:
     import urllib3
 
-    headers = answer.response.headers.copy()
+    headers = response.response.headers.copy()
     for name in ("Content-Length", "Content-Encoding", "Transfer-Encoding"):
         headers.discard(name)
-    answer.data = body
-    answer.response = urllib3.HTTPResponse(
-        io.BytesIO(body), headers, answer.status, reason=answer.reason, preload_content=False
+    response.data = body
+    response.response = urllib3.HTTPResponse(
+        io.BytesIO(body), headers, response.status, reason=response.reason, preload_content=False
     )
 
 
@@ -282,9 +281,9 @@ def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
             response = _reported(
                 parse_write(info.server, request.method, request.url, request.body),
                 on_write,
-                lambda: followed.sent(request.method, send, lambda answer: answer.status_code == 401),
-                lambda answer: answer.status_code,
-                lambda answer: answer.content,
+                lambda: followed.sent(request.method, send, lambda response: response.status_code == 401),
+                lambda response: response.status_code,
+                lambda response: response.content,
             )
             followed.warnings.log([response.headers.get("Warning", "")])
             if response.status_code >= 400 and is_secret_path(request.url):
@@ -326,7 +325,7 @@ def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
 
 
 def _file(path: Any, data: str | bytes | None) -> str | None:
-    """The path of a file that holds this; data is written to one that only this user can read."""
+    """Return `path`, or else write `data` to a private temporary file and return its path."""
     if path:
         return str(path)
     if not data:
@@ -343,7 +342,7 @@ def _file(path: Any, data: str | bytes | None) -> str | None:
 
 
 def _rewrite(name: str | None, path: Any, data: str | bytes | None) -> None:
-    """Put other data into the file that a client reads; a file of the user's own changes by itself."""
+    """Atomically replace a temporary certificate file. Files that the user provided are not touched."""
     import os
     import tempfile
 

@@ -1,9 +1,8 @@
 """
-Fence: the question whether a write may leave this process, asked when a connection is ready to carry it.
+Define the fence: the leadership check that runs once a connection is ready to send a write.
 
-To get there can take seconds. What the kernel has got by then is another matter: it delivers it even minutes later,
-when a network is whole again. So connections that carry a fenced write are reset when they end, and both ends forget
-what is under way.
+Connecting can take seconds, so an earlier check is not enough. The kernel may also deliver buffered data minutes later,
+after a partition heals, so connections that carry a fenced write are reset when they close.
 """
 
 from __future__ import annotations
@@ -11,14 +10,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 Fence = Callable[[], None]
-"""Raises `ApiError` if no write may be sent at this moment."""
+"""A check that raises `ApiError` if writes are currently not allowed."""
 
 _READS = frozenset({"GET", "HEAD", "OPTIONS"})
 
-# The groups of the API that only answer questions, though these are posted: whose a token is, who may do what.
+# Requests to these groups, such as TokenReviews and access reviews, are POSTs that change nothing.
 _QUESTIONS = ("/apis/authentication.k8s.io/", "/apis/authorization.k8s.io/")
 
 
 def is_write(method: str, path: str = "") -> bool:
-    """Whether a request of this method, to this path if that is known, can change something."""
+    """Return whether a request can change cluster state."""
     return method.upper() not in _READS and not any(questions in path for questions in _QUESTIONS)

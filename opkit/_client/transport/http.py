@@ -24,7 +24,7 @@ from opkit._client.auth.connection_info import ConnectionInfo, identity_headers,
 from opkit._client.auth.urls import basic_auth, without_user
 from opkit._client.transport.fence import Fence, is_write
 from opkit._client.transport.keepalive import KEEPALIVE_OPTIONS
-from opkit._client.transport.responses import words
+from opkit._client.transport.responses import error_message
 from opkit._client.transport.retries import ConnectFailed
 from opkit.errors import ApiError
 
@@ -317,7 +317,7 @@ def _os_error(error: Exception, server: str) -> OSError:
         return TimeoutError(f"the request to {host} timed out")
     if isinstance(error, aiohttp.ClientConnectorError):
         peer = f"the proxy {error.host}:{error.port}" if isinstance(error, aiohttp.ClientProxyConnectionError) else host
-        return ConnectFailed(f"can't connect to {peer}: {error.strerror or words(error.__cause__ or error)}")
+        return ConnectFailed(f"can't connect to {peer}: {error.strerror or error_message(error.__cause__ or error)}")
     if isinstance(error, aiohttp.ClientHttpProxyError):
         return ConnectionError(f"can't connect to {host}: the proxy responded with {error.status} {error.message}")
     if isinstance(error, aiohttp.InvalidURL | UnicodeError):
@@ -328,4 +328,4 @@ def _os_error(error: Exception, server: str) -> OSError:
         return ConnectionError("the connection was closed")
     if isinstance(error, aiohttp.ClientPayloadError):
         return ConnectionError("the connection was closed early, or the data is corrupt")
-    return ConnectionError(" ".join(words(error).replace(server, host).split()))
+    return ConnectionError(" ".join(error_message(error).replace(server, host).split()))

@@ -27,7 +27,7 @@ from kopf._core.engines import activities, indexing
 from kopf._core.intents import causes, registries
 
 from opkit._client.transport.http import Response
-from opkit._client.transport.responses import words
+from opkit._client.transport.responses import error_message
 from opkit._client.undecodable import with_stubs
 from opkit._core.api.protocol import Batch, WatchEvent, WatchScope
 from opkit._core.api.resource import path_segment
@@ -197,7 +197,7 @@ class _Response(contextlib.nullcontext[None]):
         except TimeoutError as error:
             raise Unreachable("the watch was silent for too long") from error
         except OSError as error:
-            raise Unreachable(f"the watch was interrupted: {words(error)}") from error
+            raise Unreachable(f"the watch was interrupted: {error_message(error)}") from error
 
     def replace_undecodable(self) -> bool:
         """Put a stub into the line on which kopf failed. Return whether that line had an undecodable object."""

@@ -1,10 +1,4 @@
-"""
-Read credentials from login handlers, or from kopf's built-in logins.
-
-Known arguments: functions that are called with more than they ask for, as kopf calls login handlers.
-
-kopf wants them to end in `**_`. Handlers of opkit need not, so these need not either.
-"""
+"""Read credentials from login handlers, or from kopf's built-in logins."""
 
 from __future__ import annotations
 
@@ -26,7 +20,7 @@ from opkit.errors import CredentialsError
 
 
 def taking_only_known(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The function, called with those of the arguments that it has parameters for."""
+    """Wrap a function to drop the arguments that it does not accept, because kopf requires `**kwargs`."""
     parameters = inspect.signature(function).parameters.values()
     if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):
         return function
@@ -46,19 +40,19 @@ def taking_only_known(function: Callable[..., Any]) -> Callable[..., Any]:
     return asynchronous if inspect.iscoroutinefunction(function) else plain
 
 
-def ask_handlers(
+def call_login_handlers(
     functions: Sequence[Callable[..., Any]], settings: kopf.OperatorSettings | None, loop: asyncio.AbstractEventLoop
 ) -> Reading[Infos]:
     """
-    What these login handlers give; without any, what kopf finds by itself.
+    Return the credentials from these login handlers, or from kopf's built-in logins if there are none.
 
-    Waits for the loop, so that it is to be called in another thread. Raises `CredentialsError`.
+    This blocks on `loop`, so call it from another thread. Raises `CredentialsError`.
     """
-    asking = kopf_adapter.authenticate(_registry(functions) if functions else None, settings)
+    login = kopf_adapter.authenticate(_registry(functions) if functions else None, settings)
     try:
-        found = asyncio.run_coroutine_threadsafe(asking, loop).result()
+        found = asyncio.run_coroutine_threadsafe(login, loop).result()
     except RuntimeError:  # the loop is closed
-        asking.close()
+        login.close()
         raise CredentialsError("can't log in: the operator has stopped") from None
     except concurrent.futures.CancelledError:
         raise CredentialsError("the login was cancelled: the operator is stopping") from None
@@ -81,5 +75,5 @@ def _in_utc(stamp: datetime.datetime) -> datetime.datetime:
 
 
 def _plain(infos: Iterable[Any]) -> Infos:
-    """Without the time of their end, which says nothing of whether they are the same."""
+    """Remove the expiry, so that otherwise equal credentials compare equal."""
     return tuple(dataclasses.replace(info, expiration=None) for info in infos)

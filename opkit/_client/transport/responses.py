@@ -1,8 +1,4 @@
-"""
-What servers answer and what connections raise, in opkit's words.
-
-Takes the parts of an answer, or an error of whatever shape; gives an `ApiError`. Pure.
-"""
+"""Convert error responses and connection failures to `ApiError`."""
 
 from __future__ import annotations
 
@@ -13,32 +9,32 @@ from collections.abc import Mapping
 from opkit._client.decoding import TooDeep
 from opkit.errors import ApiError, Unreachable, is_not_leading
 
-# Characters of a refusal that is no Status: proxies send whole pages.
+# The maximum length of an error body that is not a Status: proxies send whole HTML pages.
 _LONGEST = 256
 
 
-def refusal(status: int, headers: Mapping[str, str], body: bytes) -> ApiError:
-    """The error that an answer stands for: a Kubernetes Status or, from proxies, anything else."""
+def response_error(status: int, headers: Mapping[str, str], body: bytes) -> ApiError:
+    """Return the error for a response, whose body is a Kubernetes Status or any content from a proxy."""
     seconds = _retry_after(headers)
     text = body.decode("utf-8", "replace").strip()
     try:
         found = json.loads(text)
     except ValueError:
         return ApiError.of(status, message=text[:_LONGEST], retry_after=seconds)
-    # What is no Status may be anything, so it is not shown.
+    # Other JSON could contain anything, so it is not shown.
     is_status = isinstance(found, dict) and found.get("kind") == "Status"
     return ApiError.of_body(found if is_status else None, http_status=status, retry_after=seconds)
 
 
-def may_pass(error: ApiError) -> bool:
-    """Whether the same request may be answered otherwise in a moment: the server is too busy, broken, or not there."""
+def is_transient(error: ApiError) -> bool:
+    """Return whether an error is transient: no response, 429 or 5xx."""
     if is_not_leading(error):
         return False
     return error.status == 0 or error.status == 429 or error.status >= 500
 
 
 def _retry_after(headers: Mapping[str, str]) -> float | None:
-    """The seconds that a server asks to wait: it may say them, or name a time of day, by its own clock."""
+    """Parse `Retry-After` as seconds. A date is taken relative to the server's `Date` header."""
     value = headers.get("retry-after") or ""
     if value.replace(".", "", 1).isdigit():
         return float(value)
@@ -49,17 +45,17 @@ def _retry_after(headers: Mapping[str, str]) -> float | None:
         return None
 
 
-def words(error: BaseException) -> str:
-    """An error in words; its class where it has none."""
-    # aiohttp prints the fields of some errors, which may all be empty, beside the message.
-    said = getattr(error, "message", None)
-    return (said if isinstance(said, str) else str(error)).strip() or type(error).__name__
+def error_message(error: BaseException) -> str:
+    """Return an error's message, or its class name if the message is empty."""
+    # Some aiohttp errors add empty fields to `str()`, so prefer `message`.
+    message = getattr(error, "message", None)
+    return (message if isinstance(message, str) else str(error)).strip() or type(error).__name__
 
 
 def unreadable(error: Exception, request: str) -> ApiError:
-    """The error for an answer that was cut off (`OSError`), or that can't be decoded (`ValueError`)."""
+    """Return the error for a truncated (`OSError`) or undecodable (`ValueError`) response."""
     if isinstance(error, OSError):
-        return Unreachable(f"the response was cut off: {words(error)}")
+        return Unreachable(f"the response was cut off: {error_message(error)}")
     if isinstance(error, TooDeep):
         return ApiError(f"{request} succeeded, but the object is nested too deeply to decode", status=502)
     return ApiError(f"the response to {request} is not JSON", status=502)

@@ -1,8 +1,7 @@
 """
-Sessions: connections to the API server, one for each of the credentials in use.
+Manage one HTTP session for each set of credentials.
 
-Takes credentials; gives sessions. Those of credentials that were replaced are closed when what they are at has come to
-its end, so that no write is lost.
+A replaced session is closed only after its requests finish, so that no write is lost.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ logger = logging.getLogger("opkit.cluster")
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Session:
-    """The connections for one of the credentials."""
+    """Hold the connection pool for one set of credentials."""
 
     host: str
     info: ConnectionInfo
@@ -34,21 +33,21 @@ class Session:
 
 
 class Sessions:
-    """The sessions in use, in the order in which they are to be tried, and those on their way out."""
+    """Track the current sessions, in order of priority, and the retired ones that are still open."""
 
     def __init__(self, fence: Fence | None = None, connect: float | None = None) -> None:
-        """A connection has to be there within `connect` seconds."""
+        """Start without sessions. `connect` is the connection timeout in seconds."""
         self._fence = fence
         self._connect = connect
         self.current: tuple[Session, ...] = ()
         self.retired: list[Session] = []
 
     def open(self, infos: Infos) -> None:
-        """Begin with these credentials. Raises `CredentialsError` if they can't be used."""
+        """Create sessions for these credentials. Raises `CredentialsError` if they are unusable."""
         self.current = tuple(Session(_host(info), info, _transport(info, self._connect, self._fence)) for info in infos)
 
     def switch(self, infos: Infos) -> None:
-        """Go on with these credentials; with those from before, if they can't be used."""
+        """Switch to new credentials, or keep the current ones if the new ones are unusable."""
         before = self.current
         try:
             self.open(infos)
@@ -58,16 +57,16 @@ class Sessions:
             self.retired += before
 
     async def sweep(self) -> None:
-        """Close what is not in use any more."""
+        """Close the retired sessions that are idle."""
         over = [session for session in self.retired if session.transport.is_idle]
         self.retired = [session for session in self.retired if session not in over]
         for session in over:
-            # An author's own session may have been given twice.
+            # A login handler may have returned the same aiohttp session twice.
             if not any(_is_same(session, other) for other in (*self.current, *self.retired)):
                 await session.transport.close()
 
     async def close(self) -> None:
-        """Close all of them, whatever they are at."""
+        """Close all sessions, including those with active requests."""
         await asyncio.gather(*(session.transport.close() for session in (*self.current, *self.retired)))
         self.retired = []
 
@@ -101,19 +100,19 @@ def _transport(info: ConnectionInfo, connect: float | None, fence: Fence | None)
 
 
 def _tls(info: ConnectionInfo) -> ssl.SSLContext | None:
-    """What TLS needs, unless there is none. Raises `CredentialsError`."""
+    """Return the TLS context for an HTTPS server, or else `None`. Raises `CredentialsError`."""
     if urllib.parse.urlsplit(info.server).scheme != "https":
         return None
     try:
         return tls_context(info)
     except (OSError, ValueError) as error:
-        # Neither what was given nor a parser's words for it: both may be the secret.
+        # Omit the input and the parser's message, because both may contain the secret.
         why = (getattr(error, "reason", None) if isinstance(error, ssl.SSLError) else None) or "it is not valid"
         raise CredentialsError(f"{_part(info)} can't be used for TLS: {why}") from None
 
 
 def _part(info: ConnectionInfo) -> str:
-    """What of the credentials is wrong: the authority, or else the certificate with its key."""
+    """Name the invalid part of the TLS credentials: the CA, or else the client certificate and key."""
     try:
         tls_context(
             dataclasses.replace(
@@ -128,29 +127,30 @@ def _part(info: ConnectionInfo) -> str:
 
 class LiveCredentials:
     """
-    The credentials for a client of another library. To be used from any thread; the methods block.
+    Provide current credentials to third-party clients. The methods are thread-safe and may block.
 
-    `loop` is the one that the login handlers need, if they do: in its own thread nobody can wait for them.
+    `loop` is the event loop that login handlers run in, if any. Calls from that loop skip the refresh, which would
+    deadlock.
     """
 
-    def __init__(self, keeper: CredentialCache[Infos], loop: asyncio.AbstractEventLoop | None) -> None:
-        self._keeper, self._loop = keeper, loop
+    def __init__(self, cache: CredentialCache[Infos], loop: asyncio.AbstractEventLoop | None) -> None:
+        self._cache, self._loop = cache, loop
 
     def current(self) -> ConnectionInfo:
-        """Those to be used now. Raises `CredentialsError` if they are of no use for another client."""
-        return _of_use(self._keeper.renewed() if self._may_wait() and self._keeper.is_due() else self._keeper.value)
+        """Return the current credentials. Raises `CredentialsError` if a third-party client can't use them."""
+        return _of_use(self._cache.renewed() if self._may_wait() and self._cache.is_due() else self._cache.value)
 
-    def after_refusal(self, refused: ConnectionInfo) -> ConnectionInfo | None:
-        """What to use instead of what the server refused, if there is something else."""
-        value = self._keeper.value
-        if _of_use(value) is not refused:
+    def after_rejection(self, rejected: ConnectionInfo) -> ConnectionInfo | None:
+        """Return a replacement for rejected credentials, or `None` if there is none."""
+        value = self._cache.value
+        if _of_use(value) is not rejected:
             return _of_use(value)
-        found = self._keeper.after_refusal(value) if self._may_wait() else None
+        found = self._cache.after_rejection(value) if self._may_wait() else None
         return _of_use(found) if found else None
 
-    def helped(self) -> None:
-        """The server takes those that came after a refusal."""
-        self._keeper.helped(self._keeper.value)
+    def mark_accepted(self) -> None:
+        """Reset the login backoff, because the server accepted the replacement credentials."""
+        self._cache.mark_accepted(self._cache.value)
 
     def _may_wait(self) -> bool:
         if self._loop is None:

@@ -62,13 +62,13 @@ class Source:
     def current(self):
         return self.now
 
-    def after_refusal(self, refused):
+    def after_rejection(self, rejected):
         self.refusals += 1
         if self.next is not None:
             self.now, self.next = self.next, None
-        return self.now if self.now is not refused else None
+        return self.now if self.now is not rejected else None
 
-    def helped(self):
+    def mark_accepted(self):
         self.helps += 1
 
 

@@ -61,7 +61,7 @@ def test_what_has_expired_when_it_comes_is_used_until_it_is_refused(login, lives
     login.time = 1000
     assert login.keeper.renewed() is value and login.readings == 1
     login.gives = "other"
-    assert login.keeper.after_refusal(value) == ("other",)
+    assert login.keeper.after_rejection(value) == ("other",)
 
 
 def test_a_stamp_without_a_zone_is_utc(login):
@@ -110,11 +110,11 @@ def test_a_slow_file_that_changes_is_read_after_a_failure(login, tmp_path):
     authority.write_text("one")
     login.slow_files, login.is_cheap = (str(authority),), True
     login.keeper.start()
-    login.keeper.doubt()
+    login.keeper.recheck_files()
     assert not login.keeper.is_due()
     authority.write_text("the other")
     assert not login.keeper.is_due()
-    login.keeper.doubt()
+    login.keeper.recheck_files()
     assert login.keeper.is_due() and login.keeper.renewed() and login.readings == 2
 
 
@@ -176,11 +176,11 @@ def test_while_all_is_refused_a_plugin_is_run_a_few_times_a_minute_at_most(login
     login.keeper.start()
     for login.time in range(60):
         for _ in range(20):
-            login.keeper.after_refusal(login.keeper.value)
+            login.keeper.after_rejection(login.keeper.value)
     assert 3 <= login.readings - 1 <= 5
     before = login.readings
     for login.time in range(600, 1200):
-        login.keeper.after_refusal(login.keeper.value)
+        login.keeper.after_rejection(login.keeper.value)
     assert 8 <= login.readings - before <= 11
 
 
@@ -189,10 +189,10 @@ def test_files_are_looked_at_each_second_while_all_is_refused(login):
     login.is_cheap = True
     value = login.keeper.start()
     for login.time in range(60):
-        login.keeper.after_refusal(value)
+        login.keeper.after_rejection(value)
     login.gives = "other"
     login.time += 1
-    assert login.keeper.after_refusal(value) == ("other",)
+    assert login.keeper.after_rejection(value) == ("other",)
 
 
 def test_a_file_that_changes_is_read_whatever_the_pause(login, tmp_path):
@@ -200,7 +200,7 @@ def test_a_file_that_changes_is_read_whatever_the_pause(login, tmp_path):
     file = tmp_path / "token"
     login.files, login.is_cheap = (str(file),), True
     value = login.keeper.start()
-    assert login.keeper.after_refusal(value) is None
+    assert login.keeper.after_rejection(value) is None
     file.write_text("one")
     login.fails = "half of it is written"
     assert [login.keeper.renewed() for _ in range(9)] == [value] * 9 and login.readings == 3
@@ -214,9 +214,9 @@ def test_what_helps_ends_the_pauses(login):
     login.gives = "new"
     value = login.keeper.start()
     for login.time in range(0, 100, 2):
-        newer = login.keeper.after_refusal(value)
+        newer = login.keeper.after_rejection(value)
         assert newer is not None and newer is not value
-        login.keeper.helped(newer)
+        login.keeper.mark_accepted(newer)
         value = newer
 
 
@@ -224,8 +224,8 @@ def test_who_comes_late_with_a_refusal_gets_what_is_there_already(login):
     """Many requests meet the same refusal: one login."""
     login.gives = "new"
     value = login.keeper.start()
-    newer = login.keeper.after_refusal(value)
-    assert [login.keeper.after_refusal(value) for _ in range(50)] == [newer] * 50 and login.readings == 2
+    newer = login.keeper.after_rejection(value)
+    assert [login.keeper.after_rejection(value) for _ in range(50)] == [newer] * 50 and login.readings == 2
 
 
 def test_the_first_login_that_fails_is_an_error(login):

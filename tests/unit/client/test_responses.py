@@ -4,7 +4,7 @@ import aiohttp
 import pytest
 from yarl import URL
 
-from opkit._client.transport.responses import words
+from opkit._client.transport.responses import error_message
 
 REQUEST = aiohttp.RequestInfo(URL("http://a/"), "GET", {}, URL("http://a/"))
 
@@ -21,4 +21,4 @@ REQUEST = aiohttp.RequestInfo(URL("http://a/"), "GET", {}, URL("http://a/"))
 )
 def test_an_error_says_something(error, said):
     """Its class, where it has no words of its own."""
-    assert words(error) == said
+    assert error_message(error) == said

@@ -72,7 +72,7 @@ def test_what_is_not_there_is_empty(scan):
 
 def test_a_version_that_hangs_harms_only_itself(scan, monkeypatch):
     """It is given up after a while."""
-    monkeypatch.setattr(discovery, "_PATIENCE", 0.05)
+    monkeypatch.setattr(discovery, "_TIMEOUT", 0.05)
     found = scan("e.io", **{"/apis/e.io/v2": asyncio.Event().wait})
     assert [one.version for one in found] == ["v1"] and found.failed == {"v2"}
 

@@ -66,7 +66,7 @@ class FakeServer:
 def follow(monkeypatch):
     """Runs a scenario with a server and a function that gives the next topology, or None if none comes."""
     monkeypatch.setattr("opkit._client.discovery._SETTLE", 0)
-    monkeypatch.setattr("opkit._client.discovery._LOOK_AGAIN", (0.01,))
+    monkeypatch.setattr("opkit._client.discovery._RESCAN_DELAYS", (0.01,))
 
     def run(scenario, patterns=frozenset(), clusterwide=True):
         async def main():
