@@ -1,8 +1,8 @@
 """
-`opkit._core.api.protocol.ClusterApi` right over the store: no sockets, no time of its own.
+Implement `ClusterApi` directly on the store, without sockets.
 
-Works on any event loop; all that it asks of one are futures and timers, so a loop with virtual time makes it
-deterministic. Requests are answered at once unless a fault delays them. Bodies are serialized as by the HTTP client.
+It uses only futures and timers, so it is deterministic on a virtual-time loop. Requests complete immediately unless a
+fault delays them. Bodies are serialized as in the HTTP client.
 """
 
 from __future__ import annotations
@@ -34,16 +34,15 @@ from opkit.errors import ApiError
 _T = TypeVar("_T")
 
 _MANAGER = "opkit"
-"""The field manager of writes that name none."""
+"""The default field manager."""
 
 
 class SimulatedCluster:
     """
-    The store as a cluster.
+    Serve `ClusterApi` requests from an in-memory store.
 
-    `faults` is asked before each request; `chunk_size` is the number of objects in a batch of a list; a bookmark comes
-    every `bookmark_interval` seconds (`None`: never). With `drops_nulls`, an apply accepts the empty keys of a manifest
-    file, as `kubectl apply` does.
+    `faults` is consulted before each request. `chunk_size` is the batch size of lists. `bookmark_interval` is in
+    seconds, or `None` for no bookmarks. With `drops_nulls`, an apply ignores null fields, as `kubectl apply` does.
     """
 
     def __init__(
@@ -137,7 +136,9 @@ class SimulatedCluster:
     ) -> Raw:
         def request(endpoint: Endpoint, sent: Any) -> Raw:
             options = _options(manager, subresource)
-            place = namespace if resource.namespaced else None  # as in a path
+            place = (
+                namespace if resource.namespaced else None
+            )  # as in a URL, the namespace of a cluster-scoped object is ignored
             return endpoint.decode(self.store.patch(endpoint, name, place, sent, type, options))
 
         return await self._write("patch", resource, subresource, request, patch)
@@ -166,7 +167,7 @@ class SimulatedCluster:
         uid: str | None = None,
         propagation: Propagation = "background",
     ) -> Raw:
-        """Gives the object as it was left; one that is gone at once has no `deletionTimestamp`."""
+        """Delete an object and return its last state, which has no `deletionTimestamp` if it was removed at once."""
         options = DeleteOptions(uid=uid, propagation=propagation.capitalize())
 
         def request(endpoint: Endpoint) -> Raw:
@@ -188,7 +189,7 @@ class SimulatedCluster:
                 chunk = page.records[start : start + self._chunk_size]
                 yield [(EventType.LISTED, endpoint.decode(record)) for record in chunk]
             yield Mark.END_LIST
-            # The version to go on from: those of the objects may all be older.
+            # Send the list's resourceVersion, because those of the objects may all be older.
             type_, body = bookmark(endpoint, page.version)
             if page.shards:
                 body["metadata"]["shardInfo"] = {"selector": page.shards}
@@ -212,7 +213,7 @@ class SimulatedCluster:
         self.faults.opened(stream)
         try:
             while True:
-                # A server that is not silent sends bookmarks often enough to be patient with: only silence is timed.
+                # The inactivity timeout applies only to an injected silence; otherwise, wait for the next bookmark.
                 is_woken = await wakeup.wait(patience if stream.is_silent else self._bookmark_interval)
                 if stream.is_silent:
                     watcher.drain()
@@ -244,7 +245,7 @@ class SimulatedCluster:
         self, selectors: frozenset[ResourceSelector], namespaces: frozenset[str], clusterwide: bool
     ) -> AsyncGenerator[Topology, None]:
         wakeup = Wakeup()
-        # Watching starts before the first look, so that no change is missed in between.
+        # Start watching before the first read, so that no change is missed.
         watchers = [
             self.store.watch(self.store.endpoint(*names), Selection(), self.store.version, wakeup.wake)
             for names in topology.WATCHED
@@ -287,20 +288,20 @@ class SimulatedCluster:
     async def _request(
         self, verb: str, resource: Resource, subresource: str | None, request: Callable[[Endpoint], _T]
     ) -> _T:
-        """Carry out a request, or whatever fault is planned for it."""
+        """Execute a request, applying any injected fault."""
         fault = self.faults.take(verb, resource.plural, subresource)
-        # Even the fastest server answers later: callers must not rely on never being interrupted.
+        # Always yield to the event loop, as a real request would.
         await asyncio.sleep(fault.delay)
         return self._answer(fault, resource, request)
 
     def _answer(self, fault: Fault, resource: Resource, request: Callable[[Endpoint], _T]) -> _T:
-        """What a server answers to a request that has come to it."""
+        """Execute a request, unless the fault rejects it or drops its response."""
         if fault.error is not None:
             raise fault.error
-        answer = request(self._endpoint(resource))
+        response = request(self._endpoint(resource))
         if fault.reply_lost:
-            raise ApiError.of(0, message="the answer was lost")
-        return answer
+            raise ApiError.of(0, message="the response was lost")
+        return response
 
     def _endpoint(self, resource: Resource) -> Endpoint:
         return self.store.endpoint(resource.group, resource.version, resource.plural)
@@ -324,12 +325,12 @@ def _parse_version(text: str) -> int:
 
 
 def _typed(endpoint: Endpoint, body: Raw) -> Raw:
-    """The body with its version and kind, which callers may leave out."""
+    """Add `apiVersion` and `kind` to a body, if the caller omitted them."""
     return {"apiVersion": endpoint.api_version, "kind": endpoint.kind.kind, **body}
 
 
 def bookmark(endpoint: Endpoint, version: int) -> WatchEvent:
-    """The event that tells a watch how far it has come."""
+    """Return a BOOKMARK event for this resourceVersion."""
     meta = {"resourceVersion": str(version)}
     return (
         EventType.BOOKMARK,

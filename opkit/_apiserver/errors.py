@@ -1,9 +1,4 @@
-"""
-The errors of an API server, with the status codes, reasons, details and wording of a real one.
-
-Takes what is wrong, and with which object; gives `opkit.ApiError` values to raise, and the Kubernetes Status that says
-the same in JSON. Never raises by itself, and never decides whether something is wrong.
-"""
+"""Build `ApiError` values with the status codes, reasons, details and wording of kube-apiserver."""
 
 from __future__ import annotations
 
@@ -19,7 +14,7 @@ from opkit.errors import ApiError
 
 
 class Named(Protocol):
-    """What an error has to know of a kind: what it is called."""
+    """Provide the names of a kind for error messages."""
 
     @property
     def group(self) -> str: ...
@@ -40,7 +35,7 @@ class _Version(Protocol):
 
 
 class Versioned(Protocol):
-    """What an error has to know of a kind in one version."""
+    """Provide a kind and version for error messages."""
 
     @property
     def kind(self) -> Named: ...
@@ -51,7 +46,7 @@ class Versioned(Protocol):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Cause:
-    """One thing that is wrong with one field."""
+    """Describe one validation error of one field."""
 
     reason: str
     field: str
@@ -100,18 +95,18 @@ _SHOWN = 2_000
 
 
 def show(value: Any, *, in_order: bool = False) -> str:
-    """A value in a message, as a server prints it: fields by name, or `in_order`. A very long one is cut."""
+    """Format a value for a message as kube-apiserver does, with sorted keys unless `in_order`. Long values are cut."""
     if isinstance(value, float):
         return show_number(value)
     text = json.dumps(value, default=str, ensure_ascii=False, separators=(",", ":"), sort_keys=not in_order)
     if not isinstance(value, str):
-        # Go writes JSON so that it could stand in HTML.
+        # Go escapes HTML characters in JSON.
         text = text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
     return text if len(text) <= _SHOWN else f"{text[:_SHOWN]}..."
 
 
 def show_number(value: float) -> str:
-    """A number as Go prints it: with an exponent from a million on."""
+    """Format a number as Go does, with an exponent from one million up."""
     sign, digits, exponent = decimal.Decimal(repr(value)).as_tuple()
     if not isinstance(exponent, int) or not value:  # infinite
         return "0" if not value else str(value)
@@ -128,15 +123,15 @@ def bad_request(message: str) -> ApiError:
 
 
 class Unreadable(Exception):
-    """A body is not of the type that its kind has. The text says where, as a server does."""
+    """Report a body that can't be decoded as its kind. The message matches kube-apiserver's."""
 
 
 def unreadable(endpoint: Versioned, problem: str, patched: Raw | None = None) -> ApiError:
-    """400 for such a body; 422 if a patch led to it, in which case `patched` is the result of the patch."""
+    """Return 400 for an undecodable body, or 422 if it is `patched`, the result of a patch."""
     if patched is None:
         name = endpoint.kind.kind
         return bad_request(f'{name} in version "{endpoint.version.name}" cannot be handled as a {name}: {problem}')
-    # A real server names neither the kind nor the object here.
+    # kube-apiserver names neither the kind nor the object here.
     cause = bad_value("patch", show(patched), problem)
     message = f' "" is invalid: {cause.field}: {cause.message}'
     return ApiError.of(422, "Invalid", message, details={"causes": [cause.as_json()]})
@@ -144,7 +139,7 @@ def unreadable(endpoint: Versioned, problem: str, patched: Raw | None = None) ->
 
 @contextlib.contextmanager
 def reading(endpoint: Versioned, patched: Raw | None = None) -> Iterator[None]:
-    """Turn an `Unreadable` that is raised in this block into the refusal that a client gets."""
+    """Convert an `Unreadable` raised in this block to an `ApiError`."""
     try:
         yield
     except Unreadable as problem:
@@ -179,7 +174,7 @@ def not_found(kind: Named, name: str) -> ApiError:
 
 
 def no_such_resource() -> ApiError:
-    # Clients tell by the missing name that the path is unknown, and not an object.
+    # The missing name in `details` lets clients distinguish an unknown path from a missing object.
     return ApiError.of(404, "NotFound", "the server could not find the requested resource")
 
 
@@ -204,15 +199,15 @@ def conflict(kind: Named, name: str, message: str = "") -> ApiError:
 
 
 def apply_conflict(causes: list[Cause]) -> ApiError:
-    """What server-side apply answers when other managers own the fields."""
+    """Return the 409 for a server-side apply of fields that other managers own."""
     if len(causes) == 1:
         text = f"1 conflict: {causes[0].message}: {causes[0].field}"
     else:
         fields: dict[str, str] = {}
         for cause in causes:
             fields[cause.message] = f"{fields.get(cause.message, '')}\n- {cause.field}"
-        told = (f"{message.replace('conflict', 'conflicts', 1)}:{lines}" for message, lines in fields.items())
-        text = f"{len(causes)} conflicts: " + "\n".join(told)
+        sections = (f"{message.replace('conflict', 'conflicts', 1)}:{lines}" for message, lines in fields.items())
+        text = f"{len(causes)} conflicts: " + "\n".join(sections)
     return ApiError.of(
         409,
         "Conflict",
@@ -221,8 +216,8 @@ def apply_conflict(causes: list[Cause]) -> ApiError:
     )
 
 
-def expired(asked: int, oldest: int) -> ApiError:
-    return ApiError.of(410, "Expired", f"too old resource version: {asked} ({oldest})")
+def expired(requested: int, oldest: int) -> ApiError:
+    return ApiError.of(410, "Expired", f"too old resource version: {requested} ({oldest})")
 
 
 def token_expired() -> ApiError:
@@ -233,13 +228,13 @@ def token_expired() -> ApiError:
     return ApiError.of(410, "Expired", message)
 
 
-def too_large_version(asked: int, current: int) -> ApiError:
-    # A real server waits for the version to come, and then gives up: hence a timeout, though nothing waits here.
+def too_large_version(requested: int, current: int) -> ApiError:
+    # kube-apiserver waits for the version and then times out. This server returns the same error immediately.
     cause = Cause("ResourceVersionTooLarge", "", "Too large resource version")
     return ApiError.of(
         504,
         "Timeout",
-        f"Timeout: Too large resource version: {asked}, current: {current}",
+        f"Timeout: Too large resource version: {requested}, current: {current}",
         details={"causes": [cause.as_json()], "retryAfterSeconds": 1},
         retry_after=1,
     )
@@ -250,7 +245,7 @@ def too_large(message: str) -> ApiError:
 
 
 def too_large_to_store() -> ApiError:
-    """A real server passes on what its database says, and takes the blame."""
+    """Return the 500 with which kube-apiserver passes on etcd's size error."""
     return ApiError.of(500, "", "etcdserver: request is too large")
 
 
@@ -259,7 +254,7 @@ def unsupported_media(message: str) -> ApiError:
 
 
 def invalid(kind: Named, name: str, causes: Iterable[Cause]) -> ApiError:
-    """422 with the causes; `details.kind` is the Kind here, not the plural."""
+    """Return a 422 with these causes. Here, `details.kind` is the kind rather than the plural."""
     causes = list(causes)
     details = _details(kind.group, kind.kind, name) | {"causes": [cause.as_json() for cause in causes]}
     parts = [f"{cause.field}: {cause.message}" for cause in causes]
@@ -269,13 +264,13 @@ def invalid(kind: Named, name: str, causes: Iterable[Cause]) -> ApiError:
 
 
 def invalid_patch(problem: str = "") -> ApiError:
-    """A JSON patch that is well-formed, but can't be applied to this object."""
+    """Return the 422 for a well-formed JSON patch that can't be applied."""
     message = "the server rejected our request due to an error in our request"
     return ApiError.of(422, "Invalid", message if not problem else f"{message}: {problem}")
 
 
 def status_of(error: ApiError) -> Raw:
-    """The Kubernetes Status that tells this error."""
+    """Return the Kubernetes Status object for an error."""
     body: Raw = {
         "kind": "Status",
         "apiVersion": "v1",

@@ -1,8 +1,8 @@
 """
-Faults on demand: what an API server and the way to it can do wrong, for tests.
+Inject API request failures and watch failures, for tests.
 
-A plan is asked by whoever serves requests (the simulated cluster, the embedded server) before each of them,
-and told of each stream that is open. It decides; carrying out is the asker's. Never waits and never does I/O.
+The simulated and embedded servers consult a `FaultPlan` before each request and register their watches with it. The
+plan only selects faults; the server applies them.
 
     plan.fail("patch", "webapps", "status").times(2, status=500)
     plan.fail("create", "deployments").reply_lost()
@@ -18,7 +18,7 @@ from opkit._core.api.body import Raw, clone
 from opkit._core.api.protocol import WatchEvent
 from opkit.errors import ApiError
 
-# Tests may name a method of `cluster`, or the verb as the server knows it.
+# Tests may use either the name of a `cluster` method or the API verb.
 _SAME_VERB = {"apply": "patch", "replace": "update", "patch_status": "patch"}
 _REASONS = {
     400: "BadRequest",
@@ -38,7 +38,7 @@ ANY = "*"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Fault:
-    """What is to go wrong with one request: first the delay, then the error, or the loss of the answer."""
+    """Describe the fault for one request: a delay, followed by an error or a lost response."""
 
     delay: float = 0.0
     error: ApiError | None = None
@@ -66,32 +66,32 @@ class _Rule:
 
 
 class Failure:
-    """What is to happen to requests of one kind; each method adds to the plan."""
+    """Schedule faults for the requests that match one verb and resource. Calls can be chained."""
 
     def __init__(self, rules: list[_Rule], verb: str, resource: str, subresource: str | None) -> None:
         self._rules = rules
         self._what = (_SAME_VERB.get(verb, verb), resource, subresource)
 
     def once(self, status: int = 500, reason: str = "", message: str = "", retry_after: float | None = None) -> Failure:
-        """Refuse the next such request."""
+        """Reject the next matching request."""
         return self.times(1, status, reason, message, retry_after)
 
     def times(
         self, n: int, status: int = 500, reason: str = "", message: str = "", retry_after: float | None = None
     ) -> Failure:
-        """Refuse the next `n` such requests; nothing is carried out."""
+        """Reject the next `n` matching requests without processing them."""
         return self._add(Fault(error=error(status, reason, message, retry_after)), n)
 
     def unreachable(self, n: int = 1) -> Failure:
-        """Lose the next `n` requests on their way: nothing is carried out, and no answer comes."""
+        """Drop the next `n` matching requests, so that they are not processed and get no response."""
         return self._add(Fault(error=error(0)), n)
 
     def reply_lost(self, n: int = 1) -> Failure:
-        """Carry out the next `n` requests, and lose the answers."""
+        """Process the next `n` matching requests, but drop their responses."""
         return self._add(Fault(reply_lost=True), n)
 
     def delay(self, seconds: float, n: int = 1) -> Failure:
-        """Carry out the next `n` requests only after so many seconds."""
+        """Delay the next `n` matching requests by this many seconds."""
         return self._add(Fault(delay=seconds), n)
 
     def _add(self, fault: Fault, n: int) -> Failure:
@@ -100,50 +100,50 @@ class Failure:
 
 
 class Stream:
-    """One open watch, as its server shows it to the plan. The callbacks are called synchronously."""
+    """Hold the fault state of one open watch. The callbacks are called synchronously."""
 
     def __init__(self, resource: str, end: Callable[[ApiError], None], wake: Callable[[], None] = lambda: None) -> None:
         self.resource = resource
         self.is_silent = False
         self.is_held = False
-        """What happens is kept back, and sent later."""
+        """Whether events are buffered until the watch is released."""
         self.injected: list[WatchEvent] = []
-        """Events to send that never happened."""
+        """Fabricated events to send."""
         self.end = end
-        """End it with this error: status 0 cuts the connection, others are told inside the stream."""
+        """A callback that ends the watch: status 0 drops the connection, and other errors are sent as events."""
         self.wake = wake
-        """Make it look at these flags again."""
+        """A callback that makes the watch check these flags again."""
 
 
 class StreamFailure:
-    """What happens to the watches of one resource that are open now; tells how many there were."""
+    """Inject faults into the open watches of one resource. Each method returns the number of affected watches."""
 
     def __init__(self, streams: list[Stream], expire: Callable[[], None]) -> None:
         self._streams = streams
         self._expire = expire
 
     def disconnect(self) -> int:
-        """Cut the connections."""
+        """Drop the connections."""
         return self._end(error(0, message="the connection was cut"))
 
     def expire(self) -> int:
-        """Let the server forget its history, and end the streams with 410."""
+        """Compact the server's history and end the watches with 410."""
         self._expire()
         return self._end(error(410, message="too old resource version"))
 
     def error(self, status: int, message: str = "") -> int:
-        """End the streams with an error inside of them."""
+        """End the watches with an ERROR event."""
         return self._end(error(status, message=message))
 
     def silence(self) -> int:
-        """Keep the connections open, and send nothing any more, not even bookmarks."""
+        """Keep the connections open, but send nothing more, not even bookmarks."""
         for stream in self._streams:
             stream.is_silent = True
             stream.wake()
         return len(self._streams)
 
     def send(self, type: str, body: Raw) -> int:
-        """Send an event that never happened; `ERROR` ends the stream with the Status that is its body."""
+        """Send a fabricated event. For `ERROR`, the body is a Status and the watch ends."""
         for stream in self._streams:
             if type == "ERROR":
                 stream.end(ApiError.of_body(body, http_status=500))
@@ -153,13 +153,13 @@ class StreamFailure:
         return len(self._streams)
 
     def hold(self) -> int:
-        """Keep back what happens from now on."""
+        """Buffer events until `release` is called."""
         for stream in self._streams:
             stream.is_held = True
         return len(self._streams)
 
     def release(self) -> int:
-        """Send what was kept back."""
+        """Send the buffered events and resume the watches."""
         for stream in self._streams:
             stream.is_held = False
             stream.wake()
@@ -172,28 +172,29 @@ class StreamFailure:
 
 
 class FaultPlan:
-    """All faults that wait to happen, in the order in which they were asked for."""
+    """Hold the pending faults, in the order in which they were scheduled."""
 
     def __init__(self) -> None:
         self._rules: list[_Rule] = []
         self._streams: dict[Stream, None] = {}
         self.expire: Callable[[], None] = lambda: None
-        """Makes the server forget its history; set by the server."""
+        """A callback that compacts the server's history; set by the server."""
 
     def fail(self, verb: str, resource: str = ANY, subresource: str | None = None) -> Failure:
         """
-        Say which requests are meant: `get`, `list`, `watch`, `create`, `update` (also `replace`), `patch`
-        (also `apply`), `delete`, `deletecollection` or `*`; the plural of the resource or `*`; the
-        subresource, `*` for any.
+        Select the requests to inject faults into.
+
+        `verb` is `get`, `list`, `watch`, `create`, `update` (or `replace`), `patch` (or `apply`), `delete` or
+        `deletecollection`. `resource` is a plural. For each argument, `*` matches anything.
         """
         return Failure(self._rules, verb, resource, subresource)
 
     def watch(self, resource: str = ANY) -> StreamFailure:
-        """Say which open streams are meant."""
+        """Select the open watches to inject faults into."""
         return StreamFailure(list(self.streams(resource)), self.expire)
 
     def take(self, verb: str, resource: str, subresource: str | None = None) -> Fault:
-        """The fault of this request, used up by that; a delay may come together with another fault."""
+        """Consume and return the fault for a request. A delay can be combined with another fault."""
         if not self._rules:
             return NO_FAULT
         taken = NO_FAULT
@@ -207,7 +208,7 @@ class FaultPlan:
         return taken
 
     def clear(self) -> None:
-        """Forget all faults that have not happened yet, and let silent streams speak again."""
+        """Discard all pending faults, and resume silenced watches."""
         self._rules.clear()
         for stream in self._streams:
             stream.is_silent = False
@@ -223,8 +224,8 @@ class FaultPlan:
 
 
 def error(status: int, reason: str = "", message: str = "", retry_after: float | None = None) -> ApiError:
-    """An error as a server would give it for this status; status 0 is no answer at all."""
+    """Return the error for an injected status, where 0 means no response."""
     if status == 0:
-        return ApiError.of(0, message=message or "there was no answer")
+        return ApiError.of(0, message=message or "there was no response")
     reason = reason or _REASONS.get(status, "")
-    return ApiError.of(status, reason, message or f"told to fail with {status} {reason}", retry_after=retry_after)
+    return ApiError.of(status, reason, message or f"injected failure: {status} {reason}", retry_after=retry_after)

@@ -1,12 +1,8 @@
 """
-The store: a whole API server without its HTTP. Start reading here.
+Implement the Kubernetes API verbs in memory, without HTTP.
 
-Takes requests that are parsed already, each as one synchronous step; gives records, or raises `ApiError` with the
-status and the reason of a real server. Never does I/O, waits, or asks for the time or for randomness on its own: both
-are given. Bodies given to it are its own from then on; records that it gives are immutable text.
-
-Only puts the parts together: storage keeps the objects, the catalog knows the kinds, `writes` change objects, and
-controllers follow what has changed.
+Each request is one synchronous step that returns immutable records or raises `ApiError`. The store takes ownership of
+the bodies passed to it. It does no I/O, and its clock and randomness are injected.
 """
 
 from __future__ import annotations
@@ -25,7 +21,7 @@ from opkit._apiserver.kinds.builtin_kinds import builtin_kinds
 from opkit._apiserver.kinds.catalog import Catalog
 from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._apiserver.storage import pages
-from opkit._apiserver.storage.pages import Page
+from opkit._apiserver.storage.pages import ListPage
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.storage.shards import Sharding, Shards
 from opkit._apiserver.storage.storage import Commit, Key, Storage
@@ -45,12 +41,12 @@ _FIRST_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
 
 class Store:
     """
-    A cluster's objects.
+    Hold the objects of a simulated cluster.
 
-    `clock` gives the time for stamps (with a time zone), `rng` UIDs and generated names. With `collect_garbage` objects
-    go with their owners and namespaces with what is in them; without it, as on a bare API server, nothing does.
-    `history_limit` changes of each kind can be watched again, `buffer_limit` events wait for a reader. `is_empty`
-    leaves out the namespaces that every cluster has, so that a state can be restored into it.
+    `clock` returns timezone-aware timestamps, and `rng` generates UIDs and names. `collect_garbage` enables cascading
+    deletion of dependents and namespace contents. `history_limit` is the number of changes kept per kind, and
+    `buffer_limit` the number of events buffered per watch. `is_empty` omits the default namespaces, for restoring a
+    state.
     """
 
     def __init__(
@@ -68,10 +64,10 @@ class Store:
         self._backend = Backend(self._storage, self._catalog, Stamps(clock, rng))
         self._observers: list[Callable[[], None]] = []
         self.sharding = Sharding.OFF
-        """What it makes of a `shardSelector`."""
+        """The simulated level of `shardSelector` support."""
         self._garbage = Garbage(self._backend) if collect_garbage else None
-        # In this order: what is collected may be of a kind that is served only since this very change.
-        self._storage.subscribe(self._tell)
+        # Establish CRDs before collecting garbage, which may involve a newly served kind.
+        self._storage.subscribe(self._notify)
         self._storage.subscribe(Establishment(self._backend).notice)
         if self._garbage is not None:
             self._storage.subscribe(self._garbage.notice)
@@ -81,7 +77,7 @@ class Store:
 
     @property
     def version(self) -> int:
-        """The version of the last change."""
+        """Return the resourceVersion of the last change."""
         return self._storage.version
 
     @version.setter
@@ -91,18 +87,18 @@ class Store:
     # Kinds
 
     def kinds(self) -> list[Kind]:
-        """All kinds that are served now."""
+        """Return all served kinds."""
         return self._catalog.all()
 
     def kind_at(self, key: Key) -> Kind | None:
         return self._catalog.get(key)
 
     def endpoint(self, group: str, version: str, plural: str) -> Endpoint:
-        """What a URL names. Raises 404."""
+        """Return the endpoint for a group, version and plural. Raises 404."""
         return self._catalog.endpoint(group, version, plural)
 
     def endpoint_of(self, body: Raw) -> Endpoint:
-        """The endpoint for what a body says that it is. Raises 404."""
+        """Return the endpoint for a body's apiVersion and kind. Raises 404."""
         return self._catalog.endpoint_of(body)
 
     def respell(self, key: Key, name: str, *, rename: bool) -> None:
@@ -117,11 +113,11 @@ class Store:
         return self._backend.find(endpoint, name, namespace)
 
     def get(self, endpoint: Endpoint, name: str, namespace: str | None = None) -> Record:
-        """Raises 404."""
+        """Return an object's record. Raises 404."""
         return self._backend.get(endpoint, name, namespace)
 
     def records(self, endpoint: Endpoint, namespace: str | None = None) -> list[Record]:
-        """All objects as they are now, in order."""
+        """Return the current records, sorted by key."""
         return self._backend.records(endpoint, namespace)
 
     def list(
@@ -132,11 +128,11 @@ class Store:
         limit: int = 0,
         token: str = "",
         exactly: int | None = None,
-    ) -> Page:
+    ) -> ListPage:
         """
-        List a page of at most `limit` objects (0: all), at the current version or `exactly` at an older one.
+        Return a page of at most `limit` objects (0 for all), at the current version or `exactly` at an older one.
 
-        Raises 400 for a bad selector or token, 410 for a token or a version that is too old.
+        Raises 400 for an invalid selector or token, and 410 for an expired token or version.
         """
         _check_fields(endpoint, selection)
         if exactly is not None and exactly > self.version:
@@ -145,23 +141,22 @@ class Store:
         collection = self._storage[endpoint.kind.key]
         page = pages.page(collection, selection, version, limit=limit, token=token, exact=exactly is not None)
         shards = selection.shards
-        return dataclasses.replace(page, shards=shards.text) if shards is not None and shards.is_told else page
+        return dataclasses.replace(page, shards=shards.text) if shards is not None and shards.is_reported else page
 
     def watch(self, endpoint: Endpoint, selection: Selection, since: int | None, notify: Callable[[], None]) -> Watcher:
         """
-        Watch what comes after `since`; with none, all that exists comes first, as additions.
+        Watch the changes after `since`. Without it, the watch starts with ADDED events for all current objects.
 
-        Registering and taking what is there already is one step. Raises 400 for a bad selector, 410 if `since` is too
-        old.
+        Raises 400 for an invalid selector, and 410 if `since` is too old.
         """
         _check_fields(endpoint, selection)
         return self._storage[endpoint.kind.key].watch(selection, since, notify)
 
     def shards(self, selector: str | None) -> Shards | None:
-        """The part of the objects that a `shardSelector` asks for, if this server heeds it. Raises 500."""
+        """Parse a `shardSelector`, or return `None` if sharding is off. Raises 500 for an invalid one."""
         if not selector or self.sharding is Sharding.OFF:
             return None
-        return Shards.parse(selector, is_told=self.sharding is Sharding.ON)
+        return Shards.parse(selector, is_reported=self.sharding is Sharding.ON)
 
     # Writing
 
@@ -182,7 +177,9 @@ class Store:
     def replace(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options | None = None
     ) -> Record:
-        """Never creates. A version in the body is a lock; custom resources need one."""
+        """
+        Replace an existing object. The body's resourceVersion is a precondition, and required for custom resources.
+        """
         return replace(self._backend, endpoint, name, namespace, body, options or Options())
 
     def patch(
@@ -194,13 +191,13 @@ class Store:
         type: str = "merge",
         options: Options | None = None,
     ) -> Record:
-        """`type` is merge, json, or (for built-in kinds) strategic. A version in the patch is a lock."""
+        """Patch an object. `type` is merge, json or strategic. A resourceVersion in the patch is a precondition."""
         return patch(self._backend, endpoint, name, namespace, change, type, options or Options())
 
     def apply(
         self, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
     ) -> tuple[Record, bool]:
-        """Server-side apply. Tells whether the object was created. Raises 409 with a cause per contested field."""
+        """Run a server-side apply, and return the record and whether it was created. Raises 409 on conflicts."""
         return apply(self._backend, endpoint, name, namespace, body, options)
 
     def delete(
@@ -209,35 +206,37 @@ class Store:
         record = self.get(endpoint, name, namespace)
         return delete(self._backend, endpoint, record, options or DeleteOptions())
 
-    def delete_collection(self, endpoint: Endpoint, selection: Selection, options: DeleteOptions | None = None) -> Page:
-        """Delete all that is selected. Gives them as they were."""
+    def delete_collection(
+        self, endpoint: Endpoint, selection: Selection, options: DeleteOptions | None = None
+    ) -> ListPage:
+        """Delete all selected objects and return their previous state."""
         page = self.list(endpoint, selection)
         for record in page.records:
-            # Controllers may have taken others along, or changed them, after the deletion of one.
+            # An earlier deletion may have cascaded to this object.
             if self.find(endpoint, record.name, record.namespace) is record:
                 delete(self._backend, endpoint, record, options or DeleteOptions())
         return page
 
-    # The whole
+    # Persistence and history
 
     def observe(self, callback: Callable[[], None]) -> None:
-        """Be told after each change, whatever it is: for keeping the state in a file."""
+        """Register a callback for every change, for example to save the state."""
         self._observers.append(callback)
 
-    def _tell(self, commit: Commit) -> None:
+    def _notify(self, commit: Commit) -> None:
         for callback in self._observers:
             callback()
 
     def compact(self) -> None:
-        """Forget all history: what was seen before can't be watched from, and continuation tokens end (410)."""
+        """Discard all history, so that older watches and continue tokens get 410."""
         self._storage.compact()
 
     def statistics(self) -> dict[str, int]:
-        """How many objects and watchers there are, and the version."""
+        """Return the numbers of objects and watchers, and the current version."""
         return self._storage.statistics()
 
     def all_records(self) -> Iterator[tuple[Kind, Record]]:
-        """Each object once, definitions first, then namespaces: in an order in which they can be restored."""
+        """Yield every object once, with CRDs and namespaces first, so that they can be restored in order."""
         first = (crds.KEY, NAMESPACES)
         for kind in sorted(self._catalog.stored(), key=lambda kind: kind.key not in first):
             for record in self._storage[kind.key].all():

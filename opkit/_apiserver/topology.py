@@ -1,4 +1,4 @@
-"""What a store serves of what an operator asks for: resources by their names, namespaces by patterns."""
+"""Resolve an operator's resource selectors and namespace patterns against a store."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from opkit._core.api.resolution import unresolved
 from opkit._core.api.resource import Resource, ResourceSelector
 
 WATCHED = ((crds.GROUP, "v1", crds.PLURAL), ("", "v1", "namespaces"))
-"""Whatever changes the topology is a change of these."""
+"""The resources whose changes can affect the topology: CRDs and namespaces."""
 
 
-# Asked for all the time, and hardly ever different.
+# Cached, because the resources are requested often and rarely change.
 _known: weakref.WeakKeyDictionary[Store, tuple[list[Kind], list[Resource]]] = weakref.WeakKeyDictionary()
 
 
 def resources(store: Store) -> list[Resource]:
-    """All resources that are served now, in every version."""
+    """Return all served resources, in every version."""
     kinds, known = store.kinds(), _known.get(store)
-    if known is not None and known[0] == kinds:  # kinds are values: a definition that changes makes another
+    if known is not None and known[0] == kinds:  # a changed CRD produces a new Kind
         return known[1]
     found = [
         endpoint.resource()
@@ -43,12 +43,12 @@ def of(
     clusterwide: bool,
     before: Topology | None = None,
 ) -> Topology:
-    """The topology as it is now, after another one or none. Without patterns all namespaces are meant."""
+    """Return the current topology, given the previous one. No patterns means all namespaces."""
     served = resources(store)
     claims = {}
     for selector in selectors:
         last = before.claims.get(selector) if before is not None else None
-        # An operator stays with the kind that it has found, even if another one with that name turns up.
+        # Keep the previously resolved kind, even if another one with that name appears.
         found = (selector.follow(served, last) if last is not None else None) or _only(selector.select(served))
         if found is not None:
             claims[selector] = found

@@ -1,9 +1,4 @@
-"""
-A wakeup: callbacks that are synchronous wake one task that waits.
-
-Takes calls from a watcher and from faults, inside of a write; gives the one who reads a moment to look. Never says what
-happened: whoever is woken looks for itself.
-"""
+"""Wake a waiting task from the store's synchronous callbacks."""
 
 from __future__ import annotations
 
@@ -13,10 +8,7 @@ from opkit.errors import ApiError
 
 
 class Wakeup:
-    """
-    A call before anyone waits is kept until someone does. A new wakeup is due: whatever was there before has
-    to be looked at.
-    """
+    """Signal one waiting task. A signal is kept until it is consumed, and a new instance starts signaled."""
 
     def __init__(self) -> None:
         self._is_due = True
@@ -28,15 +20,15 @@ class Wakeup:
         self._release()
 
     def fail(self, error: ApiError) -> None:
-        """Make the waiting one, or the next one, raise."""
+        """Make the current or next `wait` raise this error."""
         self._error = error
         self.wake()
 
     async def wait(self, timeout: float | None) -> bool:
-        """Wait to be woken, at most `timeout` seconds; tells whether it was. Raises what `fail` was given."""
+        """Wait up to `timeout` seconds and return whether a signal arrived. Raises the error passed to `fail`."""
         if not self._is_due:
             loop = asyncio.get_running_loop()
-            # A future and a timer are all that a loop with virtual time has to know.
+            # Use only a future and a timer, which virtual-time loops support.
             self._waiter = loop.create_future()
             timer = loop.call_later(timeout, self._release) if timeout is not None else None
             try:
@@ -51,6 +43,6 @@ class Wakeup:
         return was_due
 
     def _release(self) -> None:
-        # Several calls may come before the task has had its turn; a future takes one result only.
+        # Several signals may arrive before the task runs.
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)

@@ -1,9 +1,4 @@
-"""
-A whole body on its way in, whatever its kind is.
-
-Takes what a client sent for an endpoint, and what a write made of it; checks it, completes it, or gives causes. Never
-stores it, and never finds another object.
-"""
+"""Prune, default and validate the body of a write, for built-in and custom kinds."""
 
 from __future__ import annotations
 
@@ -21,12 +16,12 @@ from opkit._core.api.body import Raw
 
 
 def check_type(endpoint: Endpoint, body: Any) -> None:
-    """Raises 400 or 422 unless the body says the version and the kind that the URL says."""
+    """Raise 400 or 422 unless the body's apiVersion and kind match the URL."""
     kind = endpoint.kind
     if not isinstance(body, dict):
         raise errors.bad_request(f"the object provided is unrecognized (must be of type {kind.kind})")
     version, name = body.get("apiVersion"), body.get("kind")
-    # A real server knows from the URL what a built-in object must be; custom resources have to say it.
+    # kube-apiserver infers a built-in kind from the URL, but custom resources must state theirs.
     if kind.is_builtin and not version and not name:
         return
     if not isinstance(name, str) or not name:
@@ -42,21 +37,21 @@ def check_type(endpoint: Endpoint, body: Any) -> None:
     if name != kind.kind and name not in kind.aliases:
         meta = body.get("metadata")
         named = str(meta.get("name") or "") if isinstance(meta, dict) else ""
-        # A real server names the object as the body does.
+        # kube-apiserver's message uses the kind from the body.
         called = dataclasses.replace(kind, kind=name)
         raise errors.invalid(called, named, [bad_value("kind", name, f"must be {kind.kind}")])
 
 
 def rest(stored: Raw) -> Raw:
-    """All of an object but its metadata."""
+    """Return an object without its metadata."""
     return {key: value for key, value in stored.items() if key != "metadata"}
 
 
 def complete(endpoint: Endpoint, new: Raw, old: Raw | None, unknown: list[str]) -> Raw:
     """
-    Prune, and fill in defaults. The paths of unknown fields are added to `unknown`.
+    Prune unknown fields, adding their paths to `unknown`, and apply defaults.
 
-    Raises `Unreadable` for values of types that can't stand where they do.
+    Raises `Unreadable` for a value of the wrong type.
     """
     if endpoint.version.schema is not None:
         return _complete_custom(endpoint.version.schema, new, unknown)
@@ -101,12 +96,12 @@ def _with_nulls(given: Any, completed: Any) -> Any:
 
 
 def causes(endpoint: Endpoint, new: Raw, old: Raw | None, subresource: str = "") -> list[Cause]:
-    """All that is wrong. What a write does not touch is not looked at again."""
-    # So an object that was stored before its definition grew stricter can still be marked, and lose its finalizers.
+    """Validate an object. Parts that the write does not change are skipped."""
+    # This lets an object that predates a stricter CRD still be deleted and lose its finalizers.
     found: list[Cause] = []
     if old is None or old["metadata"] != new["metadata"]:
         found += metadata.causes(endpoint.kind, new["metadata"])
-    # What was stored by the schema of now is without fault, if nothing has changed in it.
+    # Unchanged content is valid, unless the schema has changed since it was stored.
     if old is None or endpoint.kind.revised or not same(rest(old), rest(new)):
         if endpoint.version.schema is not None:
             found += _custom_causes(endpoint, endpoint.version.schema, new, old, subresource)
@@ -116,7 +111,7 @@ def causes(endpoint: Endpoint, new: Raw, old: Raw | None, subresource: str = "")
 
 
 def _custom_causes(endpoint: Endpoint, schema: Schema, new: Raw, old: Raw | None, subresource: str) -> list[Cause]:
-    # Schemas may speak of the two words that are not stored, as every object has them.
+    # apiVersion and kind are not stored, but the schema may constrain them.
     identity = {"apiVersion": endpoint.api_version, "kind": endpoint.kind.kind}
     body, before = {**identity, **new}, None if old is None else {**identity, **old}
     if subresource == "status" and before is not None:
@@ -126,7 +121,7 @@ def _custom_causes(endpoint: Endpoint, schema: Schema, new: Raw, old: Raw | None
 
 
 def _scale_causes(endpoint: Endpoint, body: Raw) -> Iterator[Cause]:
-    """The numbers that the scale subresource shows have to be numbers of replicas."""
+    """Check that the scale subresource's replica counts are non-negative 32-bit integers."""
     scale = endpoint.version.scale or {}
     for path in (scale.get("specReplicasPath"), scale.get("statusReplicasPath")):
         value: Any = body if path else None
@@ -137,7 +132,7 @@ def _scale_causes(endpoint: Endpoint, body: Raw) -> Iterator[Cause]:
             yield bad_value(path, value, f"should be {bound}")
 
 
-def refuse(endpoint: Endpoint, meta: Raw, found: list[Cause]) -> None:
-    """Raises 422 if there is any cause to."""
+def raise_if_invalid(endpoint: Endpoint, meta: Raw, found: list[Cause]) -> None:
+    """Raise 422 if there are validation errors."""
     if found:
         raise errors.invalid(endpoint.kind, meta.get("name") or "", found)

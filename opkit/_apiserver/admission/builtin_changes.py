@@ -1,9 +1,4 @@
-"""
-What may not change once an object of a built-in kind is there.
-
-Takes the completed new body and the stored old one; adds causes. Never looks at metadata, whose rules are the same for
-all kinds.
-"""
+"""Reject updates to the immutable fields of built-in kinds. Metadata is checked elsewhere."""
 
 from __future__ import annotations
 
@@ -41,10 +36,10 @@ _FIELDS: Mapping[str, tuple[str, ...]] = {
     "StatefulSet": ("spec.selector", "spec.volumeClaimTemplates", "spec.serviceName", "spec.podManagementPolicy"),
     "StorageClass": ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"),
 }
-"""Fields that stay as they were."""
+"""The immutable fields of each kind."""
 
 _SETTLED: Mapping[str, tuple[str, ...]] = {"StatefulSet": ("spec.volumeClaimTemplates", "spec.serviceName")}
-"""Where nothing else is checked any more, as it can't change."""
+"""Immutable fields whose other validation is skipped on update."""
 
 _POD_FIELDS = (
     "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only"
@@ -74,7 +69,7 @@ def _at(body: Raw, path: str) -> Any:
 
 
 def _fixed_data(new: Raw, old: Raw, found: Found) -> None:
-    """Data that was declared immutable, which can't be taken back."""
+    """Reject changes to an immutable ConfigMap or Secret."""
     if not old.get("immutable"):
         return
     if not new.get("immutable"):
@@ -92,7 +87,7 @@ def _job(new: Raw, old: Raw, found: Found) -> None:
         elif spec.get("completions") != spec.get("parallelism"):
             message = "can only be modified in tandem with spec.parallelism"
             found.append(bad_value("spec.completions", spec.get("completions"), message))
-    # Before it has begun, it may still be told where its Pods are to run.
+    # A suspended Job that never started may still change its scheduling constraints.
     is_open = bool(before.get("suspend")) and not old.get("status", {}).get("startTime")
     if _fixed_template(spec["template"], is_open) != _fixed_template(before["template"], is_open):
         found.append(bad_value("spec.template", spec["template"], _IMMUTABLE))

@@ -1,9 +1,4 @@
-"""
-Built-in kinds on their way in: read by their types, completed, and checked.
-
-Takes a body in the words in which it is stored, and the old one on an update. Never knows custom resources, which have
-schemas instead.
-"""
+"""Decode, default and validate objects of built-in kinds in their storage version."""
 
 from __future__ import annotations
 
@@ -18,10 +13,9 @@ from opkit._core.api.body import Raw
 
 def complete(endpoint: Endpoint, body: Raw, old: Raw | None, unknown: list[str]) -> Raw:
     """
-    The body as it is stored. Its metadata is taken as it is.
+    Return the body as it will be stored, with its metadata unchanged.
 
-    The paths of fields that the kind does not have are added to `unknown`: they are dropped. Raises `Unreadable` for
-    values of wrong types.
+    Unknown fields are dropped and their paths added to `unknown`. Raises `Unreadable` for a value of the wrong type.
     """
     given = {key: value for key, value in body.items() if key != "metadata"}
     kind = endpoint.kind
@@ -36,7 +30,7 @@ def complete(endpoint: Endpoint, body: Raw, old: Raw | None, unknown: list[str])
 
 
 def causes(endpoint: Endpoint, body: Raw, old: Raw | None) -> list[Cause]:
-    """All that is wrong with a completed body, but for its metadata."""
+    """Validate a defaulted body, except for its metadata."""
     if endpoint.kind.kind == "CustomResourceDefinition":
         return list(crd.causes(body, old))
     found: list[Cause] = []
@@ -49,7 +43,7 @@ def causes(endpoint: Endpoint, body: Raw, old: Raw | None) -> list[Cause]:
 
 
 def _type_of(endpoint: Endpoint) -> str:
-    """The name of the type as which a kind is stored."""
+    """Return the name of the Go type that a kind is stored as."""
     kind = endpoint.kind
     group, _ = kind.key
     version = kind.versions[0] if endpoint.version.to_storage is not None else endpoint.version

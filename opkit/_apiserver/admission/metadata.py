@@ -1,9 +1,4 @@
-"""
-The rules of `metadata`: what of a client's is taken, what is the server's own, what may change.
-
-Takes decoded JSON of any shape from clients; gives a clean dict, causes, or an `ApiError`. Never makes a version, a UID
-or a time: it only keeps clients from doing that.
-"""
+"""Decode and validate `metadata`, and protect the fields that the server manages."""
 
 from __future__ import annotations
 
@@ -16,9 +11,9 @@ from opkit._apiserver.builtins import decoding
 from opkit._apiserver.errors import Cause, Unreadable, bad_value, forbidden_value, required
 from opkit._apiserver.kinds.kind import Kind
 from opkit._apiserver.schemas.schema import identity_causes
-from opkit._apiserver.schemas.structure import Place
+from opkit._apiserver.schemas.structure import SchemaValue
 from opkit._core.api.body import Raw
-from opkit._core.api.names import segment_problems, word_problems
+from opkit._core.api.names import dns_label_problems, segment_problems
 
 _TYPE = "meta.v1.ObjectMeta"
 
@@ -30,20 +25,20 @@ SYSTEM_FIELDS = (
     "deletionGracePeriodSeconds",
     "resourceVersion",
 )
-"""What is the server's own. On an update it is put back whatever the client says."""
+"""The fields that the server manages. An update restores them regardless of the request."""
 
 
 def clean(body: Raw, unknown: list[str]) -> Raw:
     """
-    A new metadata with the known fields only; empty and null ones are left out.
+    Return a copy of a body's metadata without unknown, empty and null fields.
 
-    The paths of unknown fields are added to `unknown`. Raises `Unreadable` for fields of a wrong type.
+    The paths of unknown fields are added to `unknown`. Raises `Unreadable` for a value of the wrong type.
     """
     return _read(body.get("metadata"), "metadata", unknown)
 
 
 def clean_embedded(owner: Raw, path: str, unknown: list[str]) -> Raw:
-    """The same for an object inside of another, which is at this path."""
+    """Clean the metadata of the embedded resource at `path`."""
     try:
         return _read(owner["metadata"], f"{path}.metadata", unknown)
     except Unreadable as problem:
@@ -60,15 +55,15 @@ def _read(meta: Any, path: str, unknown: list[str]) -> Raw:
     return made
 
 
-def embedded_causes(places: Iterable[Place]) -> Iterator[Cause]:
-    """All that is wrong with the identities of objects inside of another. They need not exist anywhere."""
+def embedded_causes(places: Iterable[SchemaValue]) -> Iterator[Cause]:
+    """Validate the apiVersion, kind and metadata of embedded resources."""
     for place in places:
         path, value, _ = place
         yield from identity_causes(place)
         meta = value.get("metadata") or {}
         found = [bad_value("metadata.name", meta["name"], text) for text in segment_problems(meta.get("name") or "")]
         if space := meta.get("namespace"):
-            found += [bad_value("metadata.namespace", space, text) for text in word_problems(space)]
+            found += [bad_value("metadata.namespace", space, text) for text in dns_label_problems(space)]
         found += names.label_causes(meta.get("labels") or {})
         found += names.annotation_causes(meta.get("annotations") or {})
         found += names.finalizer_causes(meta.get("finalizers") or (), is_builtin=False)
@@ -77,7 +72,7 @@ def embedded_causes(places: Iterable[Place]) -> Iterator[Cause]:
 
 
 def causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
-    """All that is wrong with clean metadata."""
+    """Validate cleaned metadata."""
     name = meta.get("name")
     if not name:
         yield required("metadata.name", "name or generateName is required")
@@ -91,8 +86,8 @@ def causes(kind: Kind, meta: Raw) -> Iterator[Cause]:
 
 
 def change_causes(old: Raw, new: Raw) -> Iterator[Cause]:
-    """All that may not change between two clean metadata, the new one still as the client sent it."""
-    # Other fields of the server's own are put back without a word, as clients send whole objects that they have read.
+    """Reject forbidden metadata changes. Call this before `restore`."""
+    # Other server-managed fields are restored silently, because clients send back whole objects.
     for field in ("uid", "deletionTimestamp", "deletionGracePeriodSeconds"):
         if field in new and new[field] != old.get(field):
             yield bad_value(f"metadata.{field}", new[field], "field is immutable")
@@ -107,7 +102,7 @@ def change_causes(old: Raw, new: Raw) -> Iterator[Cause]:
 
 
 def restore(old: Raw, new: Raw) -> None:
-    """Put the server's own fields back into new metadata."""
+    """Copy the server-managed fields from the old metadata to the new."""
     for field in SYSTEM_FIELDS:
         if field in old:
             new[field] = old[field]

@@ -1,9 +1,4 @@
-"""
-The rules of names, labels, annotations, finalizers and owners.
-
-Takes values whose types are checked; gives what is wrong with them. Never changes them, and never looks anything up: an
-owner need not exist.
-"""
+"""Validate the syntax of names, labels, annotations, finalizers and owner references."""
 
 from __future__ import annotations
 
@@ -11,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from opkit._apiserver.errors import Cause, bad_value, required, too_long
-from opkit._core.api.names import domain_problems, key_problems, segment_problems, value_problems, word_problems
+from opkit._core.api.names import dns_label_problems, domain_problems, key_problems, segment_problems, value_problems
 
 ANNOTATIONS_LIMIT = 256 * 1024
 
@@ -22,11 +17,11 @@ _STANDARD_FINALIZERS = frozenset({"kubernetes", "orphan", "foregroundDeletion"})
 
 
 def name_problems(group: str, plural: str, name: str) -> list[str]:
-    """What is wrong with this as the name of an object of this resource; nothing for a good one."""
-    # Roles may be called system:admin and the like: they only have to fit into a path.
+    """Validate an object name by the rules of its resource."""
+    # RBAC names such as system:admin only need to be valid path segments.
     if group == _PATH_NAMED_GROUP:
         return segment_problems(name)
-    return word_problems(name) if plural in _LABEL_NAMED and not group else domain_problems(name)
+    return dns_label_problems(name) if plural in _LABEL_NAMED and not group else domain_problems(name)
 
 
 def label_causes(labels: Mapping[str, str]) -> Iterator[Cause]:
@@ -39,7 +34,7 @@ def annotation_causes(annotations: Mapping[str, str]) -> Iterator[Cause]:
     size = 0
     for key, value in annotations.items():
         size += len(key) + len(value)
-        # Capital letters in the domain, which labels may not have, are let through by a real server.
+        # Unlike label keys, annotation keys may have capitals in the prefix.
         yield from (bad_value("metadata.annotations", key, problem) for problem in key_problems(key.lower()))
     if size > ANNOTATIONS_LIMIT:
         yield too_long("metadata.annotations", ANNOTATIONS_LIMIT)
@@ -58,7 +53,7 @@ def finalizer_causes(finalizers: Sequence[str], is_builtin: bool) -> Iterator[Ca
 
 
 def finalizer_warnings(new: Sequence[str], old: Sequence[str] = ()) -> Iterator[str]:
-    """What a server says of new finalizers of a custom resource that may mean something else to others."""
+    """Yield the warnings for new finalizers of a custom resource that are not domain-qualified."""
     for name in sorted(set(new) - set(old) - _STANDARD_FINALIZERS):
         if "/" not in name:
             path = " including a path (/)" if "." in name else ""

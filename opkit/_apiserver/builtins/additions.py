@@ -1,9 +1,7 @@
 """
-What a server adds to objects of built-in kinds beyond defaults: addresses, ports, labels, statuses.
+Set the fields that the server adds to built-in kinds beyond defaults: IPs, ports, labels and statuses.
 
-Takes a body with its metadata, and the old one on an update; completes it in place. The same object always gets the
-same addresses: they are derived from its UID. Never looks at other objects, so in rare cases two Services get the same
-one.
+Cluster IPs and node ports are derived from the UID. This is deterministic, but two Services can occasionally collide.
 """
 
 from __future__ import annotations
@@ -17,7 +15,7 @@ from opkit._apiserver.builtins.defaults import is_external
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
 
-# The usual ranges of a cluster: 10.96.0.0/12 without its ends, and the ports that nodes keep for Services.
+# The usual service CIDR (10.96.0.0/12, without its ends) and node port range.
 _FIRST_ADDRESS, _ADDRESSES = (10 << 24) + (96 << 16) + 256, (1 << 20) - 512
 _FIRST_PORT, _PORTS = 30000, 2768
 _ALLOCATED = ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
@@ -28,13 +26,13 @@ _TOLERATED = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 
 
 def add(kind: str, body: Raw, old: Raw | None) -> None:
-    """Complete a body that is read, in place."""
+    """Add the server-set fields to a decoded body, in place."""
     if kind in _ADDITIONS:
         _ADDITIONS[kind](body, old)
 
 
 def keep_what_v1_hides(spec: Raw, before: Raw) -> None:
-    """Version 1 of a HorizontalPodAutoscaler only shows its CPU metric. An update through it must not lose the rest."""
+    """Preserve the HorizontalPodAutoscaler fields that an update through v1 can't express."""
     if "behavior" in before:
         spec["behavior"] = before["behavior"]
     others = [metric for metric in before["metrics"] if metric.get("resource", {}).get("name") != "cpu"]
@@ -46,7 +44,7 @@ def _from_uid(body: Raw, what: str, count: int) -> int:
 
 
 def _secret(body: Raw, old: Raw | None) -> None:
-    # `stringData` is write-only: it wins over `data`, and is never shown.
+    # `stringData` is write-only and overrides `data`.
     if texts := body.pop("stringData", None):
         encoded = {key: base64.b64encode(text.encode("utf-8", "replace")).decode() for key, text in texts.items()}
         body["data"] = {**body.get("data", {}), **encoded}
@@ -66,7 +64,7 @@ def _namespace(body: Raw, old: Raw | None) -> None:
 
 
 def _node(body: Raw, old: Raw | None) -> None:
-    # Until its kubelet says otherwise.
+    # A new Node is not ready until its kubelet reports in.
     taint = {"key": _TOLERATED[0], "effect": "NoSchedule"}
     if old is None and taint not in body["spec"].get("taints", ()):
         body["spec"]["taints"] = [*body["spec"].get("taints", ()), taint]
@@ -78,10 +76,10 @@ def _volume(body: Raw, old: Raw | None) -> None:
 
 
 def _claim(body: Raw, old: Raw | None) -> None:
-    """Where a volume's first data comes from is said in two fields, an old one and its successor."""
+    """Keep a PersistentVolumeClaim's `dataSource` and `dataSourceRef` in sync."""
     spec, before = body["spec"], (old or {}).get("spec", {})
     if (spec.get("dataSourceRef") or {}).get("namespace") and "dataSourceRef" not in before:
-        del spec["dataSourceRef"]  # data of other namespaces needs a feature that is off by default
+        del spec["dataSourceRef"]  # cross-namespace sources need a feature gate that is off by default
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
     if reference is None and source is not None:
         is_known = (source.get("apiGroup") or "", source["kind"]) in _DATA_SOURCES
@@ -114,7 +112,7 @@ def _tolerates(toleration: Raw, key: str) -> bool:
 
 
 def _quality(containers: Iterable[Raw]) -> str:
-    """The quality of service, which decides who is evicted first when a node runs out of resources."""
+    """Return the QoS class of a Pod with these containers."""
     given = [(item["resources"].get("requests", {}), item["resources"].get("limits", {})) for item in containers]
     names = ("cpu", "memory")
     asked = {(name, quantities.value(part[name])) for pair in given for part in pair for name in names if name in part}
@@ -147,7 +145,7 @@ def _replication_controller(body: Raw, old: Raw | None) -> None:
 
 
 def _take_labels(meta: Raw, template: Raw) -> None:
-    """These kinds take the labels of their Pods, unless they have labels of their own."""
+    """Copy the Pod template's labels to an object that has none."""
     if not meta.get("labels") and (labels := template.get("metadata", {}).get("labels")):
         meta["labels"] = dict(labels)
 
@@ -178,7 +176,7 @@ def _service(body: Raw, old: Raw | None) -> None:
 
 
 def _drop_what_the_type_had(body: Raw, before: Raw) -> None:
-    """A client that changes the type need not remove the fields that only the old type has."""
+    """Drop the unchanged fields that only a Service's previous type supports."""
     spec = body["spec"]
     dropped = ["externalTrafficPolicy"] if is_external(before) and not is_external(spec) else []
     if before["type"] == "LoadBalancer" != spec["type"]:
@@ -192,10 +190,10 @@ def _drop_what_the_type_had(body: Raw, before: Raw) -> None:
 def _give_addresses(body: Raw, before: Raw) -> None:
     spec = body["spec"]
     if "clusterIP" not in spec and "clusterIPs" not in spec and before.get("type") != "ExternalName":
-        # A client that sends its own fields again need not know what was allocated.
+        # Keep the allocated values when an update omits them.
         spec.update({field: before[field] for field in _ALLOCATED if field in before and field not in spec})
     if spec.get("clusterIP") and spec.get("clusterIPs") == before.get("clusterIPs"):
-        # A client that only knows the old field means both.
+        # A client that sets only `clusterIP` also changes `clusterIPs`.
         spec["clusterIPs"] = [spec["clusterIP"], *spec.get("clusterIPs", ())[1:]]
     if spec.get("clusterIP") and spec.get("clusterIP") == before.get("clusterIP"):
         spec.update({field: before[field] for field in _ALLOCATED if field in before and field not in spec})
@@ -213,7 +211,7 @@ def _give_addresses(body: Raw, before: Raw) -> None:
 
 
 def _give_ports(body: Raw, before: Raw) -> None:
-    """Allocate ports on the nodes for the types that have them, and release those of a former type."""
+    """Allocate node ports for the Service types that use them, and release those of a previous type."""
     spec = body["spec"]
     has_ports = spec["type"] == "NodePort" or (
         spec["type"] == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is not False

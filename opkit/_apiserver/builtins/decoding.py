@@ -1,12 +1,9 @@
 """
-Bodies of built-in kinds, read as a server reads them: by their Go types.
+Decode bodies of built-in kinds by their Go types, as kube-apiserver does.
 
-Takes decoded JSON and the name of a type; gives a new body in the form in which it is given back: only known fields,
-without nulls and without the empty values that the type leaves out, quantities and times in their one form, and with
-defaults. Notes the paths of unknown fields. Raises `Unreadable` for a value of a wrong type. Never judges what it
-reads.
-
-A reader is made for each type when it is first needed. It is a function of a value and the list of unknown paths.
+Decoding drops unknown fields, nulls and `omitempty` values, normalizes quantities and times, and applies defaults. It
+raises `Unreadable` for a value of the wrong type, but does no other validation. Each type's reader is built on first
+use.
 """
 
 from __future__ import annotations
@@ -27,7 +24,7 @@ Reader = Callable[[Any, list[str]], Any]
 
 
 class _Mismatch(Unreadable):
-    """A value of a wrong JSON type. Each struct that it comes through adds the name of its field."""
+    """Report a value of the wrong JSON type. Each enclosing struct adds its field name to the path."""
 
     def __init__(self, value: Any, go: str) -> None:
         super().__init__()
@@ -52,14 +49,14 @@ def _describe(value: Any, go: str) -> str:
 
 
 def decode(type: str, value: Any, unknown: list[str]) -> Raw:
-    """Read a body as this type. The paths of fields that it does not have are added to `unknown`."""
+    """Decode a value as this type. The paths of unknown fields are added to `unknown`."""
     made: Raw = _reader(type, go_name(type))(value, unknown)
     return made
 
 
 @functools.cache
 def _reader(type: str, go: str) -> Reader:
-    """The reader of an expression of a type; `go` is the type's name in errors."""
+    """Return the reader for a type expression. `go` is the type's name in errors."""
     if type.startswith("[]"):
         return _list_reader(type[2:], _below(go, "[]", type[2:]), go)
     if type.startswith("{}"):
@@ -76,7 +73,7 @@ def _below(go: str, start: str, type: str) -> str:
 
 
 def _zero(type: str) -> Any:
-    """What Go writes where no value was given."""
+    """Return the JSON form of a type's zero value in Go."""
     if type in _ZEROS:
         return _ZEROS[type]
     if type in _OWN_FORMS or type.startswith(("[]", "{}")):
@@ -88,7 +85,7 @@ def _zero(type: str) -> Any:
 
 
 def _is_always_there(field: Field) -> bool:
-    """Whether a field is written even if it was not given. Go's `omitempty` does not leave out structs."""
+    """Return whether a field is serialized even if unset. Go's `omitempty` does not omit structs."""
     is_struct = not field.pointer and (
         field.type in _STRUCTS or "." in field.type.removeprefix("[]").removeprefix("{}")
     )
@@ -97,12 +94,12 @@ def _is_always_there(field: Field) -> bool:
 
 
 def _loses_empty(field: Field) -> bool:
-    """Whether an empty value is dropped, as if the field had not been given."""
+    """Return whether an empty value of a field is dropped."""
     return not field.pointer and (field.type.startswith(("[]", "{}")) or (field.type in _ZEROS and field.omitempty))
 
 
 def _labels(type: Type) -> Iterator[tuple[str, str]]:
-    """What fields of embedded types are called in errors: by the names of the type and of the field."""
+    """Yield the fields of embedded types, each with its qualified name for errors."""
     for field in type.numbered.values():
         if not field.name:
             below = named(field.type)
@@ -111,11 +108,11 @@ def _labels(type: Type) -> Iterator[tuple[str, str]]:
 
 
 _Field = tuple[type | None, bool, Reader]
-"""The class of values that are taken as they are, whether empty ones are dropped, and the reader of all others."""
+"""The class of values that need no conversion, whether empty values are dropped, and the reader for other values."""
 
 
 class _Struct:
-    """The reader of a type with fields."""
+    """Decode a Go struct."""
 
     __slots__ = ("_always", "_defaults", "_fields", "_fill", "_go", "_labels", "_name", "_type")
 
@@ -123,7 +120,7 @@ class _Struct:
         self._type, self._go = type, go
         self._name = type.name.rpartition(".")[2]
         self._labels = dict(_labels(type))
-        # The readers of fields are made when they are first needed: a type may hold itself.
+        # Field readers are built lazily, because a type may be recursive.
         self._fields: dict[str, _Field] = {}
         fields = type.fields.values()
         self._always = [
@@ -190,7 +187,7 @@ _DROPPED: _Field = (None, True, _read_nothing)
 
 
 def _prefix(unknown: list[str], start: int, name: str) -> None:
-    """Put a name before the paths that were found below it."""
+    """Prefix the unknown-field paths from index `start` on with a parent's name."""
     for index in range(start, len(unknown)):
         path = unknown[index]
         unknown[index] = name + path if path.startswith("[") else f"{name}.{path}"
@@ -217,7 +214,7 @@ def _list_reader(type: str, below: str, go: str) -> Reader:
 
 
 def _map_reader(type: str, below: str, go: str) -> Reader:
-    # The only quantities in maps are those of resources.
+    # Quantities occur in maps only as resource lists.
     reader = _read_resource if type == "Quantity" else _reader(type, below)
 
     def read(value: Any, unknown: list[str]) -> Any:
@@ -253,7 +250,7 @@ def _integer_reader(limit: int, go: str) -> Reader:
 
 
 def _text_reader(convert: Callable[[str], str], go: str = "string") -> Reader:
-    """The reader of a text that has a form."""
+    """Return a reader that normalizes a string with `convert`."""
 
     def read(value: Any, unknown: list[str]) -> str:
         if value.__class__ is not str:
@@ -267,7 +264,7 @@ def _text_reader(convert: Callable[[str], str], go: str = "string") -> Reader:
 
 
 def _quantity_reader(is_resource: bool) -> Reader:
-    """Quantities may be numbers, too."""
+    """Return a reader for quantities, which may be strings or numbers."""
     read_text = _text_reader(functools.partial(quantities.canonical, is_resource=is_resource))
 
     def read(value: Any, unknown: list[str]) -> Any:
@@ -298,7 +295,7 @@ def _read_anything(value: Any, unknown: list[str]) -> Any:
 
 
 def _read_schema(value: Any, unknown: list[str]) -> Any:
-    """A schema, or a list of schemas or of texts. Unknown fields in it are dropped without a warning."""
+    """Decode a schema, or a list of schemas or strings. Unknown fields are dropped without a warning."""
     if value.__class__ is dict:
         return decode("apiextensions.v1.JSONSchemaProps", value, [])
     if value.__class__ is list:
@@ -340,4 +337,4 @@ _OWN_FORMS: dict[str, Reader] = {
     "JSONSchemaPropsOrArray": _read_schema,
     "JSONSchemaPropsOrStringArray": _read_schema,
 }
-"""Types whose JSON has a form of its own."""
+"""The readers of types with custom JSON encodings."""

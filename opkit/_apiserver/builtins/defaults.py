@@ -1,11 +1,8 @@
 """
-What a server fills in where a body of a built-in kind says nothing.
+Define the default values of built-in kinds, by Go type.
 
-By type, as the same type has the same defaults wherever it stands. `values` are those of single fields; `fillers` are
-functions for those that depend on other fields: they complete a value of their type in place, after all that is in it.
-Never looks at an older state, and never makes up what only a server knows, like addresses.
-
-An operator that compares what it has sent with what it gets back finds these as a difference each time.
+`values` holds constant defaults. `fillers` holds functions for defaults that depend on other fields; they run after
+nested values are defaulted.
 """
 
 from __future__ import annotations
@@ -17,7 +14,7 @@ from typing import Any
 from opkit._core.api.body import Raw
 
 _MODE = 0o644
-# The registry's name may have capitals, the rest may not. What does not match is no name of an image, and has no tag.
+# Only the registry host may have capitals. An invalid image reference is treated as having no tag.
 _IMAGE = re.compile(r"([\w.-]+(:\d+)?/)?[a-z0-9._/-]{1,255}(:[\w.-]{1,128})?(@[\w:+.-]+)?", re.ASCII)
 _RBAC = "rbac.authorization.k8s.io"
 _WEBHOOK: Raw = {
@@ -94,7 +91,7 @@ values: Mapping[str, Raw] = {
     "scheduling.v1.PriorityClass": {"preemptionPolicy": "PreemptLowerPriority"},
     "storage.v1.StorageClass": {"reclaimPolicy": "Delete", "volumeBindingMode": "Immediate"},
 }
-"""Fields and what they are if they are not given. Those that are in the types themselves are not repeated here."""
+"""Constant defaults by type and field, in addition to those in `types.json`."""
 
 
 def _container(container: Raw) -> None:
@@ -106,7 +103,7 @@ def _pull_policy(image: str) -> str:
     if _IMAGE.fullmatch(image) is None:
         return "IfNotPresent"
     name = image.partition("@")[0]
-    # A colon before the last slash is that of the registry's port; with a digest alone, there is no tag.
+    # A colon before the last slash belongs to the registry's port. A digest alone has no tag.
     tag = name.rpartition("/")[2].partition(":")[2]
     return "Always" if tag == "latest" or not (tag or "@" in image) else "IfNotPresent"
 
@@ -119,7 +116,7 @@ def _volume(volume: Raw) -> None:
 
 
 def _pod_spec(spec: Raw) -> None:
-    # The second is the old name of the first.
+    # `serviceAccount` is the deprecated alias.
     if name := spec.get("serviceAccountName") or spec.get("serviceAccount"):
         spec["serviceAccountName"] = spec["serviceAccount"] = name
 
@@ -146,7 +143,7 @@ def _stateful_set_spec(spec: Raw) -> None:
 
 
 def _pod(pod: Raw) -> None:
-    """Defaults of Pods that templates of Pods don't have."""
+    """Apply the defaults that Pods have but Pod templates do not."""
     spec = pod["spec"]
     spec.setdefault("enableServiceLinks", True)
     if spec["terminationGracePeriodSeconds"] < 0:
@@ -161,7 +158,7 @@ def _pod(pod: Raw) -> None:
 
 
 def _job(job: Raw) -> None:
-    """Defaults of Jobs that templates of Jobs don't have."""
+    """Apply the defaults that Jobs have but Job templates do not."""
     spec = job["spec"]
     if "parallelism" not in spec:
         spec["parallelism"] = 1
@@ -173,7 +170,7 @@ def _job(job: Raw) -> None:
 
 
 def is_external(spec: Raw) -> bool:
-    """Whether a Service can be reached from outside of the cluster."""
+    """Return whether a Service is reachable from outside the cluster."""
     return spec["type"] in ("LoadBalancer", "NodePort") or (
         spec["type"] == "ClusterIP" and bool(spec.get("externalIPs"))
     )
@@ -256,4 +253,4 @@ fillers: Mapping[str, Callable[[Raw], None]] = {
     "networking.v1.NetworkPolicySpec": _network_policy_spec,
     "rbac.v1.Subject": _subject,
 }
-"""What completes a value of a type by what else is in it."""
+"""The functions that apply dependent defaults in place, by type."""

@@ -1,8 +1,7 @@
 """
-What texts and numbers have to look like: names of many sorts, ports, percentages, addresses.
+Validate scalar formats such as names, ports, percentages and addresses.
 
-Each function takes a value and gives what is wrong with it, in the words of a real server: mostly nothing, sometimes
-more than one thing. Never knows the field.
+Each validator takes a value and returns kube-apiserver's error messages for it.
 """
 
 from __future__ import annotations
@@ -13,7 +12,14 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from opkit._core.api import quantities
-from opkit._core.api.names import DOMAIN, domain_problems, key_problems, pattern_problem, value_problems, word_problems
+from opkit._core.api.names import (
+    DOMAIN,
+    dns_label_problems,
+    domain_problems,
+    key_problems,
+    pattern_problem,
+    value_problems,
+)
 from opkit._core.api.selector import is_label_key, is_label_value
 
 Problems = Iterable[str]
@@ -21,7 +27,7 @@ Format = Callable[[Any], Problems]
 
 
 def _text(pattern: str, words: str, limit: int = 0, examples: tuple[str, ...] = ()) -> Format:
-    """A format that consists of a pattern and a maximum length. The pattern is shown if there are examples."""
+    """Return a validator for a pattern and maximum length. The message quotes the pattern if there are examples."""
     matches = re.compile(pattern, re.ASCII).fullmatch
     complaint = pattern_problem(pattern, words, examples) if examples else words
 
@@ -84,7 +90,7 @@ def port_name(value: str) -> Problems:
 
 
 def between(low: int, high: int) -> Format:
-    """A number from `low` to `high`, both included."""
+    """Return a validator for the inclusive range from `low` to `high`."""
     words = (f"must be between {low} and {high}, inclusive",)
     return lambda value: () if low <= value <= high else words
 
@@ -103,20 +109,20 @@ def positive(value: int) -> Problems:
 
 port_number = between(1, 65535)
 user = between(0, (1 << 31) - 1)
-_MODE_WORDS = ("must be a number between 0 and 0777 (octal), both inclusive",)
+_MODE_ERRORS = ("must be a number between 0 and 0777 (octal), both inclusive",)
 
 
 def mode(value: int) -> Problems:
-    return () if 0 <= value <= 0o777 else _MODE_WORDS
+    return () if 0 <= value <= 0o777 else _MODE_ERRORS
 
 
 def port(value: int | str) -> Problems:
-    """By number or by name."""
+    """Validate a port number or name."""
     return port_number(value) if isinstance(value, int) else port_name(value)
 
 
 def amount(value: int | str) -> Problems:
-    """A number or a percentage of something."""
+    """Validate a non-negative number or a percentage."""
     return not_negative(value) if isinstance(value, int) else percentage(value)
 
 
@@ -141,7 +147,7 @@ def absolute_path(value: str) -> Problems:
 
 
 def inner_path(value: str) -> Problems:
-    """A path below a folder."""
+    """Validate a relative path that stays inside its directory."""
     if value.startswith("/"):
         yield "must be a relative path"
     if ".." in value.split("/"):
@@ -149,7 +155,7 @@ def inner_path(value: str) -> Problems:
 
 
 def file_path(value: str) -> Problems:
-    """A path in a volume, where names that start with two dots are the kubelet's own."""
+    """Validate a path in a volume, where names that start with two dots are reserved for the kubelet."""
     yield from inner_path(value)
     if value.startswith("..") and not value.startswith("../"):
         yield "must not start with '..'"
@@ -160,17 +166,17 @@ def path_without_steps_back(value: str) -> Problems:
 
 
 def optional_label(value: str) -> Problems:
-    """A DNS label, or nothing."""
-    return word_problems(value) if value else ()
+    """Validate a DNS label that may be empty."""
+    return dns_label_problems(value) if value else ()
 
 
 def class_name(value: str) -> Problems:
-    """The name of a class, or the empty text, which means that there is none."""
+    """Validate a class name, where an empty string means no class."""
     return domain_problems(value) if value else ()
 
 
 def host(value: str) -> Problems:
-    """The name of a host, or a wildcard."""
+    """Validate a host name or wildcard."""
     return wildcard_name(value) if "*" in value else domain_problems(value)
 
 
@@ -187,7 +193,7 @@ indexes = _text(r"\d+(-\d+)?(,\d+(-\d+)?)*", "error parsing succeededIndexes: th
 
 
 def search_domain(value: str) -> Problems:
-    """A domain in which names are looked up. Unlike others, it may have underscores."""
+    """Validate a DNS search domain, which may contain underscores."""
     return () if value == "." else domain_problems(value.removesuffix(".").replace("_", "-"))
 
 
@@ -204,7 +210,7 @@ _NAMED = ("@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", 
 
 
 def schedule(value: str) -> Problems:
-    """A schedule as cron has them: five fields, or a name."""
+    """Validate a cron schedule: five fields, or a descriptor such as `@daily`."""
     if "TZ" in value:
         return ("cannot use TZ or CRON_TZ in schedule, use timeZone field instead",)
     if value.startswith("@"):
@@ -219,7 +225,7 @@ def schedule(value: str) -> Problems:
 
 
 def _is_in(item: str, low: int, high: int, names: tuple[str, ...]) -> bool:
-    """Whether an item of a cron field is `*`, a number or a range within bounds, with or without a step."""
+    """Return whether a cron item is `*`, or a number or range within bounds, with an optional step."""
     span, slash, step = item.partition("/")
     if slash and not (step.isdigit() and int(step)):
         return False
@@ -234,13 +240,13 @@ def _is_in(item: str, low: int, high: int, names: tuple[str, ...]) -> bool:
 
 
 def time_zone(value: str) -> Problems:
-    """Only its form is checked, because the list of time zones depends on the machine."""
+    """Validate only the syntax of a time zone, because the available zones depend on the machine."""
     is_name = re.fullmatch(r"[A-Z][\w+-]*(/[A-Z][\w+-]*)*", value, re.ASCII) and value != "Local"
     return () if is_name else (f"unknown time zone {value}",)
 
 
 def labels(value: Mapping[str, str]) -> Iterable[tuple[str, str]]:
-    """Keys and values of labels that are wrong, each with what is wrong."""
+    """Yield each invalid label key or value with its error message."""
     for key, text in value.items():
         if not (is_label_key(key) and is_label_value(text)):
             yield from ((key, problem) for problem in key_problems(key))

@@ -1,9 +1,4 @@
-"""
-Values that have a form of their own in JSON: times, durations, bytes.
-
-Takes what stands in a body; gives it in the form in which a server gives it back. Raises `ValueError` in a server's
-words. Never knows the field.
-"""
+"""Normalize times and base64 values as kube-apiserver does. Errors are `ValueError` with Go's wording."""
 
 from __future__ import annotations
 
@@ -14,7 +9,7 @@ import functools
 import re
 import string
 
-# The parts of a layout, as Go names them in its errors, and what may stand there.
+# The elements of a Go time layout, each with the pattern that it matches.
 _Layout = tuple[tuple[str, str], ...]
 _UP_TO_SECONDS: _Layout = (
     ("2006", r"\d{4}"),
@@ -37,12 +32,12 @@ _ALPHABET = frozenset(string.ascii_letters + string.digits + "+/")
 
 @functools.lru_cache(maxsize=1024)
 def time(text: str) -> str:
-    """A time in UTC, without fractions of a second."""
+    """Normalize a time to UTC and whole seconds."""
     return _utc(text, _TIME).isoformat(timespec="seconds") + "Z"
 
 
 def micro_time(text: str) -> str:
-    """A time in UTC with six decimals, which have to be there."""
+    """Normalize a time with exactly six decimals to UTC."""
     return _utc(text, _MICRO_TIME).isoformat(timespec="microseconds") + "Z"
 
 
@@ -62,7 +57,7 @@ def _pattern(layout: _Layout) -> re.Pattern[str]:
 
 
 def _problem(text: str, layout: _Layout) -> str:
-    """What Go says of the first part that is not as the layout has it."""
+    """Return Go's error for the first element that does not match the layout."""
     position = 0
     for name, pattern in layout:
         found = re.compile(pattern, re.ASCII).match(text, position)
@@ -74,12 +69,12 @@ def _problem(text: str, layout: _Layout) -> str:
 
 
 def encoded(text: str) -> str:
-    """Base64 as it is given back. Line ends in it are let through and dropped."""
+    """Validate base64 and remove its line breaks."""
     plain = text.replace("\n", "").replace("\r", "")
     try:
         base64.b64decode(plain, validate=True)
     except (binascii.Error, ValueError):
-        # The place of the first character that can't stand there, or of the group that is not complete.
+        # Report the first invalid character, or else the incomplete group.
         found = (index for index, letter in enumerate(text) if letter not in _ALPHABET)
         at = next(found, len(text) // 4 * 4)
         raise ValueError(f"illegal base64 data at input byte {at}") from None

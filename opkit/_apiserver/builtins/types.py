@@ -1,9 +1,7 @@
 """
-The types that built-in kinds are made of: their fields, how these are written, and how they are merged.
+Look up the fields, encodings and merge rules of the Go types of built-in kinds.
 
-Takes the name of a kind or of a type; gives its fields. Reads `types.json`, which
-`tests/e2e/kube/builtin_types/make.py` makes, when it is first asked, and decodes of it only the types that are asked
-for. Never looks at a value.
+The data is in `types.json`, which `tests/e2e/kube/builtin_types/make.py` generates. Each type is decoded on first use.
 """
 
 from __future__ import annotations
@@ -29,23 +27,21 @@ SCALARS = {
     "JSONSchemaPropsOrStringArray": "v1.JSONSchemaPropsOrStringArray",
     "bytes": "[]uint8",
 }
-"""Types that have a form of their own in JSON, and their names in Go."""
+"""The types with custom JSON encodings, and their Go names."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Field:
     """
-    One field of a type.
+    Describe one field of a Go type.
 
-    `type` is an expression: `string`, `bool`, `int32`, `int64`, `float64`, one of `SCALARS`, the name of a type, or one
-    of these after `[]` (a list) or `{}` (a map with texts as keys). `number` is that of the protobuf field (none: it is
-    in JSON only), `go` the type's name in Go. `pointer`, `omitempty` and `omitzero` tell which values are left out when
-    it is written.
+    `type` is `string`, `bool`, `int32`, `int64`, `float64`, a key of `SCALARS` or a type name, optionally prefixed with
+    `[]` (list) or `{}` (map). `number` is the protobuf field number, or 0 for JSON-only fields. `go` is the Go type
+    name. `pointer`, `omitempty` and `omitzero` determine which values are omitted. `off` marks a field behind a
+    disabled feature gate, which is accepted and dropped.
 
-    `off` is a field of a feature that no server has unless it is switched on: it is taken, and dropped.
-
-    `patch` and `patch_key` are the rules of strategic merge patches. Those of server-side apply are `list` ("map" and
-    "set", or "" for one that is replaced as a whole), `keys` (with their defaults) and `atomic` (for objects).
+    `patch` and `patch_key` control strategic merge patches. `list` ("map", "set", or "" for atomic), `keys` (with their
+    defaults) and `atomic` (for objects) control server-side apply.
     """
 
     name: str
@@ -69,10 +65,9 @@ class Field:
 @dataclasses.dataclass(frozen=True, slots=True)
 class Type:
     """
-    One type. `fields` are those of its JSON, by name, `numbered` those of its protobuf message, by number.
+    Describe one Go type, with its JSON `fields` by name and its `numbered` protobuf fields.
 
-    They differ where Go embeds a type: its fields stand beside the others in JSON, and in a message of their own in
-    protobuf. Such a field of the message has no name.
+    An embedded type's fields are inlined in JSON, but form a nested message in protobuf, whose field has no name.
     """
 
     name: str
@@ -82,7 +77,7 @@ class Type:
 
 @functools.cache
 def go_name(type: str) -> str:
-    """What Go calls a type, unless it has given another name to it."""
+    """Return the Go name of a type expression, ignoring type aliases."""
     if type.startswith("[]"):
         return f"[]{go_name(type[2:])}"
     if type.startswith("{}"):
@@ -92,22 +87,22 @@ def go_name(type: str) -> str:
 
 @functools.cache
 def _lines() -> dict[str, str]:
-    """The text of each entry by its name: the file has one in each line."""
+    """Return the undecoded entries of `types.json` by name. The file has one entry per line."""
     text = Path(__file__).with_name("types.json").read_text(encoding="utf-8")
     entries = (line.rstrip(",").partition('":') for line in text.splitlines()[1:-1])
     return {name[1:]: entry for name, _, entry in entries}
 
 
-@functools.lru_cache(maxsize=1024)  # bounded, as clients may ask for any name
+@functools.lru_cache(maxsize=1024)  # bounded, because clients can request any name
 def kind_type(api_version: str, kind: str) -> Type | None:
-    """The type of a built-in kind, if it is one."""
+    """Return the type of a built-in kind, or `None` for other kinds."""
     entry = _lines().get(f"{api_version} {kind}")
     return None if entry is None else named(json.loads(entry))
 
 
 @functools.cache
 def named(name: str) -> Type:
-    """The type of this name, as it stands in `Field.type`. Raises `KeyError`."""
+    """Return the type with this name, as used in `Field.type`. Raises `KeyError`."""
     entries: dict[str, dict[str, Any]] = json.loads(_lines()[name])
     found = [_field(key, entry) for key, entry in entries.items()]
     own = {field.name: field for field in found if field.name}
@@ -116,7 +111,7 @@ def named(name: str) -> Type:
 
 
 def kinds() -> Iterator[tuple[str, str]]:
-    """All kinds that have a type here, as version and kind."""
+    """Yield the apiVersion and kind of each built-in kind."""
     for name in _lines():
         version, _, kind = name.partition(" ")
         if kind:

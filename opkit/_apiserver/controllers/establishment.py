@@ -1,9 +1,8 @@
 """
-How a definition becomes a kind that is served, and how it goes: objects first, then the definition, then the kind.
+Establish new CRDs, and on deletion remove their objects, then the CRD, then the kind.
 
-Takes changes from storage; changes the catalog, and the status of definitions. Each change is answered in the step in
-which it happens, and by one step only: what a definition still lacks is found again in the change that this step makes.
-So a kind is served as soon as its definition is stored. Never judges a definition.
+Each change to a CRD triggers one step, whose write triggers the next. A kind is therefore served as soon as its CRD is
+stored.
 """
 
 from __future__ import annotations
@@ -25,13 +24,13 @@ _REFUSED = b'"type":"NamesAccepted","status":"False"'
 
 
 class Establishment:
-    """Serves what definitions define."""
+    """Keep the catalog of served kinds in sync with the CRDs."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
     def notice(self, commit: Commit) -> None:
-        """Follow the changes of definitions, and the deletions of what they define."""
+        """React to a CRD change or to the deletion of a custom object."""
         if commit.key == crds.KEY:
             if commit.body is None:
                 self._undefine(commit.record)
@@ -41,17 +40,17 @@ class Establishment:
             self._finish(kind)
 
     def _define(self, body: Raw, record: Record) -> None:
-        """Take the next step with a definition."""
+        """Advance a CRD by one step: accept its names, establish it or clean it up."""
         time = self._backend.stamps.time()
-        verdict = naming.judge(body, self._backend.catalog.all())
-        if verdict is not None:
-            self._write_status(body, naming.status(body, verdict, time), record)
+        result = naming.check_names(body, self._backend.catalog.all())
+        if result is not None:
+            self._write_status(body, naming.status(body, result, time), record)
         elif crds.has_condition(body, "Established"):
             self._serve(crds.kind_of(body), record)
             if _is_going(body):
                 self._clear(crds.kind_of(body))
         elif crds.has_condition(body, "NamesAccepted"):
-            # Served first, because clients that see the condition rely on it.
+            # Serve the kind first, because clients use it as soon as they see the condition.
             self._serve(crds.kind_of(body), record)
             message = "the initial names have been accepted"
             mark = crds.condition("Established", True, "InitialNamesAccepted", message, time)
@@ -68,11 +67,11 @@ class Establishment:
 
     def _write_status(self, body: Raw, status: Raw, record: Record) -> None:
         new = {**body, "metadata": dict(body["metadata"]), "status": status}
-        # Stored directly: what the server says itself belongs to no field manager.
+        # Commit directly, because the server's own writes have no field manager.
         self._backend.storage.commit(crds.KEY, new, record)
 
     def _undefine(self, record: Record) -> None:
-        """The definition is gone, and with it what it defined. Others may have waited for its names."""
+        """Stop serving a deleted CRD's kind, and retry the CRDs whose names conflicted with it."""
         plural, _, group = record.name.partition(".")
         kind = self._backend.catalog.get((group, plural))
         if kind is not None and not kind.is_builtin:
@@ -82,16 +81,16 @@ class Establishment:
                 self._define(other.body(), other)
 
     def _clear(self, defined: Kind) -> None:
-        """The definition is being deleted: its objects go first."""
+        """Delete the objects of a CRD that is being deleted."""
         endpoint = Endpoint(defined, defined.versions[0])
         for record in self._backend.records(endpoint):
-            # One deletion may have taken others along.
+            # An earlier deletion may have cascaded to this object.
             if self._backend.find(endpoint, record.name, record.namespace) is record:
                 delete(self._backend, endpoint, record, DeleteOptions())
         self._finish(defined)
 
     def _finish(self, defined: Kind) -> None:
-        """When the last object of a definition that is being deleted is gone, the definition goes."""
+        """Remove the cleanup finalizer from a CRD that is being deleted, once it has no objects."""
         endpoint = self._backend.catalog.endpoint(crds.GROUP, "v1", crds.PLURAL)
         record = self._backend.find(endpoint, defined.qualified)
         is_served = self._backend.catalog.get(defined.key) is not None
@@ -105,7 +104,7 @@ class Establishment:
 
 
 def _stored_schema(kind: Kind) -> Raw | None:
-    """The schema by which objects are kept."""
+    """Return the schema of the storage version."""
     return next((version.schema.source for version in kind.versions if version.is_storage and version.schema), None)
 
 

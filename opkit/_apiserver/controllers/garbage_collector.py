@@ -1,17 +1,8 @@
 """
-Garbage collection: objects go with their owners, and namespaces with what is in them.
+Delete the dependents of deleted owners, and the contents of deleted namespaces.
 
-Takes changes from storage; acts by ordinary requests, under the name of a real cluster's controller. Only where it is
-wanted: a bare API server collects nothing. Never acts inside of its own writes: what they call for waits its turn.
-
-Who owns whom, and where each object is.
-
-Takes notes of objects that are stored and gone; gives places. Never looks into storage, and never decides what follows.
-
-The end of a namespace: first what is in it, then the namespace.
-
-Takes the name of a namespace of which something has changed; deletes by ordinary requests. Never ends a namespace that
-nobody has asked to delete.
+The collector is optional, because a bare API server has none. It makes ordinary writes as `kube-controller-manager`,
+and queues the work that those writes cause.
 """
 
 from __future__ import annotations
@@ -28,41 +19,41 @@ from opkit._apiserver.writes.update import patch, replace
 from opkit._core.api.body import Raw
 from opkit.errors import NotFound
 
-Place = tuple[Key, str, str]
-"""Where an object is: the kind's key, namespace, name."""
+ObjectKey = tuple[Key, str, str]
+"""The location of an object: kind key, namespace and name."""
 
 
-class Ownership:
-    """The owners of each place, and what each owner owns. Owners are known by their UIDs."""
+class OwnerIndex:
+    """Index owners and dependents. Owners are identified by UID."""
 
     def __init__(self) -> None:
-        self._owners: dict[Place, frozenset[str]] = {}
-        self._dependents: dict[str, set[Place]] = {}
-        self._places: dict[str, Place] = {}
+        self._owners: dict[ObjectKey, frozenset[str]] = {}
+        self._dependents: dict[str, set[ObjectKey]] = {}
+        self._places: dict[str, ObjectKey] = {}
 
-    def put(self, place: Place, uid: str, owners: frozenset[str]) -> list[Place]:
-        """Record a stored object. Return the owners that it has left, which may have been waiting for it."""
+    def put(self, place: ObjectKey, uid: str, owners: frozenset[str]) -> list[ObjectKey]:
+        """Record a stored object, and return its removed owners, which may have been waiting for it."""
         before = self._link(place, owners)
         self._places[uid] = place
         return [self._places[owner] for owner in sorted(before - owners) if owner in self._places]
 
-    def drop(self, place: Place, uid: str) -> list[Place]:
-        """An object is gone. Gives those whom that concerns: what it owned, then its own owners."""
+    def drop(self, place: ObjectKey, uid: str) -> list[ObjectKey]:
+        """Forget a deleted object, and return its dependents followed by its owners."""
         owners = self._link(place, frozenset())
         self._places.pop(uid, None)
-        # In an order of their own: sets have another one in each process.
+        # Sort, because set order varies between processes.
         dependents = sorted(self._dependents.pop(uid, ()))
         return dependents + [self._places[owner] for owner in sorted(owners) if owner in self._places]
 
-    def place_of(self, uid: str) -> Place | None:
+    def place_of(self, uid: str) -> ObjectKey | None:
         return self._places.get(uid)
 
-    def dependents(self, uid: str) -> list[Place]:
-        """What this object owns, in order."""
+    def dependents(self, uid: str) -> list[ObjectKey]:
+        """Return an object's dependents, sorted."""
         return sorted(self._dependents.get(uid, ()))
 
-    def _link(self, place: Place, owners: frozenset[str]) -> frozenset[str]:
-        """Give a place these owners; gives those that it had."""
+    def _link(self, place: ObjectKey, owners: frozenset[str]) -> frozenset[str]:
+        """Set an object's owners and return the previous ones."""
         before = self._owners.pop(place, frozenset())
         for uid in before - owners:
             self._dependents.get(uid, set()).discard(place)
@@ -74,7 +65,7 @@ class Ownership:
 
 
 def _terminate_namespace(backend: Backend, name: str) -> None:
-    """Delete what is in a namespace that is being deleted, and the namespace when it is empty."""
+    """Delete the contents of a terminating namespace, and finalize it once it is empty."""
     namespace = backend.namespace(name)
     if namespace is None or not namespace.body()["metadata"].get("deletionTimestamp"):
         return
@@ -82,7 +73,7 @@ def _terminate_namespace(backend: Backend, name: str) -> None:
     for endpoint in [kind.preferred for kind in backend.catalog.stored() if kind.namespaced]:
         for record in backend.records(endpoint, name):
             is_empty = False
-            # A deletion may take others along, or change them: only what is still as it was listed is meant.
+            # Skip objects that an earlier deletion removed or changed.
             if backend.find(endpoint, record.name, name) is record:
                 # Without a policy, Jobs and ReplicationControllers would leave their Pods behind.
                 delete(backend, endpoint, record, DeleteOptions(uid=record.uid, propagation="Background"))
@@ -96,7 +87,7 @@ def _is_empty(backend: Backend, name: str) -> bool:
 
 
 def _finalize(backend: Backend, name: str) -> None:
-    """Take away what keeps the namespace."""
+    """Remove a namespace's `spec.finalizers`."""
     endpoint = backend.catalog[NAMESPACES].preferred
     body = endpoint.decode(backend.get(endpoint, name))
     body["spec"] = {**body.get("spec", {}), "finalizers": []}
@@ -107,19 +98,19 @@ _OPTIONS = Options(manager="kube-controller-manager")
 
 
 class Garbage:
-    """Knows who owns what, and collects."""
+    """Track owner references and collect garbage."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._ownership = Ownership()
-        # Places are to be judged; a name is that of a namespace from which something has gone.
-        self._due: deque[Place | str] = deque()
+        self._ownership = OwnerIndex()
+        # Objects to check, and names of namespaces in which an object was deleted.
+        self._due: deque[ObjectKey | str] = deque()
         self._is_running = False
         # The UIDs deleted since the last collection. Their CRDs may have gone with them.
         self._deleted: set[str] = set()
 
     def notice(self, commit: Commit) -> None:
-        """Take note of a change, and collect what it makes collectable."""
+        """Record a change and collect the resulting garbage."""
         self.track(commit)
         self.collect()
 
@@ -139,7 +130,7 @@ class Garbage:
 
     def collect(self) -> None:
         """Delete the objects that the tracked changes have left without an owner or a namespace."""
-        # Called from one of its own writes: what follows from that is in the queue already.
+        # Reentered from our own write, whose follow-up work is already queued.
         if self._is_running:
             return
         self._is_running = True
@@ -149,12 +140,12 @@ class Garbage:
                 if isinstance(item, str):
                     _terminate_namespace(self._backend, item)
                 else:
-                    self._judge(item)
+                    self._check(item)
         finally:
             self._deleted.clear()
             self._is_running = False
 
-    def _judge(self, place: Place) -> None:
+    def _check(self, place: ObjectKey) -> None:
         found = self._find(place)
         if found is None:
             return
@@ -166,27 +157,27 @@ class Garbage:
         elif meta.get("deletionTimestamp"):
             self._serve_finalizers(endpoint, record, meta)
         elif owners := meta.get("ownerReferences"):
-            self._judge_owners(endpoint, record, owners)
+            self._check_owners(endpoint, record, owners)
 
-    def _find(self, place: Place) -> tuple[Endpoint, Record] | None:
+    def _find(self, place: ObjectKey) -> tuple[Endpoint, Record] | None:
         key, namespace, name = place
         kind = self._backend.catalog.get(key)
         record = self._backend.find(kind.preferred, name, namespace) if kind is not None else None
         return (kind.preferred, record) if kind is not None and record is not None else None
 
-    def _judge_owners(self, endpoint: Endpoint, record: Record, owners: list[Raw]) -> None:
-        """Delete an object when the last of its owners is gone, or is waiting for it."""
+    def _check_owners(self, endpoint: Endpoint, record: Record, owners: list[Raw]) -> None:
+        """Delete an object if all of its owners are gone or are being deleted in the foreground."""
         if not all(self._can_look_up(endpoint, owner) for owner in owners):
             return  # the real collector retries such an object forever
         found = [(owner, meta) for owner in owners if (meta := self._owner(record, owner)) is not None]
         left = [owner for owner, meta in found if not _is_waiting(meta)]
         if not left:
-            # An owner that waits outlives all that is below it, however deep. Without a policy, Jobs and
-            # ReplicationControllers would leave their Pods behind.
+            # Foreground deletion waits for all transitive dependents. Without a policy, Jobs and ReplicationControllers
+            # would orphan their Pods.
             policy = "Foreground" if found and self._ownership.dependents(record.uid) else "Background"
             delete(self._backend, endpoint, record, DeleteOptions(uid=record.uid, propagation=policy))
         elif len(left) < len(owners):
-            # As the real collector does. Operators see it as an update of the objects that they own.
+            # Remove the dangling references, as the real collector does. Operators see this as an update.
             self._patch(endpoint, record, {"ownerReferences": left})
 
     def _can_look_up(self, dependent: Endpoint, owner: Raw) -> bool:
@@ -218,7 +209,7 @@ class Garbage:
             for below, dependent in dependents:
                 theirs = dependent.body()["metadata"]
                 if not theirs.get("deletionTimestamp"):
-                    self._judge_owners(below, dependent, theirs["ownerReferences"])
+                    self._check_owners(below, dependent, theirs["ownerReferences"])
             if not self._is_blocked(record.uid):
                 self._patch(endpoint, record, {"finalizers": [name for name in finalizers if name != FOREGROUND]})
 
@@ -237,7 +228,7 @@ class Garbage:
 
     def _patch(self, endpoint: Endpoint, record: Record, meta: Raw) -> None:
         namespace = record.namespace or None
-        # It may have gone with what was done just before.
+        # The previous step may have deleted the object.
         if self._backend.find(endpoint, record.name, namespace) is not None:
             patch(self._backend, endpoint, record.name, namespace, {"metadata": meta}, "merge", _OPTIONS)
 

@@ -1,8 +1,4 @@
-"""
-Which names a definition is given: those that no other kind of its group has.
-
-Takes a definition and the kinds that are served; gives a verdict, and the status that tells it. Never serves a kind.
-"""
+"""Accept the names of a CRD unless another kind in its group uses them."""
 
 from __future__ import annotations
 
@@ -15,8 +11,8 @@ from opkit._core.api.body import Raw
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Verdict:
-    """The names that a definition has from now on, and the last of those that it can't have."""
+class NamingResult:
+    """Hold a CRD's accepted names and the last naming conflict, if any."""
 
     names: Raw
     reason: str = "NoConflicts"
@@ -27,8 +23,8 @@ class Verdict:
         return self.reason == "NoConflicts"
 
 
-def judge(body: Raw, kinds: Iterable[Kind]) -> Verdict | None:
-    """Judge the names that a definition asks for; nothing if that has been told already."""
+def check_names(body: Raw, kinds: Iterable[Kind]) -> NamingResult | None:
+    """Check a CRD's requested names for conflicts. Returns `None` if its status is already up to date."""
     wanted: Raw = body["spec"]["names"]
     status = body["status"]
     accepted: Raw = status.get("acceptedNames") or {}
@@ -38,7 +34,7 @@ def judge(body: Raw, kinds: Iterable[Kind]) -> Verdict | None:
     others = [kind for kind in kinds if kind.group == group and kind.plural != plural]
     resources = {name for kind in others for name in (kind.plural, kind.singular, *kind.short_names)}
     words = {name for kind in others for name in (kind.kind, kind.list_kind or f"{kind.kind}List")}
-    verdict = Verdict({**accepted, "categories": wanted.get("categories")})
+    result = NamingResult({**accepted, "categories": wanted.get("categories")})
     for field, reason, used in (
         ("plural", "PluralConflict", resources),
         ("singular", "SingularConflict", resources),
@@ -46,36 +42,40 @@ def judge(body: Raw, kinds: Iterable[Kind]) -> Verdict | None:
         ("kind", "KindConflict", words),
         ("listKind", "ListKindConflict", words),
     ):
-        verdict = _with_name(verdict, field, wanted.get(field), reason, used)
-    names = {field: name for field, name in verdict.names.items() if name or field in ("plural", "kind")}
-    verdict = dataclasses.replace(verdict, names=names)
-    is_told = any(item["type"] == "NamesAccepted" and item["reason"] == verdict.reason for item in _conditions(status))
-    return None if names == accepted and is_told else verdict
+        result = _with_name(result, field, wanted.get(field), reason, used)
+    names = {field: name for field, name in result.names.items() if name or field in ("plural", "kind")}
+    result = dataclasses.replace(result, names=names)
+    is_recorded = any(
+        item["type"] == "NamesAccepted" and item["reason"] == result.reason for item in _conditions(status)
+    )
+    return None if names == accepted and is_recorded else result
 
 
-def _with_name(verdict: Verdict, field: str, name: str | list[str] | None, reason: str, used: set[str]) -> Verdict:
+def _with_name(
+    result: NamingResult, field: str, name: str | list[str] | None, reason: str, used: set[str]
+) -> NamingResult:
     given = name if isinstance(name, list) else [name] if name else []
     taken = [f'"{one}" is already in use' for one in given if one in used]
     if taken:
-        return Verdict(verdict.names, reason, taken[0] if len(taken) == 1 else f"[{', '.join(taken)}]")
-    return dataclasses.replace(verdict, names={**verdict.names, field: name})
+        return NamingResult(result.names, reason, taken[0] if len(taken) == 1 else f"[{', '.join(taken)}]")
+    return dataclasses.replace(result, names={**result.names, field: name})
 
 
-def status(body: Raw, verdict: Verdict, time: str) -> Raw:
-    """The status of a definition after this verdict."""
-    told: Raw = {**body["status"], "acceptedNames": verdict.names}
-    mark = crds.condition("NamesAccepted", verdict.is_accepted, verdict.reason, verdict.message, time)
-    told = with_condition(told, mark)
+def status(body: Raw, result: NamingResult, time: str) -> Raw:
+    """Return a CRD's status, updated with the result of the name check."""
+    updated: Raw = {**body["status"], "acceptedNames": result.names}
+    mark = crds.condition("NamesAccepted", result.is_accepted, result.reason, result.message, time)
+    updated = with_condition(updated, mark)
     if crds.has_condition(body, "Established"):
-        return told
+        return updated
     reason, message = ("NotAccepted", "not all names are accepted")
-    if verdict.is_accepted:
+    if result.is_accepted:
         reason, message = ("Installing", "the initial names have been accepted")
-    return with_condition(told, crds.condition("Established", False, reason, message, time))
+    return with_condition(updated, crds.condition("Established", False, reason, message, time))
 
 
 def with_condition(status: Raw, mark: Raw) -> Raw:
-    """The status with this condition in the place of the one of its type."""
+    """Return the status with a condition added or replaced."""
     conditions = _conditions(status)
     if all(item["type"] != mark["type"] for item in conditions):
         return {**status, "conditions": [*conditions, mark]}

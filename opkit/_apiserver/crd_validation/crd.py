@@ -1,9 +1,4 @@
-"""
-A whole custom resource definition: what may be left out of one, what is wrong with one, what may change.
-
-Takes a definition's body, and the old one on an update; completes it in place, or gives causes. Never makes a kind of
-it, and never decides when it is served.
-"""
+"""Default and validate a whole CRD."""
 
 from __future__ import annotations
 
@@ -16,21 +11,21 @@ from opkit._apiserver.crd_validation import names, versions
 from opkit._apiserver.errors import Cause, bad_value, forbidden_value, required, unsupported_value
 from opkit._apiserver.kinds import crds
 from opkit._core.api.body import Raw
-from opkit._core.api.names import strict_word_problems
+from opkit._core.api.names import dns1035_label_problems
 
 _REVIEWS = ("v1", "v1beta1")
 _APPROVAL = "api-approved.kubernetes.io"
 
 
 def complete(body: Raw, old: Raw | None) -> None:
-    """Fill in what may be left out, and note in the status in which versions objects may be stored. In place."""
+    """Apply a CRD's defaults and update `status.storedVersions`, in place."""
     spec = body.setdefault("spec", {})
     known = spec.setdefault("names", {})
     if known.get("kind"):
         known.setdefault("singular", known["kind"].lower())
         known.setdefault("listKind", f"{known['kind']}List")
     spec.setdefault("conversion", {"strategy": "None"})
-    # A real server leaves out what is false here, so that a definition that says it equals one that does not.
+    # kube-apiserver omits false here, so it equals an absent field.
     if not spec.get("preserveUnknownFields"):
         spec.pop("preserveUnknownFields", None)
     status = body.get("status") if old is not None else None
@@ -42,7 +37,7 @@ def complete(body: Raw, old: Raw | None) -> None:
 
 
 def causes(body: Raw, old: Raw | None) -> Iterator[Cause]:
-    """All that is wrong with a definition, but for its metadata."""
+    """Validate a CRD, except for its generic metadata."""
     spec = body["spec"]
     known, plural = spec["names"], spec["names"].get("plural") or ""
     if old is None and body["metadata"].get("name") != f"{plural}.{spec.get('group') or ''}":
@@ -71,7 +66,7 @@ def _choice_causes(value: str | None, choices: tuple[str, ...], path: str) -> It
 
 
 def _approval_causes(group: str, meta: Raw, old: Raw | None) -> Iterator[Cause]:
-    """Kubernetes' own groups are reserved for what its community has approved."""
+    """Require the approval annotation for `*.k8s.io` and `*.kubernetes.io` groups."""
     given = (meta.get("annotations") or {}).get(_APPROVAL) or ""
     before = None if old is None else (old["metadata"].get("annotations") or {}).get(_APPROVAL) or ""
     if not re.fullmatch(r"(.*\.)?(k8s|kubernetes)\.io", group) or given == before or given.startswith("unapproved"):
@@ -94,8 +89,8 @@ def _version_causes(versions_given: list[Raw] | None) -> Iterator[Cause]:
         yield bad_value("spec.versions", given, "must contain unique version names")
     if sum(1 for version in given if version.get("storage")) != 1:
         yield bad_value("spec.versions", versions_given, "must have exactly one version marked as storage version")
-    # A server still has the field from when there was only one version, and fills it with the first.
-    if given and (problem := ",".join(strict_word_problems(given[0].get("name") or ""))):
+    # kube-apiserver also validates the legacy `spec.version` field, which mirrors the first version.
+    if given and (problem := ",".join(dns1035_label_problems(given[0].get("name") or ""))):
         yield bad_value("spec.version", given[0].get("name") or "", problem)
 
 
@@ -138,7 +133,7 @@ def _address_causes(url: str, path: str) -> Iterator[Cause]:
 
 
 def _change_causes(spec: Raw, old: Raw) -> Iterator[Cause]:
-    """The scope and the names under which objects are stored can't change."""
+    """Reject changes to a CRD's scope, kind, group and plural."""
     before: Any = old["spec"]
     is_established = crds.has_condition(old, "Established")
     if is_established and spec.get("scope") != before.get("scope"):
@@ -152,7 +147,7 @@ def _change_causes(spec: Raw, old: Raw) -> Iterator[Cause]:
 
 
 def _stored_causes(stored: list[str], given: list[Raw]) -> Iterator[Cause]:
-    """A version in which objects may still be stored can't be removed."""
+    """Reject the removal of a version that is still in `status.storedVersions`."""
     if not stored:
         yield bad_value("status.storedVersions", None, "must have at least one stored version")
         return

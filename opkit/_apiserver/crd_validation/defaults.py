@@ -1,9 +1,4 @@
-"""
-Whether the defaults of a schema obey the schema itself.
-
-Takes a schema that is structural; gives causes. A wrong default would otherwise only be refused later, in objects whose
-authors have never written it.
-"""
+"""Validate the defaults of a structural schema against that schema."""
 
 from __future__ import annotations
 
@@ -19,7 +14,7 @@ from opkit._core.api.body import Raw
 
 
 def causes(schema: Raw, path: str, *, is_root: bool = False) -> Iterator[Cause]:
-    """All that is wrong with the defaults in a schema, from the top down."""
+    """Validate all defaults in a schema, top-down."""
     if schema.get("default") is not None:
         yield from _default_causes(schema, f"{path}.default", is_root=is_root)
     if isinstance(schema.get("items"), dict):
@@ -39,14 +34,14 @@ def _default_causes(schema: Raw, path: str, *, is_root: bool) -> Iterator[Cause]
     if identities:
         yield from identities
         return
-    found, _ = Checks(_as_compared(schema), any_format=True).judge(value, "")
+    found, _ = Checks(_as_compared(schema), any_format=True).validate(value, "")
     for cause in found or cel_rules.causes(structure, value):
         field = "" if cause.field in ("", "<nil>") else f".{cause.field.lstrip('.')}"
         yield Cause(cause.reason, path + field, cause.message)
 
 
 def _as_compared(schema: Any) -> Any:
-    """The schema by which a server judges defaults: it ignores `x-kubernetes-int-or-string` here."""
+    """Return the schema for validating defaults, where kube-apiserver ignores `x-kubernetes-int-or-string`."""
     if isinstance(schema, dict):
         return {key: _as_compared(below) for key, below in schema.items() if key != "x-kubernetes-int-or-string"}
     return [_as_compared(below) for below in schema] if isinstance(schema, list) else schema

@@ -1,8 +1,7 @@
 """
-What is wrong with the validation rules of a schema (`x-kubernetes-validations`), before any object is there.
+Check the CEL rules in a CRD (`x-kubernetes-validations`).
 
-Takes a schema; gives causes. Only looks for what an author gets wrong most: words that are missing, syntax, and fields
-that do not exist. What a rule costs is not estimated.
+Only common mistakes are detected: missing keys, syntax errors and unknown fields. Cost is not estimated.
 """
 
 from __future__ import annotations
@@ -21,10 +20,10 @@ _PATH = re.compile(r"(?<![\w.])self((?:\.\w+)+)(\s*\()?")
 _CEL_TYPES = {"string": "string", "integer": "int", "number": "double", "boolean": "bool"}
 
 
-def word_causes(schema: Raw, path: str) -> Iterator[Cause]:
-    """What a rule lacks, or says in a way that can't be shown."""
-    for index, rule in enumerate(schema.get(cel_rules.WORD) or ()):
-        place = f"{path}.{cel_rules.WORD}[{index}]"
+def key_causes(schema: Raw, path: str) -> Iterator[Cause]:
+    """Validate the keys of each rule, such as `message`, `reason` and `fieldPath`."""
+    for index, rule in enumerate(schema.get(cel_rules.KEYWORD) or ()):
+        place = f"{path}.{cel_rules.KEYWORD}[{index}]"
         text, message = (rule.get("rule") or "").strip(), rule.get("message") or ""
         if not text:
             yield required(f"{place}.rule", "rule is not specified")
@@ -43,9 +42,9 @@ def word_causes(schema: Raw, path: str) -> Iterator[Cause]:
 
 
 def compile_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
-    """Rules that don't compile, or that ask for an old value where none can be found: below the place `lost`."""
-    for index, rule in enumerate(schema.get(cel_rules.WORD) or ()):
-        field = f"{path}.{cel_rules.WORD}[{index}]"
+    """Report rules that do not compile, or that use `oldSelf` below the uncorrelatable path `lost`."""
+    for index, rule in enumerate(schema.get(cel_rules.KEYWORD) or ()):
+        field = f"{path}.{cel_rules.KEYWORD}[{index}]"
         if lost and cel_rules.is_about_change(rule["rule"]):
             message = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {lost}"
             yield bad_value(f"{field}.rule", rule["rule"], message)
@@ -60,15 +59,15 @@ def compile_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
 
 
 def _shown(rule: Raw) -> str:
-    """A rule as a server prints it."""
+    """Format a rule as in kube-apiserver's messages."""
     texts = {name[0].upper() + name[1:]: rule.get(name) or "" for name in ("rule", "message", "messageExpression")}
     rest = {"Reason": rule.get("reason"), "FieldPath": rule.get("fieldPath") or ""}
     return show({**texts, **rest, "OptionalOldSelf": rule.get("optionalOldSelf")}, in_order=True)
 
 
 def _field_problem(text: str, schema: Raw) -> str | None:
-    """The first field of `self` that a rule asks for in vain."""
-    # In texts anything may stand; they are blanked, so that positions stay what they are.
+    """Return the compile error for the first unknown field of `self` in a rule, if any."""
+    # Blank out string literals, preserving positions.
     code = _TEXT.sub(lambda found: " " * len(found[0]), text)
     for found in _PATH.finditer(code):
         names, place, position = found[1].split(".")[1:], schema, found.start(1)
@@ -102,7 +101,7 @@ def _select(schema: Raw, name: str) -> tuple[str, Any]:
 
 
 def _leads_somewhere(schema: Raw, path: str) -> bool:
-    """Whether a path of names leads to a field of the schema."""
+    """Return whether a `fieldPath` refers to a field of the schema."""
     place: Any = schema
     for dotted, quoted in re.findall(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\.)*)'\]", path):
         known = place.get("properties") or {}

@@ -1,9 +1,4 @@
-"""
-What a kind may be called.
-
-Takes names; gives causes. Never knows whether another definition has them already: that is found out when a definition
-is established.
-"""
+"""Validate the syntax of a CRD's group and names. Conflicts are detected when the CRD is established."""
 
 from __future__ import annotations
 
@@ -11,7 +6,7 @@ from collections.abc import Iterator
 
 from opkit._apiserver.errors import Cause, bad_value, required
 from opkit._core.api.body import Raw
-from opkit._core.api.names import domain_problems, kind_problem, strict_word_problems
+from opkit._core.api.names import dns1035_label_problems, domain_problems, kind_problem
 
 
 def group_causes(group: str, path: str) -> Iterator[Cause]:
@@ -24,13 +19,13 @@ def group_causes(group: str, path: str) -> Iterator[Cause]:
 
 
 def causes(names: Raw, path: str) -> Iterator[Cause]:
-    """All that is wrong with the names of a definition."""
+    """Validate a CRD's `spec.names`."""
     for field in ("plural", "singular", "kind", "listKind"):
         name = names.get(field) or ""
         if not name:
             yield required(f"{path}.{field}")
     for field in ("plural", "singular"):
-        if (name := names.get(field) or "") and (problem := ",".join(strict_word_problems(name))):
+        if (name := names.get(field) or "") and (problem := ",".join(dns1035_label_problems(name))):
             yield bad_value(f"{path}.{field}", name, problem)
     for field in ("kind", "listKind"):
         if (name := names.get(field) or "") and (problem := kind_problem(name)):
@@ -39,5 +34,5 @@ def causes(names: Raw, path: str) -> Iterator[Cause]:
         yield bad_value(f"{path}.listKind", names["listKind"], "kind and listKind may not be the same")
     for field in ("shortNames", "categories"):
         for index, name in enumerate(names.get(field) or ()):
-            if problem := ",".join(strict_word_problems(name)):
+            if problem := ",".join(dns1035_label_problems(name)):
                 yield bad_value(f"{path}.{field}[{index}]", name, problem)

@@ -1,9 +1,4 @@
-"""
-What is wrong with a schema apart from what keeps it from being structural.
-
-Takes a schema whose types are checked; gives causes. The rules are those of kube-apiserver, but for the cost of
-validation rules, which is not estimated.
-"""
+"""Validate a CRD schema with the rules of kube-apiserver, except for CEL cost estimation."""
 
 from __future__ import annotations
 
@@ -22,32 +17,32 @@ _QUADRATIC = "uniqueItems cannot be set to true since the runtime complexity bec
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Place:
-    """Where in a schema a part of it is."""
+    """Describe the position of a subschema."""
 
     path: str
     is_root: bool = False
     is_metadata: bool = False
     no_defaults: str = ""
-    """Why defaults are forbidden here; empty where they are not."""
+    """The reason why defaults are forbidden here, or an empty string."""
 
     def below(self, step: str) -> _Place:
         return dataclasses.replace(self, path=f"{self.path}{step}", is_root=False)
 
 
 def causes(schema: Raw, path: str) -> list[Cause]:
-    """All that is wrong with the schema of a version."""
+    """Validate the schema of one version."""
     found: list[Cause] = []
     if schema.get("nullable"):
         found.append(forbidden_value(f"{path}.nullable", "nullable cannot be true at the root"))
     if not _is_beyond(schema):
         found += structural.causes(schema, path) or defaults.causes(schema, path, is_root=True)
     found += _part_causes(schema, _Place(path, is_root=True))
-    # A server does not compile the rules of a schema that has other faults.
+    # kube-apiserver compiles CEL rules only if the schema is otherwise valid.
     return found or list(_rule_causes(schema, path))
 
 
 def _rule_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
-    """`lost` is the outermost place above below which old values can't be found again."""
+    """Check CEL rules recursively. `lost` is the outermost path below which old values can't be correlated."""
     yield from expressions.compile_causes(schema, path, lost)
     for step, below in _below(schema):
         is_mixed = schema.get("x-kubernetes-list-type") != "map" if step == ".items" else False
@@ -56,7 +51,7 @@ def _rule_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
 
 
 def _is_beyond(schema: Raw) -> bool:
-    """Whether a schema uses what no structural one may have. A server then does not look for other faults."""
+    """Return whether a schema uses keywords that structural schemas forbid, which skips the structural checks."""
     if any(schema.get(word) for word in (*_NOT_SUPPORTED, "$schema")) or isinstance(schema.get("items"), list):
         return True
     return schema.get("x-kubernetes-preserve-unknown-fields") is False or any(
@@ -65,7 +60,7 @@ def _is_beyond(schema: Raw) -> bool:
 
 
 def _below(schema: Raw) -> Iterator[tuple[str, Raw]]:
-    """The schemas right below one, with the steps that lead to them."""
+    """Yield the direct subschemas, each with its path suffix."""
     for name, below in (schema.get("properties") or {}).items():
         yield f".properties[{name}]", below
     for word in ("items", "additionalProperties", "not"):
@@ -77,10 +72,10 @@ def _below(schema: Raw) -> Iterator[tuple[str, Raw]]:
 
 
 def _part_causes(schema: Raw, place: _Place) -> Iterator[Cause]:
-    yield from _word_causes(schema, place)
+    yield from _keyword_causes(schema, place)
     yield from _list_causes(schema, place.path)
     yield from _map_causes(schema, place.path)
-    yield from expressions.word_causes(schema, place.path)
+    yield from expressions.key_causes(schema, place.path)
     for step, below in _below(schema):
         yield from _part_causes(below, _place_below(schema, place, step))
 
@@ -96,7 +91,7 @@ def _place_below(schema: Raw, place: _Place, step: str) -> _Place:
     return below
 
 
-def _word_causes(schema: Raw, place: _Place) -> Iterator[Cause]:
+def _keyword_causes(schema: Raw, place: _Place) -> Iterator[Cause]:
     path, kind = place.path, schema.get("type") or ""
     if kind == "null":
         yield forbidden_value(f"{path}.type", "type cannot be set to null, use nullable as an alternative")
@@ -142,7 +137,7 @@ def _list_causes(schema: Raw, path: str) -> Iterator[Cause]:
 
 
 def _set_causes(items: Raw, path: str) -> Iterator[Cause]:
-    """Items of a set are compared as a whole, so they may not be merged."""
+    """Require the items of a set to be atomic, because they are compared as a whole."""
     message, kind = "must be atomic as item of a list with x-kubernetes-list-type=set", items.get("type")
     list_type = items.get("x-kubernetes-list-type")
     if kind == "array" and list_type not in (None, "atomic"):
@@ -174,7 +169,7 @@ def _keyed_causes(items: object, keys: list[str], path: str) -> Iterator[Cause]:
 
 
 def _key_causes(items: Raw, keys: list[str], path: str) -> Iterator[Cause]:
-    """An item without one of its keys could not be found again."""
+    """Require each list map key to be non-nullable, and required or defaulted."""
     for key in keys:
         known = (items.get("properties") or {}).get(key)
         if known is None:

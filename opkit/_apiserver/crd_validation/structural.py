@@ -1,8 +1,8 @@
 """
-Whether a schema is structural: it tells the type of each value, and `anyOf` and the like only narrow that down.
+Check that a schema is structural, with the rules of kube-apiserver.
 
-Takes a schema whose types are checked; gives causes. Without such a schema, a server could neither prune an object nor
-fill in its defaults. The rules are those of kube-apiserver.
+A structural schema gives a type for every value, and uses `anyOf` and similar keywords only to constrain values.
+Pruning and defaulting depend on this.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _TYPE_NEEDED = {
     "item": "must not be empty for specified array items",
     "field": "must not be empty for specified object fields",
 }
-# What a schema may say once, and not again in an alternative.
+# Keywords that are forbidden inside `anyOf`, `allOf`, `oneOf` and `not`.
 _ONLY_ONCE = {
     "type": "must be empty to be structural",
     "additionalProperties": "must be undefined to be structural",
@@ -40,7 +40,7 @@ _ONLY_ONCE = {
 
 
 def causes(schema: Raw, path: str) -> list[Cause]:
-    """All that keeps a schema from being structural."""
+    """Return the violations of the structural schema rules."""
     found = [*_structure_causes(schema, path, "root"), *_missing_causes(schema, schema, path, path)]
     return sorted(found, key=lambda cause: (cause.field, cause.message))
 
@@ -82,7 +82,7 @@ def _type_causes(schema: Raw, path: str, level: str) -> Iterator[Cause]:
 
 
 def _object_causes(schema: Raw, path: str, level: str) -> Iterator[Cause]:
-    """A schema may not redefine the fields that every object has."""
+    """Check embedded resources, and the schemas of `apiVersion`, `kind` and `metadata`."""
     properties = schema.get("properties") or {}
     is_embedded = schema.get("x-kubernetes-embedded-resource")
     if is_embedded and schema.get("additionalProperties") is not None:
@@ -105,15 +105,18 @@ def _object_causes(schema: Raw, path: str, level: str) -> Iterator[Cause]:
 
 
 def _is_plain_metadata(schema: Raw) -> bool:
-    said = {key for key, value in schema.items() if value not in (None, "", False, [], {})}
-    return said <= {"type", "default", "properties"} and set(schema.get("properties") or ()) <= {"name", "generateName"}
+    used_keys = {key for key, value in schema.items() if value not in (None, "", False, [], {})}
+    return used_keys <= {"type", "default", "properties"} and set(schema.get("properties") or ()) <= {
+        "name",
+        "generateName",
+    }
 
 
 def _alternative_causes(schema: Raw, path: str, *, is_top: bool, may_type: bool = False) -> Iterator[Cause]:
-    """Alternatives may narrow values down, but not define them."""
+    """Check that `anyOf`, `allOf`, `oneOf` and `not` only constrain values."""
     for word in _ALTERNATIVES:
         parts: list[Raw] = schema.get(word) or []
-        # The way to allow integers and texts from before there was `x-kubernetes-int-or-string`.
+        # The legacy form of `x-kubernetes-int-or-string`.
         if word == "anyOf" and parts == _INT_OR_STRING and (is_top or may_type):
             continue
         for index, part in enumerate(parts):
@@ -140,7 +143,7 @@ def _nested_causes(schema: Raw, path: str, *, may_type: bool = False) -> Iterato
 
 
 def _missing_causes(schema: Raw, outer: Any, outer_path: str, path: str) -> Iterator[Cause]:
-    """Fields in alternatives have to be defined outside of them, too. A server only checks those of the root."""
+    """Require fields in alternatives to be defined outside them too. kube-apiserver checks this only at the root."""
     if outer is None:
         yield required(outer_path, f"because it is defined in {path}")
         return

@@ -1,8 +1,4 @@
-"""
-What is wrong with the versions of a definition: schemas, subresources, columns, and fields for selectors.
-
-Takes versions whose types are checked; gives causes. Never judges how many there are, and which of them is stored.
-"""
+"""Validate the schemas, subresources, printer columns and selectable fields of a CRD's versions."""
 
 from __future__ import annotations
 
@@ -13,11 +9,11 @@ from typing import Any
 from opkit._apiserver.crd_validation import schemas
 from opkit._apiserver.errors import Cause, bad_value, duplicate, required, too_many
 from opkit._core.api.body import Raw
-from opkit._core.api.names import strict_word_problems
+from opkit._core.api.names import dns1035_label_problems
 
 _COLUMN_TYPES = "boolean,date,integer,number,string"
 _COLUMN_FORMATS = "byte,date,date-time,double,float,int32,int64,password"
-# With a status subresource, the root may only use these words, as the schema of the status has to stand alone.
+# With a status subresource, the root may use only these keywords, because the status is validated on its own.
 _AT_ROOT = (
     "[Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum MaxLength MinLength Pattern"
     " MaxItems MinItems UniqueItems MultipleOf Required Items Properties ExternalDocs Example XPreserveUnknownFields"
@@ -29,7 +25,7 @@ _SELECTABLE = (
 )
 
 
-# Parts that are the same in all versions are judged once, and reported at a place of their own.
+# Parts that are equal in all versions are validated once and reported at these paths.
 _COMMON = {
     "schema": "spec.validation",
     "subresources": "spec.subresources",
@@ -39,11 +35,11 @@ _COMMON = {
 
 
 def causes(versions: list[Raw]) -> Iterator[Cause]:
-    """All that is wrong with the versions of a definition, each by itself."""
+    """Validate each version of a CRD."""
     common = {part for part in _COMMON if _is_common([version.get(part) for version in versions])}
     for index, version in enumerate(versions):
         path = f"spec.versions[{index}]"
-        if problem := ",".join(strict_word_problems(version.get("name") or "")):
+        if problem := ",".join(dns1035_label_problems(version.get("name") or "")):
             yield bad_value(f"{path}.name", version.get("name") or "", problem)
         if (warning := version.get("deprecationWarning")) is not None:
             message = _warning_problem(warning, is_deprecated=bool(version.get("deprecated")))
@@ -64,7 +60,7 @@ def _is_common(parts: list[Any]) -> bool:
 
 
 def _part_causes(version: Raw, paths: dict[str, str]) -> Iterator[Cause]:
-    """What is wrong with some parts of a version. `paths` says where each part is reported."""
+    """Validate the parts of a version that are in `paths`, which gives each part's path for errors."""
     schema = (version.get("schema") or {}).get("openAPIV3Schema")
     subresources = version.get("subresources") or {}
     if "schema" in paths and schema is not None:
@@ -157,7 +153,7 @@ def _selectable_causes(fields: list[Raw], schema: Raw, path: str) -> Iterator[Ca
 
 
 def _follow(schema: Raw, path: str) -> tuple[Any, str]:
-    """The schema at the end of a path, or why there is none."""
+    """Return the subschema at a path, or an error message."""
     if not path.startswith("."):
         return None, f"expected [ or . but got: {path.partition('.')[0]}"
     if "[" in path:

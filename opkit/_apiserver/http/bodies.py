@@ -1,8 +1,4 @@
-"""
-Request bodies: read under a limit, decoded by their media type.
-
-Whatever a client sends, the result is decoded JSON or an `ApiError` of status 400, 413 or 415.
-"""
+"""Read request bodies within the size limit and decode them by media type. Errors are 400, 413 or 415."""
 
 from __future__ import annotations
 
@@ -37,7 +33,7 @@ _PATCH_SHAPES: dict[str, tuple[type, str]] = {
     "strategic": (dict, ""),
     "apply": (dict, "error decoding patch: error unmarshaling JSON: while decoding JSON: "),
 }
-"""What each patch has to be, and how a complaint about another one begins."""
+"""The required JSON type of each kind of patch, and the error prefix for other types."""
 
 _OPERATION = frozenset({"op", "path", "from", "value"})
 
@@ -46,20 +42,20 @@ _TYPE = 'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind stri
 _SHOWN = 30
 
 
-class Body(NamedTuple):
-    """What was sent, and the doubts about its text, such as keys that are there twice."""
+class RequestBody(NamedTuple):
+    """Hold a decoded body and its decoding warnings, such as duplicate keys."""
 
     value: Any
-    doubts: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
 
 def media_type(request: web.BaseRequest) -> str:
-    """The media type of the body, without parameters."""
+    """Return the body's media type, without parameters."""
     return request.headers.get("Content-Type", "").partition(";")[0].strip().lower()
 
 
 async def read(request: web.BaseRequest) -> bytes:
-    """The body as it is. Raises 413, before more than the limit is held in memory."""
+    """Return the raw body. Raises 413 before more than the limit is buffered."""
     if (request.content_length or 0) > LIMIT:
         raise errors.too_large(f"Request entity too large: limit is {LIMIT}")
     if request.headers.get("Expect", "").lower() == "100-continue" and request.transport is not None:
@@ -77,9 +73,9 @@ async def read(request: web.BaseRequest) -> bytes:
     return b"".join(chunks)
 
 
-async def read_object(request: web.BaseRequest, endpoint: Endpoint, subresource: str = "") -> Body:
-    """The body of a create or an update."""
-    # A Scale is built in, whatever it is the scale of.
+async def read_object(request: web.BaseRequest, endpoint: Endpoint, subresource: str = "") -> RequestBody:
+    """Decode the body of a create or update request."""
+    # Scale is a built-in kind, even for a custom resource.
     is_builtin = endpoint.kind.is_builtin or subresource == "scale"
     name = "Scale" if subresource == "scale" else endpoint.kind.kind
     type = media_type(request) or JSON
@@ -89,7 +85,7 @@ async def read_object(request: web.BaseRequest, endpoint: Endpoint, subresource:
     data = await read(request)
     try:
         with _depth_limit():
-            body = Body(*json_text.load(data, is_typed=is_builtin)) if type == JSON else _READERS[type](data)
+            body = RequestBody(*json_text.load(data, is_typed=is_builtin)) if type == JSON else _READERS[type](data)
             _check_depth(body.value)
     except NotJson as error:
         raise _unrecognized(name, f"{_NO_TYPE}{error}", data) from None
@@ -101,10 +97,10 @@ async def read_object(request: web.BaseRequest, endpoint: Endpoint, subresource:
         raise _unrecognized(name, problem, data)
     if not endpoint.kind.is_builtin or subresource == "scale":
         return body
-    # The URL says what was left out.
+    # Fill in a missing apiVersion and kind from the URL.
     value = body.value or {}
     named = {"apiVersion": value.get("apiVersion") or endpoint.api_version, "kind": value.get("kind") or name}
-    return Body({**value, **named}, body.doubts)
+    return RequestBody({**value, **named}, body.warnings)
 
 
 @contextlib.contextmanager
@@ -136,7 +132,7 @@ def _check_json_patch_depth(patch: list[Any]) -> None:
 
 
 def _type_problem(value: Any, is_builtin: bool, data: bytes) -> str:
-    """Why a body does not say what it is. Built-in kinds need not say it, as the URL does."""
+    """Return the error for a missing or malformed apiVersion or kind. Built-in kinds may omit both."""
     if value is not None and not isinstance(value, dict):
         return f"{_NO_TYPE}json: cannot unmarshal {_go_kind(value)} into Go value of type {_TYPE}"
     for key in ("apiVersion", "kind"):
@@ -153,8 +149,8 @@ def _go_kind(value: Any) -> str:
     return names[type(value)]
 
 
-async def read_patch(request: web.BaseRequest, is_builtin: bool) -> tuple[str, Body]:
-    """The type of a patch, and the patch."""
+async def read_patch(request: web.BaseRequest, is_builtin: bool) -> tuple[str, RequestBody]:
+    """Return the type and the decoded body of a patch request."""
     # Strategic merges rely on Go types, which custom resources don't have.
     accepted = [type for type in PATCH_TYPES if is_builtin or "strategic" not in type]
     type = media_type(request)
@@ -165,9 +161,9 @@ async def read_patch(request: web.BaseRequest, is_builtin: bool) -> tuple[str, B
     try:
         with _depth_limit():
             if name == "apply":
-                value, doubts = _from_yaml(data, "error converting YAML to JSON: ")
+                value, warnings = _from_yaml(data, "error converting YAML to JSON: ")
             else:
-                value, doubts = json_text.load(data)
+                value, warnings = json_text.load(data)
             if name == "json" and isinstance(value, list):
                 _check_json_patch_depth(value)
             else:
@@ -178,33 +174,37 @@ async def read_patch(request: web.BaseRequest, is_builtin: bool) -> tuple[str, B
         raise errors.bad_request(
             f"error decoding patch: {error}" if name == "apply" else "invalid JSON patch"
         ) from None
-    return name, Body(_checked_patch(name, value), doubts if name != "json" else (*_of_json_patch(value, doubts),))
+    return name, RequestBody(
+        _checked_patch(name, value), warnings if name != "json" else (*_of_json_patch(value, warnings),)
+    )
 
 
 def _checked_patch(name: str, patch: Any) -> Any:
-    """Raises 400 for a patch that is neither an object nor, for a JSON patch, a list."""
+    """Raise 400 unless the patch is an object, or a list for a JSON patch."""
     type, where = _PATCH_SHAPES[name]
     if isinstance(patch, type):
         return patch
     if patch is None and name in ("json", "strategic"):
-        return type()  # which changes nothing
+        return type()  # an empty patch
     if patch is None:
         raise errors.bad_request("Invalid JSON Patch" if name == "merge" else "invalid object type: /, Kind=")
     go_type = "[]handlers.jsonPatchOp" if type is list else "map[string]interface {}"
     raise errors.bad_request(f"{where}json: cannot unmarshal {_go_kind(patch)} into Go value of type {go_type}")
 
 
-def _of_json_patch(patch: Any, doubts: tuple[str, ...]) -> Iterator[str]:
-    """The doubts about a JSON patch: its operations have a type of their own, with few fields."""
+def _of_json_patch(patch: Any, warnings: tuple[str, ...]) -> Iterator[str]:
+    """Yield the warnings for duplicate and unknown fields in the operations of a JSON patch."""
     for index, operation in enumerate(patch if isinstance(patch, list) else ()):
-        yield from (f"json patch {doubt}" for doubt in doubts if doubt.startswith(f'duplicate field "[{index}]'))
+        yield from (
+            f"json patch {warning}" for warning in warnings if warning.startswith(f'duplicate field "[{index}]')
+        )
         for key in operation if isinstance(operation, dict) else ():
             if key not in _OPERATION:
                 yield f"json patch unknown field {errors.show(f'[{index}].{key}')}"
 
 
 async def read_options(request: web.BaseRequest) -> Any:
-    """The body of a deletion, which is optional."""
+    """Decode the optional body of a delete request."""
     data = await read(request)
     if not data:
         return None
@@ -220,40 +220,40 @@ async def read_options(request: web.BaseRequest) -> Any:
         raise _unrecognized("DeleteOptions", str(error), data) from None
 
 
-def _from_json(data: bytes) -> Body:
-    return Body(*json_text.load(data))
+def _from_json(data: bytes) -> RequestBody:
+    return RequestBody(*json_text.load(data))
 
 
-def _from_yaml(data: bytes, where: str = "") -> Body:
+def _from_yaml(data: bytes, where: str = "") -> RequestBody:
     # Most YAML that clients send is JSON, which is read many times faster.
     if data.lstrip().startswith(b"{"):
         with contextlib.suppress(NotJson):
-            value, doubts = json_text.load(data)
-            if not doubts:
-                return Body(value)
+            value, warnings = json_text.load(data)
+            if not warnings:
+                return RequestBody(value)
     try:
-        value, twins = json_yaml.load(data)
+        value, duplicates = json_yaml.load(data)
     except limits.LimitError:
         raise
     except yaml.MarkedYAMLError as error:
         raise ValueError(f"{where}yaml: {_line(error)}{error.problem}") from None
     except (yaml.YAMLError, ValueError) as error:
         raise ValueError(f"{where}yaml: {getattr(error, 'reason', None) or ' '.join(str(error).split())}") from None
-    lines = "".join(f"\n  {line}" for line in twins)
-    return Body(value, (f"{where}{YAML_ERRORS}{lines}",) if lines else ())
+    lines = "".join(f"\n  {line}" for line in duplicates)
+    return RequestBody(value, (f"{where}{YAML_ERRORS}{lines}",) if lines else ())
 
 
 def _line(error: yaml.MarkedYAMLError) -> str:
-    """The line of an error as a real server's parser counts it, which does not name the first line."""
+    """Format an error's line number as kube-apiserver does, which omits it for the first line."""
     lines = [mark.line for mark in (error.problem_mark, error.context_mark) if mark is not None and mark.line]
     return f"line {lines[0] + isinstance(error, yaml.scanner.ScannerError)}: " if lines else ""
 
 
-def _from_protobuf(data: bytes) -> Body:
-    return Body(decoding.decode(data))
+def _from_protobuf(data: bytes) -> RequestBody:
+    return RequestBody(decoding.decode(data))
 
 
-_READERS: dict[str, Callable[[bytes], Body]] = {JSON: _from_json, YAML: _from_yaml, PROTOBUF: _from_protobuf}
+_READERS: dict[str, Callable[[bytes], RequestBody]] = {JSON: _from_json, YAML: _from_yaml, PROTOBUF: _from_protobuf}
 
 
 def _unknown_format(accepted: Iterable[str]) -> ApiError:
@@ -263,7 +263,7 @@ def _unknown_format(accepted: Iterable[str]) -> ApiError:
 
 
 def _unrecognized(kind: str, problem: str, data: bytes) -> ApiError:
-    """400, with the beginning of what was sent."""
+    """Return a 400 that quotes the start of the body."""
     shown = data[:_SHOWN].decode("utf-8", "replace") if data.startswith(b"{") else data[:_SHOWN].hex()
     shown = f"{shown} ..." if len(data) > _SHOWN else shown or "<empty>"
     return errors.bad_request(f"the object provided is unrecognized (must be of type {kind}): {problem} ({shown})")

@@ -1,9 +1,4 @@
-"""
-The one place that starts an embedded server: a store, what it begins with, a listening server and its kubeconfig.
-
-Takes files of objects, and where the state is kept; gives a server that runs until the block ends. Never waits for a
-signal, and never makes a thread: that is up to who asks for it.
-"""
+"""Start an embedded API server with its store, initial manifests and kubeconfig. The caller handles signals."""
 
 from __future__ import annotations
 
@@ -28,7 +23,7 @@ from opkit._core.timing.clock import time_of_day
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class EmbeddedServer:
-    """A server that runs, and the file by which clients find it."""
+    """Hold a running server and the path of its kubeconfig."""
 
     server: ApiServer
     kubeconfig: Path
@@ -66,14 +61,13 @@ async def embedded_server(
     faults: FaultPlan | None = None,
 ) -> AsyncIterator[EmbeddedServer]:
     """
-    A server with these manifests applied, after the definitions of typed classes.
+    Run a server for the duration of the block, after applying `definitions` (CRDs) and the manifests.
 
-    `objects` are manifests that the caller has already loaded.
-    `data` is a file that keeps the state between runs; `port` 0 takes a free one; without `kubeconfig` it is a
-    temporary file that goes with the server. Raises `ManifestError` and `ApiError` for what can't be applied,
-    `StateError` for the file, `OSError` if the port is taken. A `reservation` replaces `port` and `kubeconfig`.
+    `objects` are manifests that are already loaded. `data` is a file that persists the state. Port 0 selects a free
+    port, and without `kubeconfig` a temporary file is used. A `reservation` replaces both. Raises `ManifestError` or
+    `ApiError` if a manifest can't be applied, `StateError` for the state file, and `OSError` if the port is in use.
     """
-    # Read before anything is started or kept: a mistake in a file must leave nothing behind.
+    # Read the manifests first, so that an invalid file leaves nothing behind.
     bodies = [*load(manifests), *objects]
     file = Path(data) if data is not None else None
     async with contextlib.AsyncExitStack() as stack:

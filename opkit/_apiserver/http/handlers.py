@@ -1,8 +1,4 @@
-"""
-From a request for objects to calls of the store, and the answer.
-
-One method for each verb. Errors are raised as `ApiError`; whoever calls makes a Status of them.
-"""
+"""Handle resource requests by calling the store. The server converts each `ApiError` to a Status."""
 
 from __future__ import annotations
 
@@ -28,15 +24,12 @@ from opkit._apiserver.writes.evict import EVICTION
 from opkit._apiserver.writes.options import DeleteOptions, Options, bad_options, check_propagation
 
 _WATCH_SECONDS = (1800, 3600)
-"""
-How long a watch lasts that asks for no time of its own: somewhere between these, so that not all clients come back at
-the same moment.
-"""
+"""The range of the default watch timeout in seconds. It is random, so that clients reconnect at different times."""
 
 Handler = Callable[[web.BaseRequest, Route], Awaitable[web.StreamResponse]]
 
 
-class Requests:
+class ResourceHandlers:
     def __init__(self, store: Store, faults: FaultPlan) -> None:
         self._store = store
         self._faults = faults
@@ -48,8 +41,8 @@ class Requests:
         for stream in self._streams:
             stream.stop()
 
-    async def answer(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
-        """Carry out one request, and whatever fault is planned for it."""
+    async def respond(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        """Handle one request, applying any injected fault."""
         verb, handle = self._verb(request, route)
         if verb not in route.endpoint.kind.verbs:
             raise errors.method_not_allowed(verb)
@@ -79,7 +72,8 @@ class Requests:
         if request.method == "POST" and not route.subresource:
             return "create", self._create
         if request.method in ("PUT", "PATCH") and is_collection:
-            # Built-in resources have no such route on a real server; custom ones share a handler that misses the name.
+            # kube-apiserver has no such route for built-in resources, but for custom resources it reports the missing
+            # name.
             if route.endpoint.kind.is_builtin:
                 raise errors.method_not_allowed(request.method)
             raise errors.bad_request("name must be provided")
@@ -96,7 +90,7 @@ class Requests:
         record = self._store.get(route.endpoint, route.name or "", route.namespace)
         if route.subresource == "scale":
             return _scale(route, record)
-        return _answer(view.one(record))
+        return _json_response(view.one(record))
 
     async def _list(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         view = views.choose(request, route.endpoint)
@@ -110,7 +104,7 @@ class Requests:
             token=query.token,
             exactly=query.version if query.is_exact else None,
         )
-        return _answer(view.page(page))
+        return _json_response(view.page(page))
 
     async def _watch(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         view = views.choose(request, route.endpoint, is_stream=True)
@@ -128,10 +122,10 @@ class Requests:
             raise NoSuchPath
         options = queries.parse_write(request)
         view = views.choose(request, route.endpoint)
-        body, doubts = await bodies.read_object(request, route.endpoint)
-        options = dataclasses.replace(options, doubts=doubts)
+        body, warnings = await bodies.read_object(request, route.endpoint)
+        options = dataclasses.replace(options, warnings=warnings)
         record = self._store.create(route.endpoint, body, route.namespace, options)
-        return _answer(view.one(record), 201)
+        return _json_response(view.one(record), 201)
 
     async def _evict(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = queries.parse_write(request, route.subresource)
@@ -142,18 +136,18 @@ class Requests:
     async def _replace(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = queries.parse_write(request, route.subresource)
         view = views.choose(request, route.endpoint)
-        body, doubts = await bodies.read_object(request, route.endpoint, route.subresource)
-        options = dataclasses.replace(options, doubts=doubts)
+        body, warnings = await bodies.read_object(request, route.endpoint, route.subresource)
+        options = dataclasses.replace(options, warnings=warnings)
         name = route.name or ""
         if route.subresource == "scale":
             record = self._store.get(route.endpoint, name, route.namespace)
             return _scale(route, scale.write(self._store, route.endpoint, record, body, options))
-        return _answer(view.one(self._store.replace(route.endpoint, name, route.namespace, body, options)))
+        return _json_response(view.one(self._store.replace(route.endpoint, name, route.namespace, body, options)))
 
     async def _patch(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         options = queries.parse_write(request, route.subresource)
         view = views.choose(request, route.endpoint)
-        type, (patch, doubts) = await bodies.read_patch(request, route.endpoint.kind.is_builtin)
+        type, (patch, warnings) = await bodies.read_patch(request, route.endpoint.kind.is_builtin)
         name = route.name or ""
         if type != "apply" and "force" in request.query:
             raise bad_options("Patch", errors.forbidden_value("force", "may not be specified for non-apply patch"))
@@ -162,23 +156,23 @@ class Requests:
             if not request.query.get("fieldManager"):
                 raise bad_options("Patch", errors.required("fieldManager", "is required for apply patch"))
             _check_type(route, patch)
-            _heed(doubts, options)
+            _report_warnings(warnings, options)
             record, is_new = self._store.apply(route.endpoint, name, route.namespace, patch, options)
-            return _answer(view.one(record), 201 if is_new else 200)
-        options = dataclasses.replace(options, doubts=doubts)
+            return _json_response(view.one(record), 201 if is_new else 200)
+        options = dataclasses.replace(options, warnings=warnings)
         if route.subresource == "scale":
             record = self._store.get(route.endpoint, name, route.namespace)
             patched = scale.patched(route.endpoint, record, patch, type)
             return _scale(route, scale.write(self._store, route.endpoint, record, patched, options))
-        return _answer(view.one(self._store.patch(route.endpoint, name, route.namespace, patch, type, options)))
+        return _json_response(view.one(self._store.patch(route.endpoint, name, route.namespace, patch, type, options)))
 
     async def _delete(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         view = views.choose(request, route.endpoint)
         options = await self._delete_options(request)
         deleted = self._store.delete(route.endpoint, route.name or "", route.namespace, options)
-        # While finalizers hold the object, the answer is the object; once it is gone, it is a Status, with exceptions.
-        is_told = deleted.is_gone and route.endpoint.kind.key not in RETURNED_WHEN_DELETED
-        return views.document(_gone(route, deleted)) if is_told else _answer(view.one(deleted.record))
+        # Return the object while finalizers remain, and for certain kinds. Otherwise return a Status.
+        returns_status = deleted.is_gone and route.endpoint.kind.key not in RETURNED_WHEN_DELETED
+        return views.document(_gone(route, deleted)) if returns_status else _json_response(view.one(deleted.record))
 
     async def _delete_collection(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         if route.endpoint.kind.namespaced and route.namespace is None:
@@ -186,10 +180,10 @@ class Requests:
         view = views.choose(request, route.endpoint)
         query = queries.parse_list(request, route.namespace, self._store.shards)
         options = await self._delete_options(request)
-        return _answer(view.page(self._store.delete_collection(route.endpoint, query.selection, options)))
+        return _json_response(view.page(self._store.delete_collection(route.endpoint, query.selection, options)))
 
     async def _delete_options(self, request: web.BaseRequest) -> DeleteOptions:
-        """From the body, or else from the query."""
+        """Read the delete options from the body, or else from the query."""
         body = await bodies.read_options(request)
         if body is not None:
             return DeleteOptions.parse(body)
@@ -200,7 +194,7 @@ class Requests:
 
 
 def _check_type(route: Route, patch: Any) -> None:
-    """An apply has to say what it is, whatever the URL says. Raises 400."""
+    """Raise 400 unless an apply states the apiVersion and kind of its URL."""
     endpoint = route.endpoint
     version, kind = patch.get("apiVersion") or "", patch.get("kind") or ""
     if (version, kind) != (endpoint.api_version, endpoint.kind.kind) and route.subresource != "scale":
@@ -208,15 +202,15 @@ def _check_type(route: Route, patch: Any) -> None:
         raise errors.bad_request(f"invalid object type: {shown}, Kind={kind}")
 
 
-def _heed(doubts: tuple[str, ...], options: Options) -> None:
-    """An apply reports the doubts about its text in words of its own."""
-    if doubts and options.field_validation == "Strict":
-        raise errors.bad_request(f"error strict decoding patch: {', '.join(doubts)}")
-    for doubt in doubts if options.field_validation == "Warn" else ():
-        options.warn(doubt)
+def _report_warnings(warnings: tuple[str, ...], options: Options) -> None:
+    """Handle an apply's decoding warnings according to `fieldValidation`."""
+    if warnings and options.field_validation == "Strict":
+        raise errors.bad_request(f"error strict decoding patch: {', '.join(warnings)}")
+    for warning in warnings if options.field_validation == "Warn" else ():
+        options.warn(warning)
 
 
-def _answer(text: bytes, status: int = 200) -> web.Response:
+def _json_response(text: bytes, status: int = 200) -> web.Response:
     return web.Response(body=text, status=status, content_type="application/json")
 
 
@@ -242,8 +236,8 @@ def _gone(route: Route, deleted: Deleted) -> dict[str, object]:
 
 
 def _cut(request: web.BaseRequest) -> web.StreamResponse:
-    """Close the connection without an answer."""
+    """Close the connection without a response."""
     if request.transport is not None:
         request.transport.abort()
-    # aiohttp needs a response, though nobody will receive it.
+    # aiohttp requires a response, although it is never sent.
     return web.Response(status=500)

@@ -1,8 +1,7 @@
 """
-JSON as a real server reads it: if a key is there twice, the last one counts, and the client is told.
+Parse JSON as kube-apiserver does, with Go's error messages.
 
-Takes a text; gives its value and the doubts about it, or an error in the words of a real server. Numbers stay as they
-were written: integers of any size, and fractions.
+For a duplicate key, the last value wins and a warning is returned. Integers and floats keep their type.
 """
 
 from __future__ import annotations
@@ -14,9 +13,9 @@ from typing import Any, NoReturn
 
 from opkit._apiserver import errors
 
-# A real server stops listing them here, too.
-_MOST_DOUBTS = 100
-# A whole number of more digits has no value as a fraction either.
+# kube-apiserver has the same limit on warnings.
+_MAX_WARNINGS = 100
+# An integer with more digits overflows a float.
 _MOST_DIGITS = 308
 _ENDLESS = re.compile(rf"\d{{{_MOST_DIGITS + 1}}}", re.ASCII)
 
@@ -25,66 +24,65 @@ _LITERALS = ("true", "false", "null")
 
 
 class NotJson(ValueError):
-    """The text is no JSON at all."""
+    """Report invalid JSON syntax."""
 
 
 class OutOfRange(ValueError):
-    """A number that is too large even for a float."""
+    """Report a number that overflows a float."""
 
 
 def load(data: bytes, *, is_typed: bool = False) -> tuple[Any, tuple[str, ...]]:
     """
-    The value, and the doubts, such as `duplicate field "spec.a"`.
+    Return the parsed value and its warnings, such as `duplicate field "spec.a"`.
 
-    In built-in objects (`is_typed`), objects under equal keys are merged, because Go reads them into the same memory.
-
-    Raises `NotJson`, `OutOfRange`, and `RecursionError` for what is nested too deeply.
+    With `is_typed`, for built-in kinds, objects under a duplicate key are merged, as Go does for structs. Raises
+    `NotJson`, `OutOfRange`, or `RecursionError` for excessive nesting.
     """
     text = data.decode("utf-8", "replace")
-    has_twins = False
+    has_duplicates = False
 
     def make(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        nonlocal has_twins
+        nonlocal has_duplicates
         made = dict(pairs)
-        has_twins = has_twins or len(made) < len(pairs)
+        has_duplicates = has_duplicates or len(made) < len(pairs)
         return made
 
     try:
         value = _decode(text, make)
     except json.JSONDecodeError as error:
-        raise NotJson(_complaint(text, error.msg, error.pos)) from None
-    if not has_twins:
+        raise NotJson(_go_error(text, error.msg, error.pos)) from None
+    if not has_duplicates:
         return value, ()
-    doubts: dict[str, None] = {}
-    # Only a second reading knows where they stand.
-    value = _walk(_decode(text, _Pairs), "", doubts, is_typed)
-    return value, tuple(doubts)[:_MOST_DOUBTS]
+    warnings: dict[str, None] = {}
+    # Parse again to find the paths of the duplicates.
+    value = _walk(_decode(text, _Pairs), "", warnings, is_typed)
+    return value, tuple(warnings)[:_MAX_WARNINGS]
 
 
 class _Pairs(list[tuple[str, Any]]):
-    """An object with all of its keys."""
+    """Hold a JSON object as pairs, including duplicate keys."""
 
 
 def _decode(text: str, hook: Any) -> Any:
-    # A function for each number would take as long as all the rest.
+    # Use the integer hook only if needed, because it doubles the parse time.
     whole = _whole if _ENDLESS.search(text) else None
     return json.loads(text, object_pairs_hook=hook, parse_int=whole, parse_float=_fraction, parse_constant=_constant)
 
 
-def _walk(value: Any, path: str, doubts: dict[str, None], is_typed: bool) -> Any:
-    """The plain value. Doubts are added in the order of the text."""
+def _walk(value: Any, path: str, warnings: dict[str, None], is_typed: bool) -> Any:
+    """Convert pairs to dicts, recording duplicate keys in document order."""
     if isinstance(value, _Pairs):
         made: dict[str, Any] = {}
         for key, item in value:
             below = f"{path}.{key}" if path else key
             if key in made:
-                doubts[f"duplicate field {errors.show(below)}"] = None
-            before, made[key] = made.get(key), _walk(item, below, doubts, is_typed)
+                warnings[f"duplicate field {errors.show(below)}"] = None
+            before, made[key] = made.get(key), _walk(item, below, warnings, is_typed)
             if is_typed and isinstance(before, dict) and isinstance(made[key], dict):
                 made[key] = _merged(before, made[key])
         return made
     if isinstance(value, list):
-        return [_walk(item, f"{path}[{index}]", doubts, is_typed) for index, item in enumerate(value)]
+        return [_walk(item, f"{path}[{index}]", warnings, is_typed) for index, item in enumerate(value)]
     return value
 
 
@@ -115,12 +113,12 @@ def _constant(name: str) -> NoReturn:
     raise NotJson(f"invalid character '{name.lstrip('-')[0]}' {where}")
 
 
-def _complaint(text: str, problem: str, position: int) -> str:
-    """What a real server says of a mistake that Python's reader has found here."""
+def _go_error(text: str, problem: str, position: int) -> str:
+    """Translate an error from Python's JSON parser to Go's message."""
     if problem.startswith("Illegal trailing comma"):
         position = len(text) - len(text[position + 1 :].lstrip())
     if "escape" in problem:
-        position += 1  # of what follows the backslash
+        position += 1  # the character after the backslash
     if position >= len(text) or problem.startswith("Unterminated"):
         return "unexpected end of JSON input"
     if problem == "Expecting value":
@@ -155,7 +153,7 @@ def _place(text: str, problem: str, position: int) -> str:
 
 
 def _is_in_object(text: str) -> bool:
-    """Whether an object is open at the end of a text, and not a list."""
+    """Return whether the innermost open bracket at the end of the text is that of an object."""
     still_open: list[str] = []
     for token in _TOKEN.findall(text):
         if token in "{[":

@@ -1,7 +1,7 @@
 """
-Files of objects, applied in an order that works: definitions first, then namespaces, then the rest.
+Load YAML and JSON manifests and apply them: CRDs first, then namespaces, then the rest.
 
-Takes files and folders of YAML or JSON. Applies by server-side apply, so it may be repeated.
+Server-side apply is used, so applying again is safe.
 """
 
 from __future__ import annotations
@@ -26,25 +26,20 @@ _EXPORTED = ("uid", "resourceVersion", "managedFields")
 
 
 class ManifestError(OpkitError):
-    """A file can't be read, or what it holds are no objects; the text names the file."""
+    """Report a manifest that can't be read or applied."""
 
 
 def load(paths: Iterable[str | Path]) -> list[Raw]:
-    """
-    All objects of files and folders (with their subfolders, in the order of the names), in the order to apply
-    them.
-
-    Raises `ManifestError`.
-    """
+    """Return the objects in these files and directories, recursively, in apply order. Raises `ManifestError`."""
     bodies = [body for path in paths for file in files_in(Path(path)) for body in _read(file)]
     return sorted(bodies, key=_rank)
 
 
 def after(definitions: Sequence[Raw], bodies: Sequence[Raw]) -> list[Raw]:
     """
-    The definitions of typed classes, and then the objects of files.
+    Return the generated CRDs followed by the objects from files.
 
-    A definition in a file that has the name of one of them was made of the class, and may be older than it is.
+    A file's CRD with the same name as a generated one is dropped, because it may be outdated.
     """
     names = {body["metadata"]["name"] for body in definitions}
     rest = [body for body in bodies if body["kind"] != _FIRST[0] or body["metadata"]["name"] not in names]
@@ -52,17 +47,17 @@ def after(definitions: Sequence[Raw], bodies: Sequence[Raw]) -> list[Raw]:
 
 
 def files_in(path: Path) -> list[Path]:
-    """The files of a folder that may hold objects; a file itself. Raises `ManifestError` for a folder it can't read."""
+    """Return the manifest files in a directory, or a file itself. Raises `ManifestError`."""
     if not path.is_dir():
         return [path]
     files = []
-    for folder, folders, names in os.walk(path, onerror=_refuse_folder):  # follows no links, which may lead in circles
+    for folder, folders, names in os.walk(path, onerror=_raise_unreadable):  # does not follow symlinks, which may loop
         folders.sort()
         files += [Path(folder, name) for name in names if Path(name).suffix in _SUFFIXES]
     return sorted(file for file in files if file.is_file())
 
 
-def _refuse_folder(error: OSError) -> None:
+def _raise_unreadable(error: OSError) -> None:
     raise ManifestError(f"{error.filename} can't be read: {error.strerror}")
 
 
@@ -114,10 +109,9 @@ def _rank(body: Raw) -> int:
 
 async def apply(store: Store, bodies: Sequence[Raw]) -> list[Raw]:
     """
-    Apply objects in this order; one without a namespace goes to `default` where its kind has one.
+    Apply objects in order, and return them as stored. The namespace defaults to `default`.
 
-    Gives the objects as stored. Raises `ApiError` at the first that is refused, `ManifestError` for an
-    unknown kind.
+    Raises `ApiError` for the first rejected object, and `ManifestError` for an unknown kind.
     """
     cluster = SimulatedCluster(store, drops_nulls=True)
     return [await _apply(cluster, body) for body in bodies]
@@ -125,11 +119,11 @@ async def apply(store: Store, bodies: Sequence[Raw]) -> list[Raw]:
 
 async def _apply(cluster: SimulatedCluster, body: Raw) -> Raw:
     try:
-        endpoint = cluster.store.endpoint_of(body)  # a definition is established as soon as it is stored
+        endpoint = cluster.store.endpoint_of(body)  # a CRD is established as soon as it is stored
     except NotFound:
         kind, version = body["kind"], body["apiVersion"]
-        raise ManifestError(f"no kind {kind} is served in {version}: is its definition missing?") from None
+        raise ManifestError(f"no kind {kind} is served in {version}: is its CRD missing?") from None
     meta = body["metadata"]
     where = (meta.get("namespace") or "default") if endpoint.kind.namespaced else None
-    # Forced: whoever starts a server from files wants what they say, no matter who has changed it since.
+    # Force, because the files must win over later changes by other field managers.
     return await cluster.apply(endpoint.resource(), meta["name"], where, body, manager=_MANAGER, force=True)

@@ -1,9 +1,4 @@
-"""
-Warnings for the client, told while a request is carried out, and sent as headers of its answer.
-
-Takes texts in the words of a real server; gives `Warning: 299 - "..."`, each text once, and short ones if there are
-too many.
-"""
+"""Collect a request's warnings and send them as `Warning` headers, deduplicated and limited in size."""
 
 from __future__ import annotations
 
@@ -11,29 +6,29 @@ from contextvars import ContextVar
 
 from aiohttp import web
 
-# Each connection has a task of its own, which carries out one request after another.
-_told: ContextVar[dict[str, None]] = ContextVar("told")
-# The most characters of all texts together. If there are more, each text is cut.
+# Each connection has its own task, which handles one request at a time.
+_warnings: ContextVar[dict[str, None]] = ContextVar("warnings")
+# If all warnings together exceed the first limit, each is truncated to the second.
 _MOST, _MOST_OF_ONE = 4096, 256
 
 YAML_ERRORS = "yaml: unmarshal errors:"
-"""The first line of the doubts about a YAML text, each of which has a line of its own below it."""
+"""The heading of a YAML warning, which is followed by one line per problem."""
 
 
 def begin() -> None:
-    """Start another request: forget the warnings of the one before."""
-    _told.set({})
+    """Reset the warnings for a new request."""
+    _warnings.set({})
 
 
 def warn(text: str) -> None:
-    """Add a warning to the answer of the current request."""
+    """Add a warning to the current request's response."""
     lines = text.partition(YAML_ERRORS)[2].splitlines() or [text]
-    _told.get().update(dict.fromkeys(line.strip() for line in lines))
+    _warnings.get().update(dict.fromkeys(line.strip() for line in lines))
 
 
 def add_headers(response: web.StreamResponse) -> None:
-    """Add the warnings to an answer that is not sent yet."""
-    texts = [text for text in _told.get() if text and text.isprintable()]
+    """Add the collected warnings to a response that has not been sent."""
+    texts = [text for text in _warnings.get() if text and text.isprintable()]
     if sum(map(len, texts)) > _MOST:
         texts = [text[:_MOST_OF_ONE] for text in texts]
     size = 0

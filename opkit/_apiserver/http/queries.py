@@ -1,4 +1,4 @@
-"""What stands behind the question mark of a URL, parsed; nonsense is refused with 400 or 422."""
+"""Parse URL query parameters, and reject invalid ones with 400 or 422."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _WRITES = {"POST": "Create", "PUT": "Update", "PATCH": "Patch"}
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ListQuery:
-    """What a list or a watch is asked for."""
+    """Hold the options of a list or watch request."""
 
     selection: Selection
     version: int | None
@@ -39,13 +39,13 @@ class ListQuery:
     timeout: int | None
     bookmarks: bool
     initial_events: bool
-    """Whether a watch begins with all that exists."""
+    """Whether a watch starts with ADDED events for all existing objects."""
 
 
 def parse_list(
     request: web.BaseRequest, namespace: str | None, shards: Callable[[str | None], Shards | None]
 ) -> ListQuery:
-    """`shards` reads a `shardSelector` as the server does that is asked."""
+    """Parse the query of a list or watch. `shards` is the store's parser for `shardSelector`."""
     query = request.query
     is_watch = parse_boolean(query.get("watch"))
     if problems := list(_watch_problems(query) if is_watch else _list_problems(query)):
@@ -88,10 +88,10 @@ def _list_problems(query: Mapping[str, str]) -> Iterator[Cause]:
 
 
 def _watch_problems(query: Mapping[str, str]) -> Iterator[Cause]:
-    match, is_asked = query.get(_MATCH, ""), "sendInitialEvents" in query
-    if is_asked and match != "NotOlderThan":
+    match, has_initial_events = query.get(_MATCH, ""), "sendInitialEvents" in query
+    if has_initial_events and match != "NotOlderThan":
         yield errors.forbidden_value(_MATCH, f"sendInitialEvents requires setting {_MATCH} to NotOlderThan")
-    if match and not is_asked:
+    if match and not has_initial_events:
         reason = f"{_MATCH} is forbidden for watch unless sendInitialEvents is provided"
         yield errors.forbidden_value(_MATCH, reason)
     if match not in ("", "NotOlderThan"):
@@ -103,11 +103,11 @@ def parse_write(request: web.BaseRequest, subresource: str = "") -> Options:
     manager = query.get("fieldManager", "")
     if problems := list(_manager_problems(manager)):
         raise bad_options(_WRITES[request.method], *problems)
-    # Without a field manager a server takes the program's name from the User-Agent: `kubectl/v1.31` is `kubectl`.
+    # The default field manager comes from the User-Agent: `kubectl/v1.31` becomes `kubectl`.
     agent = request.headers.get("User-Agent", "unknown").partition("/")[0][:_MANAGER_LIMIT]
     return Options(
         manager=manager or agent,
-        # Writing a scale is an ordinary write: it changes a number in the object's spec.
+        # A write to the scale subresource is an ordinary update of the spec.
         subresource=subresource if subresource != "scale" else "",
         dry_run=parse_dry_run(request),
         force=parse_boolean(query.get("force")),
@@ -138,7 +138,7 @@ def parse_dry_run(request: web.BaseRequest) -> bool:
 
 
 def parse_boolean(text: str | None) -> bool:
-    """As Go's API machinery reads one: all but absence, `false` and `0` is true."""
+    """Parse a boolean as apimachinery does: any present value except `false` and `0` is true."""
     return text is not None and text.lower() not in ("false", "0")
 
 
@@ -151,11 +151,11 @@ def _integer(text: str | None) -> int | None:
 
 
 def _version(text: str, is_watch: bool) -> int | None:
-    """A version to start from; none for an absent one, and for 0, which means the same here."""
+    """Parse a resourceVersion. Returns `None` if it is absent or 0, which are equivalent here."""
     if not re.fullmatch(r"\d{0,18}", text, re.ASCII):
         shown = errors.show(text)
         problem = f"resourceVersion: Invalid value: {shown}: strconv.ParseUint: parsing {shown}: invalid syntax"
-        # A real server notices it too late in a watch, and takes the blame.
+        # For a watch, kube-apiserver returns 500 here.
         raise ApiError.of(500, "", problem) if is_watch else errors.bad_request(f"invalid resource version: {problem}")
     return int(text or 0) or None
 

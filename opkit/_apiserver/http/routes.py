@@ -1,4 +1,4 @@
-"""From the path of a URL to the resource that it names."""
+"""Resolve a URL path to a resource."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from opkit.errors import ApiError
 
 
 class NoSuchPath(Exception):
-    """Nothing is there: a real server answers with plain text, not with a Status."""
+    """Report an unknown path, for which kube-apiserver returns plain text instead of a Status."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Route:
-    """What a URL names: a collection (no `name`), an object, or a subresource of it."""
+    """Identify a collection (without `name`), an object or a subresource."""
 
     endpoint: Endpoint
     namespace: str | None = None
@@ -34,13 +34,13 @@ def resolve(store: Store, parts: list[str]) -> Route:
 
 def _resolve(store: Store, group: str, version: str, rest: list[str]) -> Route:
     namespace = None
-    # /namespaces/NAME/status is about the namespace, /namespaces/NAME/pods about what is in it
+    # /namespaces/NAME/status is a subresource, whereas /namespaces/NAME/pods is a collection.
     if rest[0] == "namespaces" and len(rest) > 2 and rest[2] not in ("status", "finalize"):
         namespace, rest = rest[1], rest[2:]
     try:
         endpoint = store.endpoint(group, version, rest[0])
     except ApiError:
-        # Below /apis, what nobody serves is an unknown path, which is answered with plain text instead of a Status.
+        # Under /apis, an unknown resource gets a plain-text 404 instead of a Status.
         if group:
             raise NoSuchPath from None
         raise

@@ -1,8 +1,7 @@
 """
-The server: listens, lets in who has the token, and answers. Start reading here.
+Listen for HTTP requests, authenticate them and dispatch them. The default address is loopback.
 
-Takes a store; gives a URL. Every failure is a Status with the code of a real server; an error of our own is
-logged and answered with 500, and never ends the server. Binds to loopback unless told otherwise.
+Failures are returned as Status objects. An internal error is logged and returns 500, and the server keeps running.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from opkit._apiserver import errors
 from opkit._apiserver.faults import FaultPlan
 from opkit._apiserver.http import notices, routes, transports, views
 from opkit._apiserver.http.documents import discovery, openapi
-from opkit._apiserver.http.handlers import Requests
+from opkit._apiserver.http.handlers import ResourceHandlers
 from opkit._apiserver.http.protobuf import swagger
 from opkit._apiserver.http.routes import NoSuchPath
 from opkit._apiserver.store import Store
@@ -60,21 +59,20 @@ def write_kubeconfig(path: str | os.PathLike[str], url: str, token: str) -> Path
     }
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
     with open(os.open(path, flags, stat.S_IRUSR | stat.S_IWUSR), "w") as file:
-        os.fchmod(file.fileno(), stat.S_IRUSR | stat.S_IWUSR)  # the file may have been there before
+        os.fchmod(file.fileno(), stat.S_IRUSR | stat.S_IWUSR)  # the file may already exist
         file.write(yaml.safe_dump(config, sort_keys=False))
     return Path(path)
 
 
 class ApiServer:
     """
-    An API server over a store, on a port of its own.
+    Serve a store over HTTP.
 
-    `port` 0 takes a free one; `token` `None` makes a random one. `url` and `token` are valid inside of the
-    `async with` block, which starts it and stops it: the watches end cleanly first. `sock` is a bound socket to use
-    instead of `port`.
+    Use it with `async with`, inside which `url` is valid. Port 0 selects a free port, and `sock` is a bound socket to
+    use instead. Without `token`, a random one is generated.
 
-    The token is taken from the Authorization header, or as the first part of the path: kubectl sends no
-    credentials over plain HTTP, so its kubeconfig has the token in the address of the server.
+    The token is read from the Authorization header or the first path segment. kubectl sends no credentials over plain
+    HTTP, so the kubeconfig puts the token in the server URL.
     """
 
     def __init__(
@@ -94,7 +92,7 @@ class ApiServer:
         self._host = host
         self._port = port
         self._sock = sock
-        self._requests = Requests(store, self.faults)
+        self._requests = ResourceHandlers(store, self.faults)
         self._runner: web.ServerRunner | None = None
 
     @property
@@ -112,8 +110,8 @@ class ApiServer:
         await self.stop()
 
     async def start(self) -> None:
-        """Listen. Raises `OSError` if the port is taken."""
-        # A client that goes away cancels its request: a watch must not stay until its next event.
+        """Start listening. Raises `OSError` if the port is in use."""
+        # Cancel a handler when its client disconnects, so that a watch does not linger until its next event.
         server = web.Server(self._handle, handler_cancellation=True, access_log=None)
         self._runner = web.ServerRunner(server, shutdown_timeout=_SHUTDOWN_SECONDS)
         await self._runner.setup()
@@ -130,7 +128,7 @@ class ApiServer:
         self._port = self._runner.addresses[0][1]
 
     async def stop(self) -> None:
-        """End the watches, answer what is being asked, and close. May be called again."""
+        """End the watches, finish active requests and close the listener. Calling it again is safe."""
         self._requests.stop_streams()
         if self._runner is not None:
             await self._runner.cleanup()
@@ -142,29 +140,29 @@ class ApiServer:
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         notices.begin()
-        response = await self._answer_or_refuse(request)
+        response = await self._response_or_error(request)
         if response.prepared:
             return response
-        response = views.as_asked(request, response)
+        response = views.in_accepted_format(request, response)
         notices.add_headers(response)
         return response
 
-    async def _answer_or_refuse(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def _response_or_error(self, request: web.BaseRequest) -> web.StreamResponse:
         try:
-            return await self._answer(request)
+            return await self._dispatch(request)
         except NoSuchPath:
             return web.Response(text="404 page not found\n", status=404)
         except ApiError as error:
-            return _refusal(error)
+            return _error_response(error)
         except RecursionError:
-            return _refusal(errors.bad_request("the object provided is nested too deeply"))
+            return _error_response(errors.bad_request("the object provided is nested too deeply"))
         except Exception:
-            # The token may stand in the path.
+            # The path may contain the token.
             path = request.path.replace(self.token, "...")
             logger.exception("%s %s failed in the embedded API server", request.method, path)
-            return _refusal(ApiError.of(500, "InternalError", "the embedded API server has failed: see its log"))
+            return _error_response(ApiError.of(500, "InternalError", "the embedded API server has failed: see its log"))
 
-    async def _answer(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def _dispatch(self, request: web.BaseRequest) -> web.StreamResponse:
         parts = [part for part in request.path.split("/") if part]
         prefix = self._authenticate(request, parts)
         if not parts:
@@ -179,16 +177,16 @@ class ApiServer:
             if parts == ["openapi", "v2"] and swagger.MEDIA_TYPE in request.headers.get("Accept", ""):
                 return web.Response(body=swagger.encode(document), content_type=f"{swagger.MEDIA_TYPE}.v1.0+protobuf")
             return views.document(document)
-        return await self._requests.answer(request, routes.resolve(self.store, parts))
+        return await self._requests.respond(request, routes.resolve(self.store, parts))
 
     def _authenticate(self, request: web.BaseRequest, parts: list[str]) -> str:
         """
-        Check the token; one in the path is taken out of the parts, and given as their prefix.
+        Check the token, or raise 401. A token in the path is removed from `parts` and returned as the URL prefix.
 
-        Anyone may ask for health and version, but a wrong token is wrong everywhere. Raises 401.
+        The health and version endpoints need no token, but still reject a wrong one.
         """
         prefix = ""
-        while parts and self._is_token(parts[0]):  # twice, if a client puts the prefix before a path that has it
+        while parts and self._is_token(parts[0]):  # a client may add the prefix to a path that already has it
             prefix = f"/{parts.pop(0)}"
         given = request.headers.get("Authorization")
         if given is None and (named := transports.token(request)) is not None:
@@ -204,14 +202,14 @@ class ApiServer:
         return hmac.compare_digest(text.encode("utf-8", "replace"), self.token.encode())
 
     def _document(self, parts: list[str], prefix: str) -> Raw | None:
-        """Discovery and OpenAPI; nothing for paths of objects. Raises `NoSuchPath`."""
+        """Return a discovery or OpenAPI document, or `None` for a resource path. Raises `NoSuchPath`."""
         store = self.store
         if parts == ["api"]:
             return discovery.core_versions()
         if parts == ["apis"]:
             return discovery.groups(store)
         if parts[0] == "api" and len(parts) == 2:
-            # The core group answers an unknown version with a Status, the others with plain text.
+            # An unknown version gets a Status in the core group, and plain text in other groups.
             if (core := discovery.resources(store, "", parts[1])) is None:
                 raise errors.no_such_resource()
             return core
@@ -239,7 +237,7 @@ def _found(document: Raw | None) -> Raw:
     return document
 
 
-def _refusal(error: ApiError) -> web.Response:
+def _error_response(error: ApiError) -> web.Response:
     response = views.document(errors.status_of(error), error.status)
     if error.retry_after is not None:
         response.headers["Retry-After"] = str(int(error.retry_after))

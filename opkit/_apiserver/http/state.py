@@ -1,9 +1,8 @@
 """
-The store in a file, so that it outlives the process.
+Persist the store in a file, with one JSON line for the header and one for each object.
 
-The file is written beside and then renamed, so that a crash at any moment leaves the old or the new state,
-each of them complete. What happened since the last write (a fraction of a second, more for large states) is
-lost in a crash. One line of JSON for the header, then one for each object.
+The file is replaced atomically, so a crash leaves either the old or the new state. Changes since the last save (a
+fraction of a second, or more for a large state) are lost.
 """
 
 from __future__ import annotations
@@ -30,22 +29,22 @@ logger = logging.getLogger("opkit.apiserver.state")
 
 # New defaults or merge rules of built-in kinds change the format too, and need a migration.
 _FORMAT = 2
-# Seconds for which changes are collected: they come in bursts, and each save writes the whole state.
+# The save delay in seconds. Changes come in bursts, and each save writes the whole state.
 _DELAY = 0.2
 
-# After a crash the file may be older than what clients saw. They must not meet those versions again.
+# After a crash, clients may have seen versions newer than the file. This gap avoids reusing them.
 _VERSION_GAP = 100_000
 
 
 class StateError(OpkitError):
-    """The file is not a state, or can't be read or written; the text says why."""
+    """Report a state file that is invalid, unreadable or unwritable."""
 
 
 def load(path: Path, store: Store) -> bool:
     """
-    Restore a state into a store made with `is_empty`. Tells whether there was one. Raises `StateError`.
+    Restore a state file into an empty store, and return whether the file existed. Raises `StateError`.
 
-    Versions go on from where they were; watching from an older one is answered with 410.
+    Resource versions keep increasing, and a watch from an earlier version gets 410.
     """
     try:
         text = path.read_bytes()
@@ -104,9 +103,9 @@ def _back_up(path: Path, text: bytes) -> Path:
 
 def open_store(path: Path | None, make: Callable[[bool], Store]) -> Store:
     """
-    The store whose state is in a file, or a new one. Raises `StateError`.
+    Return a store restored from a state file, or a new one. Raises `StateError`.
 
-    `make` is called with whether the store has to be empty, to be restored into.
+    `make` creates the store. Its argument is true if the store must be empty for restoring.
     """
     if path is not None and path.exists():
         store = make(True)
@@ -116,7 +115,7 @@ def open_store(path: Path | None, make: Callable[[bool], Store]) -> Store:
 
 
 def save(path: Path, version: int, records: Iterable[tuple[Kind, Record]]) -> None:
-    """Write a state: afterwards the file holds the old or the new one. Raises `StateError`."""
+    """Write a state file atomically. Raises `StateError`."""
     lines = [_line(kind, record) for kind, record in records]
     header = {"opkit-state": _FORMAT, "version": version, "objects": len(lines)}
     text = b"\n".join([json.dumps(header).encode(), *lines, b""])
@@ -144,13 +143,13 @@ def _replace(path: Path, text: bytes) -> None:
         raise
     folder = os.open(path.parent, os.O_RDONLY)
     try:
-        os.fsync(folder)  # the rename itself
+        os.fsync(folder)  # make the rename durable
     finally:
         os.close(folder)
 
 
 class StateKeeper:
-    """Keeps a store's state in a file, from the beginning of the `async with` block; once more at its end."""
+    """Save a store to a file on entering the `async with` block, after changes, and on exit."""
 
     def __init__(self, store: Store, path: Path) -> None:
         self._store = store
@@ -160,7 +159,7 @@ class StateKeeper:
         self._task: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> StateKeeper:
-        # Right away, so that a file that can't be written is reported before anybody relies on it.
+        # Save immediately, so that an unwritable file is reported at startup.
         await self._save()
         self._store.observe(self._dirty.set)
         self._task = asyncio.create_task(self._keep())
@@ -179,7 +178,7 @@ class StateKeeper:
             await self._dirty.wait()
             await asyncio.sleep(_DELAY)
             try:
-                # A write under way is not cut short; the last one waits for it.
+                # Do not interrupt a save in progress; the final save waits for it.
                 await asyncio.shield(self._save())
             except StateError as error:
                 logger.error("%s; retrying with the next change", error)

@@ -1,8 +1,8 @@
 """
 Migrate the `managedFields` of an object from state file format 1.
 
-Release cdde890 used other list keys, and treated other values as atomic. Server-side apply would take its paths for
-fields that their manager has dropped, and remove them from the object.
+Early format 1 files used other list keys and treated other values as atomic. Without migration, server-side apply would
+consider those fields dropped by their manager and remove them.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any
 
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import fieldsets
-from opkit._apiserver.merging.field_rules import Rules, TypeRules, rules_of
+from opkit._apiserver.merging.field_rules import MergeRules, TypeRules, rules_of
 from opkit._apiserver.merging.fieldsets import Fields, Path
 from opkit._core.api.body import Raw
 
@@ -34,7 +34,7 @@ def migrate_managed_fields(body: Raw, endpoints: Iterable[Endpoint]) -> None:
             entry["fieldsV1"] = fieldsets.to_json(migrated)
 
 
-def _translate(done: Path, rest: Path, value: Any, rules: Rules, unowned: Fields) -> Iterator[Path]:
+def _translate(done: Path, rest: Path, value: Any, rules: MergeRules, unowned: Fields) -> Iterator[Path]:
     """Yield the current paths for a stored one. `value` and `rules` belong to `done`, its translated beginning."""
     is_builtin = isinstance(rules, TypeRules)
     if not rest:

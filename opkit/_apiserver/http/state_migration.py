@@ -1,8 +1,8 @@
 """
 Migrate the objects of a state file from format 1.
 
-Format 1 has two kinds of content, which one file can mix. Release cdde890 stored built-in kinds almost as they were
-sent; release a443451 stored them in the current form. Every step therefore leaves a current object unchanged.
+A format 1 file can mix built-in objects stored almost as they were sent with objects in the current form. Every step
+therefore leaves a current object unchanged.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""
-How the events of a watch reach the client: as lines of one long response, or as messages over a WebSocket.
-
-A client chooses by asking for an upgrade or not. Takes events as text; never knows what is in them.
-"""
+"""Send watch events as lines of a chunked response, or as WebSocket messages if the client requests an upgrade."""
 
 from __future__ import annotations
 
@@ -16,15 +12,15 @@ from aiohttp import web
 
 from opkit.errors import ApiError
 
-# Browsers can't set headers for a WebSocket, so they send their token as the name of a protocol.
+# Browsers can't set WebSocket headers, so they send the token as a subprotocol.
 _BEARER = "base64url.bearer.authorization.k8s.io."
 _PROTOCOLS = "Sec-WebSocket-Protocol"
-# How long a client may take to confirm the end.
-_GOODBYE_SECONDS = 1.0
+# The timeout for the client's close frame.
+_CLOSE_TIMEOUT = 1.0
 
 
-class Transport(Protocol):
-    """One way to a client, which `open` starts and `close` ends cleanly."""
+class WatchTransport(Protocol):
+    """Deliver watch events to one client."""
 
     async def open(self, request: web.BaseRequest) -> None: ...
 
@@ -34,7 +30,7 @@ class Transport(Protocol):
 
 
 class Lines:
-    """One long response, with a line for each event."""
+    """Send each event as one line of a chunked response."""
 
     def __init__(self) -> None:
         self._response = web.StreamResponse(headers={"Content-Type": "application/json", "Cache-Control": "no-cache"})
@@ -51,11 +47,11 @@ class Lines:
 
 
 class Messages:
-    """A WebSocket, with a text message for each event. Messages of the client are ignored, except for its goodbye."""
+    """Send each event as a WebSocket text message. Client messages other than close are ignored."""
 
-    def __init__(self, protocols: tuple[str, ...], on_goodbye: Callable[[], None]) -> None:
-        self._socket = web.WebSocketResponse(protocols=protocols, timeout=_GOODBYE_SECONDS)
-        self._on_goodbye = on_goodbye
+    def __init__(self, protocols: tuple[str, ...], on_close: Callable[[], None]) -> None:
+        self._socket = web.WebSocketResponse(protocols=protocols, timeout=_CLOSE_TIMEOUT)
+        self._on_close = on_close
         self._listening: asyncio.Task[None] | None = None
 
     async def open(self, request: web.BaseRequest) -> None:
@@ -65,7 +61,7 @@ class Messages:
     async def _listen(self) -> None:
         async for _ in self._socket:
             pass
-        self._on_goodbye()
+        self._on_close()
 
     async def send(self, events: list[bytes]) -> None:
         for event in events:
@@ -78,8 +74,8 @@ class Messages:
         return self._socket
 
 
-def choose(request: web.BaseRequest, on_goodbye: Callable[[], None]) -> Transport:
-    """The transport that the client asks for. Raises 400 or 403 for a handshake that a real server refuses."""
+def choose(request: web.BaseRequest, on_close: Callable[[], None]) -> WatchTransport:
+    """Return the transport that the client requests. Raises 400 or 403 for an invalid WebSocket handshake."""
     if not is_websocket(request):
         return Lines()
     if "://" not in request.headers.get("Origin", ""):
@@ -87,7 +83,7 @@ def choose(request: web.BaseRequest, on_goodbye: Callable[[], None]) -> Transpor
     protocols = tuple(name for name in _protocols(request) if not name.startswith(_BEARER))
     if len(protocols) > 1 or not web.WebSocketResponse(protocols=protocols).can_prepare(request):
         raise ApiError.of(400, "BadRequest", "the handshake of the WebSocket is malformed, or names several protocols")
-    return Messages(protocols, on_goodbye)
+    return Messages(protocols, on_close)
 
 
 def is_websocket(request: web.BaseRequest) -> bool:
@@ -96,7 +92,7 @@ def is_websocket(request: web.BaseRequest) -> bool:
 
 
 def token(request: web.BaseRequest) -> str | None:
-    """The token among the protocols. Without another protocol, which can be agreed on, it does not count."""
+    """Return the token from the WebSocket subprotocols. It is ignored unless another subprotocol is offered too."""
     names = _protocols(request) if is_websocket(request) else []
     found = [name.removeprefix(_BEARER) for name in names if name.startswith(_BEARER)]
     if len(found) != 1 or len(names) < 2:

@@ -1,8 +1,7 @@
 """
-What a client wants to see of objects: themselves, a table, or their metadata; each as JSON text.
+Render objects in full, as a Table or as metadata only, according to the Accept header.
 
-A view is chosen by the Accept header. Objects themselves are never decoded for it: their text is put
-together.
+Full objects are assembled from their stored JSON without decoding.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from aiohttp import web
 from opkit._apiserver import errors
 from opkit._apiserver.http.documents import tables
 from opkit._apiserver.kinds.kind import Endpoint
-from opkit._apiserver.storage.pages import Page
+from opkit._apiserver.storage.pages import ListPage
 from opkit._apiserver.storage.records import Record, encode
 from opkit._core.api.body import Raw
 from opkit._core.timing.clock import time_of_day
@@ -27,18 +26,18 @@ JSON, YAML = "application/json", "application/yaml"
 _DUMPER = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 
 
-class View(Protocol):
-    """How objects of one endpoint are shown."""
+class ObjectView(Protocol):
+    """Render the objects of one endpoint."""
 
     def one(self, record: Record) -> bytes: ...
 
-    def page(self, page: Page) -> bytes: ...
+    def page(self, page: ListPage) -> bytes: ...
 
     def event(self, type: str, record: Record) -> bytes: ...
 
 
 class Plain:
-    """The objects themselves."""
+    """Render full objects."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
@@ -46,7 +45,7 @@ class Plain:
     def one(self, record: Record) -> bytes:
         return self._endpoint.encode(record)
 
-    def page(self, page: Page) -> bytes:
+    def page(self, page: ListPage) -> bytes:
         head = {
             "kind": self._endpoint.list_kind,
             "apiVersion": self._endpoint.api_version,
@@ -60,7 +59,7 @@ class Plain:
 
 
 class Table:
-    """What `kubectl get` prints."""
+    """Render objects as the Table that `kubectl get` prints."""
 
     def __init__(self, endpoint: Endpoint, include: str) -> None:
         self._endpoint = endpoint
@@ -69,7 +68,7 @@ class Table:
     def one(self, record: Record) -> bytes:
         return encode(self._table([record], {"resourceVersion": str(record.version)}))
 
-    def page(self, page: Page) -> bytes:
+    def page(self, page: ListPage) -> bytes:
         return encode(self._table(page.records, _list_meta(page)))
 
     def event(self, type: str, record: Record) -> bytes:
@@ -82,7 +81,7 @@ class Table:
 
 
 class Partial:
-    """The metadata alone."""
+    """Render objects as PartialObjectMetadata."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
@@ -90,7 +89,7 @@ class Partial:
     def one(self, record: Record) -> bytes:
         return encode(tables.partial(self._endpoint.decode(record)))
 
-    def page(self, page: Page) -> bytes:
+    def page(self, page: ListPage) -> bytes:
         items = [tables.partial(self._endpoint.decode(record)) for record in page.records]
         head = {
             "kind": "PartialObjectMetadataList",
@@ -103,8 +102,8 @@ class Partial:
         return encode({"type": type, "object": tables.partial(self._endpoint.decode(record))}) + b"\n"
 
 
-def choose(request: web.BaseRequest, endpoint: Endpoint, is_stream: bool = False) -> View:
-    """The first view that the client accepts. Raises 406."""
+def choose(request: web.BaseRequest, endpoint: Endpoint, is_stream: bool = False) -> ObjectView:
+    """Return the first view that the client accepts. Raises 406 if there is none."""
     for media, shape in _accepted(request):
         if media == YAML and is_stream:
             continue
@@ -119,29 +118,29 @@ def choose(request: web.BaseRequest, endpoint: Endpoint, is_stream: bool = False
 
 
 def _accepted(request: web.BaseRequest) -> Iterator[tuple[str, str]]:
-    """The formats that the client accepts and that there are here, in its order, and in which shape."""
+    """Yield each supported media type in the Accept header with its `as=` parameter, in order."""
     for part in (request.headers.get("Accept") or "*/*").split(","):
         media, *parameters = (word.strip().lower() for word in part.split(";"))
-        # Clients that ask for protobuf accept JSON as well, for servers without it.
+        # Clients that prefer protobuf also accept JSON.
         if media in (YAML, JSON, "application/*", "*/*"):
             yield media, next((word.partition("=")[2] for word in parameters if word.startswith("as=")), "")
 
 
-def as_asked(request: web.BaseRequest, response: web.StreamResponse) -> web.StreamResponse:
-    """The same answer in YAML, for a client that prefers it. A refusal is one, too."""
+def in_accepted_format(request: web.BaseRequest, response: web.StreamResponse) -> web.StreamResponse:
+    """Convert a JSON response, including an error, to YAML if the client prefers that."""
     if not isinstance(response, web.Response) or response.content_type != JSON:
         return response
     if next((media for media, _ in _accepted(request)), JSON) != YAML or not isinstance(response.body, bytes):
         return response
     text = yaml.dump(json.loads(response.body), Dumper=_DUMPER, allow_unicode=True)
-    answer = web.Response(text=text, status=response.status, content_type=YAML)
+    converted = web.Response(text=text, status=response.status, content_type=YAML)
     if "Retry-After" in response.headers:
-        answer.headers["Retry-After"] = response.headers["Retry-After"]
-    return answer
+        converted.headers["Retry-After"] = response.headers["Retry-After"]
+    return converted
 
 
 def bookmark(endpoint: Endpoint, version: int, is_end_of_list: bool = False) -> bytes:
-    """A bookmark: a version and nothing else, or the mark after the initial events."""
+    """Encode a BOOKMARK event, optionally marking the end of the initial events."""
     meta: Raw = {"resourceVersion": str(version)}
     if is_end_of_list:
         meta["annotations"] = {"k8s.io/initial-events-end": "true"}
@@ -154,11 +153,11 @@ def error_event(error: ApiError) -> bytes:
 
 
 def any_event(type: str, body: Raw) -> bytes:
-    """One line of a watch stream with whatever object."""
+    """Encode a watch event with an arbitrary body."""
     return encode({"type": type, "object": body}) + b"\n"
 
 
-def _list_meta(page: Page) -> Raw:
+def _list_meta(page: ListPage) -> Raw:
     meta: Raw = {"resourceVersion": str(page.version)}
     if page.token:
         meta["continue"] = page.token
@@ -170,6 +169,6 @@ def _list_meta(page: Page) -> Raw:
 
 
 def document(body: object, status: int = 200) -> web.Response:
-    """An answer of plain JSON."""
+    """Return a JSON response."""
     text = json.dumps(body, separators=(",", ":")).encode()
     return web.Response(body=text, status=status, content_type="application/json")

@@ -1,7 +1,7 @@
 """
-One watch connection: events from the store's buffer to a client, in one task for each connection.
+Send the store's events to a watch client.
 
-The store never waits for it. A client that is too slow to read loses its stream and lists again.
+The store never waits for a client. If one reads too slowly, its watch is closed and it must relist.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from aiohttp import web
 from opkit._apiserver.faults import FaultPlan, Stream
 from opkit._apiserver.http import transports, views
 from opkit._apiserver.http.queries import ListQuery
-from opkit._apiserver.http.transports import Transport
-from opkit._apiserver.http.views import View
+from opkit._apiserver.http.transports import WatchTransport
+from opkit._apiserver.http.views import ObjectView
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.storage.watchers import Watcher
 from opkit._apiserver.store import Store
@@ -23,14 +23,14 @@ from opkit._apiserver.wakeup import Wakeup
 from opkit.errors import ApiError
 
 _BOOKMARK_INTERVAL = 60.0
-# Seconds before a stream ends. A bookmark sent then lets the client go on without another list.
+# Send a bookmark this many seconds before the timeout, so that the client can resume without a list.
 _LAST_BOOKMARK = 2.0
 
 
 class WatchStream:
-    """Serves one watch until its time is over, the client goes, or the server stops."""
+    """Serve one watch until it times out, the client disconnects or the server stops."""
 
-    def __init__(self, store: Store, endpoint: Endpoint, view: View, query: ListQuery, timeout: float) -> None:
+    def __init__(self, store: Store, endpoint: Endpoint, view: ObjectView, query: ListQuery, timeout: float) -> None:
         self._store = store
         self._endpoint = endpoint
         self._view = view
@@ -41,7 +41,7 @@ class WatchStream:
         self._is_stopping = False
 
     def stop(self) -> None:
-        """End it cleanly: the server stops."""
+        """End the watch cleanly."""
         self._is_stopping = True
         self._wakeup.wake()
 
@@ -52,7 +52,7 @@ class WatchStream:
         try:
             watcher = self._store.watch(self._endpoint, self._query.selection, since, self._wakeup.wake)
         except ApiError as error:
-            # As on a real server, an expired version is reported inside the stream, where clients look for it.
+            # As in kube-apiserver, an expired version is reported as an ERROR event.
             if error.status != 410:
                 raise
             await transport.open(request)
@@ -69,13 +69,13 @@ class WatchStream:
             elif request.transport is not None:
                 request.transport.abort()
         except ConnectionError:
-            pass  # the client has gone, in the middle of a write: nobody is left to be told
+            pass  # the client disconnected during a write
         finally:
             faults.closed(stream)
             watcher.close()
         return await transport.close()
 
-    async def _pump(self, transport: Transport, watcher: Watcher, stream: Stream) -> None:
+    async def _pump(self, transport: WatchTransport, watcher: Watcher, stream: Stream) -> None:
         loop = asyncio.get_running_loop()
         is_first = True
         while True:
@@ -90,7 +90,7 @@ class WatchStream:
             events += [self._view.event(type, record) for type, record in watcher.drain()]
             if is_first and self._query.initial_events and self._query.bookmarks:
                 events.append(views.bookmark(self._endpoint, self._store.version, is_end_of_list=True))
-            # Events carry versions of their own, so only a quiet stream needs a bookmark.
+            # Events carry their own versions, so only an idle watch needs a bookmark.
             elif not is_woken and self._is_bookmark_due(self._deadline - loop.time()):
                 events.append(views.bookmark(self._endpoint, self._store.version))
             is_first = False
@@ -105,5 +105,5 @@ class WatchStream:
         return min(_BOOKMARK_INTERVAL, left - _LAST_BOOKMARK if left > _LAST_BOOKMARK else left)
 
     def _is_bookmark_due(self, left: float) -> bool:
-        """Whether anything has happened since the client's version, selected or not."""
+        """Return whether a bookmark is wanted and the store has changed since the watch started."""
         return self._query.bookmarks and left > 0 and self._store.version > self._start

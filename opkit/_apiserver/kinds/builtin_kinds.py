@@ -1,18 +1,17 @@
 """
-The kinds that are always there: those of Kubernetes that operators touch.
+Define the built-in kinds that operators commonly use, and their version conversions.
 
-Takes nothing; gives kinds from a table, with the conversion between the two faces of Events. Nothing here acts on
-objects: a Deployment makes no Pods.
+These kinds have no controllers here: a Deployment creates no Pods.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from opkit._apiserver.kinds.kind import ALL_VERBS, METADATA_FIELDS, Conversion, Kind, Version
+from opkit._apiserver.kinds.kind import ALL_VERBS, METADATA_FIELDS, Conversion, Kind, KindVersion
 from opkit._core.api.body import Raw
 
-# A real server deletes these one by one only.
+# The verbs of resources without `deletecollection`.
 _NO_COLLECTION = tuple(verb for verb in ALL_VERBS if verb != "deletecollection")
 _REPLICAS = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
 
@@ -65,7 +64,7 @@ storage.k8s.io v1 storageclasses StorageClass c sc
 LOCKED = frozenset(
     {"leases", "mutatingwebhookconfigurations", "poddisruptionbudgets", "validatingwebhookconfigurations"}
 )
-"""Kinds whose objects can only be replaced by a request that names the version it replaces."""
+"""Resources whose updates require a resourceVersion."""
 
 RETURNED_WHEN_DELETED = frozenset(
     {
@@ -79,13 +78,13 @@ RETURNED_WHEN_DELETED = frozenset(
         ("storage.k8s.io", "storageclasses"),
     }
 )
-"""Kinds whose deletion is answered with the object instead of a Status, which typed clients expect."""
+"""Resources whose delete response is the object instead of a Status, as typed clients expect."""
 
 COUNTED_METADATA: Mapping[tuple[str, str], str] = {
     ("apps", "deployments"): "annotations",
     ("discovery.k8s.io", "endpointslices"): "labels",
 }
-"""The field of the metadata that counts for the generation, too."""
+"""The metadata field whose changes also increase the generation, by resource."""
 
 _OTHER_SUBRESOURCES = {"namespaces": {"finalize"}, "pods": {"eviction"}}
 
@@ -95,7 +94,7 @@ _VERBS: Mapping[str, tuple[str, ...]] = {
     "services": _NO_COLLECTION,
 }
 
-# Field selectors work on these fields and on no others, and on a real server each kind lists its own.
+# The fields that each kind supports in field selectors, as in kube-apiserver.
 _EVENT_FIELDS = ("kind", "namespace", "name", "uid", "apiVersion", "resourceVersion", "fieldPath")
 _FIELDS: Mapping[str, tuple[str, ...]] = {
     "events": (
@@ -124,11 +123,11 @@ _FIELDS: Mapping[str, tuple[str, ...]] = {
 
 
 def builtin_kinds() -> Iterator[Kind]:
-    """All built-in kinds. Newly made, so that no two stores share anything."""
+    """Yield new instances of all built-in kinds, so that stores share no state."""
     for line in _TABLE.strip().splitlines():
         group, versions, plural, kind, marks, short_names = line.split()
         group = "" if group == "-" else group
-        # The same objects are served in two groups; they are kept as those of the core group.
+        # Events are served in two groups, and stored in the core group.
         is_foreign_event = (group, plural) == ("events.k8s.io", "events")
         yield Kind(
             group=group,
@@ -147,7 +146,7 @@ def builtin_kinds() -> Iterator[Kind]:
 
 
 def _conversions(name: str, plural: str, is_foreign_event: bool) -> tuple[Conversion | None, Conversion | None]:
-    """To the words in which a kind is stored, and back."""
+    """Return the conversions to and from the storage version, if any."""
     if is_foreign_event:
         return event_to_core, event_from_core
     if (plural, name) == ("horizontalpodautoscalers", "v1"):
@@ -155,11 +154,11 @@ def _conversions(name: str, plural: str, is_foreign_event: bool) -> tuple[Conver
     return None, None
 
 
-def _version(name: str, plural: str, marks: str, is_foreign_event: bool) -> Version:
+def _version(name: str, plural: str, marks: str, is_foreign_event: bool) -> KindVersion:
     to_storage, from_storage = _conversions(name, plural, is_foreign_event)
     subresources = {"s": "status", "r": "scale"}
     names = {subresources[mark] for mark in marks if mark in subresources}
-    return Version(
+    return KindVersion(
         name,
         subresources=frozenset(names | _OTHER_SUBRESOURCES.get(plural, set())),
         scale=_REPLICAS if "r" in marks else None,
@@ -169,9 +168,9 @@ def _version(name: str, plural: str, marks: str, is_foreign_event: bool) -> Vers
 
 
 def autoscaler_to_v2(body: Raw) -> Raw:
-    """A HorizontalPodAutoscaler of version 1 in the words of version 2, in which it is stored."""
+    """Convert a HorizontalPodAutoscaler from v1 to v2, its storage version."""
     if not isinstance(body.get("spec"), dict):
-        return body  # which is refused when it is read
+        return body  # rejected later, during decoding
     spec = dict(body["spec"])
     percent = spec.pop("targetCPUUtilizationPercentage", None)
     if percent is not None:
@@ -181,7 +180,7 @@ def autoscaler_to_v2(body: Raw) -> Raw:
 
 
 def autoscaler_from_v2(body: Raw) -> Raw:
-    """A stored HorizontalPodAutoscaler in the words of version 1, which only knows the CPU metric."""
+    """Convert a stored HorizontalPodAutoscaler to v1, which has only the CPU metric."""
     spec = {key: value for key, value in body["spec"].items() if key not in ("metrics", "behavior")}
     for metric in body["spec"].get("metrics") or ():
         target = metric["resource"]["target"] if metric.get("type") == "Resource" else {}
@@ -205,10 +204,10 @@ _CORE_EVENT_NAMES = {core: name for name, core in _EVENT_NAMES.items()}
 
 
 def event_to_core(body: Raw) -> Raw:
-    """An Event of events.k8s.io in the core group's words, in which it is stored."""
+    """Convert an Event from events.k8s.io to the core group, in which it is stored."""
     return {_EVENT_NAMES.get(key, key): value for key, value in body.items()}
 
 
 def event_from_core(body: Raw) -> Raw:
-    """A stored Event in the words of events.k8s.io."""
+    """Convert a stored Event to events.k8s.io."""
     return {_CORE_EVENT_NAMES.get(key, key): value for key, value in body.items()}

@@ -1,9 +1,4 @@
-"""
-The kinds that are served now.
-
-Takes kinds; gives them by their key, by a URL's words and by what a body says. Has a collection in storage for each.
-Never makes a kind, and never decides that one comes or goes.
-"""
+"""Track the served kinds and their storage collections."""
 
 from __future__ import annotations
 
@@ -16,12 +11,12 @@ from opkit._core.api.body import Raw
 
 
 class Catalog:
-    """The kinds by group and plural."""
+    """Look up the served kinds by group and plural, URL or body."""
 
     def __init__(self, storage: Storage, kinds: Iterable[Kind]) -> None:
         self._storage = storage
         self._kinds: dict[Key, Kind] = {}
-        # Kept, since an endpoint works out once what each request needs to know of its kind.
+        # Cached, because an endpoint precomputes values for its requests.
         self._endpoints: dict[tuple[str, str, str], Endpoint] = {}
         for kind in kinds:
             self.install(kind)
@@ -36,12 +31,12 @@ class Catalog:
         return list(self._kinds.values())
 
     def stored(self) -> list[Kind]:
-        """All kinds that keep objects of their own: none twice."""
-        # Reviews are answered and not kept; Events of the second group are kept as those of the first.
+        """Return the kinds that have their own storage."""
+        # Reviews are not stored, and events.k8s.io Events share the storage of core Events.
         return [kind for kind in self._kinds.values() if kind.verbs != ("create",) and not kind.storage[1]]
 
     def endpoint(self, group: str, version: str, plural: str) -> Endpoint:
-        """What a URL names. Raises 404."""
+        """Return the endpoint for a group, version and plural. Raises 404."""
         names = (group, version, plural)
         if (known := self._endpoints.get(names)) is not None:
             return known
@@ -53,7 +48,7 @@ class Catalog:
         return endpoint
 
     def endpoint_of(self, body: Raw) -> Endpoint:
-        """The endpoint for what a body says that it is. Raises 404."""
+        """Return the endpoint for a body's apiVersion and kind. Raises 404."""
         group, _, version = str(body.get("apiVersion") or "").rpartition("/")
         for kind in self._kinds.values():
             if kind.group == group and body.get("kind") in (kind.kind, *kind.aliases) and kind.endpoint(version):
@@ -61,18 +56,18 @@ class Catalog:
         raise errors.no_such_resource()
 
     def install(self, kind: Kind) -> None:
-        """Serve a kind, or what has become of it."""
+        """Serve a new or updated kind."""
         self._kinds[(kind.group, kind.plural)] = kind
         self._forget(kind)
         self._storage.open(kind.key)
 
     def uninstall(self, kind: Kind) -> None:
-        """Serve a kind no longer; its watches end."""
+        """Stop serving a kind, and end its watches."""
         del self._kinds[kind.key]
         self._forget(kind)
         self._storage.drop(kind.key)
 
     def _forget(self, kind: Kind) -> None:
-        """Drop what was worked out for a kind as it was."""
+        """Drop the cached endpoints of a kind."""
         for names in [names for names in self._endpoints if (names[0], names[2]) == (kind.group, kind.plural)]:
             del self._endpoints[names]

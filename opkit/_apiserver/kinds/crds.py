@@ -1,13 +1,8 @@
-"""
-Custom resource definitions: the kind that a good one defines, and the words of its status.
-
-Takes the body of a definition that is stored; gives values. Never judges a definition, and never decides when its kind
-is served.
-"""
+"""Convert a stored CRD to a kind, and read and build its status conditions."""
 
 from __future__ import annotations
 
-from opkit._apiserver.kinds.kind import Column, Kind, Version
+from opkit._apiserver.kinds.kind import Kind, KindVersion, PrinterColumn
 from opkit._apiserver.schemas.schema import Schema
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import version_rank
@@ -23,7 +18,7 @@ def is_definition(kind: Kind) -> bool:
 
 
 def kind_of(body: Raw) -> Kind:
-    """The kind that a good definition defines."""
+    """Return the kind that a valid CRD defines."""
     spec = body["spec"]
     names = accepted_names(body) or spec["names"]
     return Kind(
@@ -41,7 +36,7 @@ def kind_of(body: Raw) -> Kind:
 
 
 def accepted_names(body: Raw) -> Raw | None:
-    """The names that a definition has been given; none before they are judged."""
+    """Return a CRD's accepted names, or `None` if there are none yet."""
     names = (body.get("status") or {}).get("acceptedNames") or {}
     return names if names.get("plural") else None
 
@@ -51,11 +46,11 @@ def has_condition(body: Raw, type: str) -> bool:
     return any(item["type"] == type and item["status"] == "True" for item in conditions)
 
 
-def _version(version: Raw, spec: Raw, kind: str) -> Version:
+def _version(version: Raw, spec: Raw, kind: str) -> KindVersion:
     fresh = [other["name"] for other in spec["versions"] if other.get("served") and not other.get("deprecated")]
     newer = sorted((name for name in fresh if version_rank(name) > version_rank(version["name"])), key=version_rank)
     subresources = version.get("subresources") or {}
-    return Version(
+    return KindVersion(
         version["name"],
         subresources=frozenset(name for name in ("status", "scale") if subresources.get(name) is not None),
         schema=Schema(version["schema"]["openAPIV3Schema"]),
@@ -69,13 +64,13 @@ def _version(version: Raw, spec: Raw, kind: str) -> Version:
 
 
 def _warning(version: Raw, group: str, kind: str, newer: list[str]) -> str:
-    """What a server says to who still uses a deprecated version. `newer` are those to use instead, best first."""
+    """Return the warning for a deprecated version. `newer` lists the replacements, preferred first."""
     better = f"; use {group}/{newer[0]} {kind}" if newer else ""
     return str(version.get("deprecationWarning") or f"{group}/{version['name']} {kind} is deprecated{better}")
 
 
-def _column(column: Raw) -> Column:
-    return Column(
+def _column(column: Raw) -> PrinterColumn:
+    return PrinterColumn(
         name=str(column.get("name")),
         type=str(column.get("type")),
         path=str(column.get("jsonPath")),

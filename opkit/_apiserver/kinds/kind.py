@@ -1,8 +1,7 @@
 """
-What a kind is: its names, its versions, their subresources. Built-in or defined by a CRD, all are of this shape.
+Describe kinds and their versions, both built-in and custom.
 
-Takes what a table or a definition says; gives values that never change. An `Endpoint` is a kind in one served version,
-which is what a URL names: it turns records into what clients read, and bodies into what is kept. Never finds objects.
+An `Endpoint` is a kind in one served version. It converts between stored records and API bodies.
 """
 
 from __future__ import annotations
@@ -26,8 +25,8 @@ Conversion = Callable[[Raw], Raw]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Column:
-    """One more column of a table, beside the name."""
+class PrinterColumn:
+    """Describe a printer column."""
 
     name: str
     type: str
@@ -38,21 +37,21 @@ class Column:
 
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
-class Version:
-    """One version of a kind."""
+class KindVersion:
+    """Describe one version of a kind."""
 
     name: str
     subresources: frozenset[str] = frozenset()
     schema: Schema | None = None
     scale: Mapping[str, str] | None = None
-    columns: tuple[Column, ...] = ()
+    columns: tuple[PrinterColumn, ...] = ()
     selectable: frozenset[str] = frozenset()
-    """The paths that field selectors may name in this version, beside those of the kind."""
+    """The additional paths that field selectors may use in this version."""
     served: bool = True
     is_storage: bool = False
-    """Whether objects are kept in this version; only custom resources have versions that differ."""
+    """Whether this is the storage version of a custom resource."""
     warning: str = ""
-    """What clients are told that still use this version."""
+    """The deprecation warning for clients that use this version."""
     to_storage: Conversion | None = None
     from_storage: Conversion | None = None
 
@@ -64,18 +63,17 @@ class Version:
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Kind:
     """
-    A kind of objects.
+    Describe a kind: its names, versions and verbs.
 
-    `has_generation` tells whether `metadata.generation` is kept at all. `storage` is where the objects are:
-    two kinds may show the same ones (core Events and those of events.k8s.io). `fields` are those that field
-    selectors may name. `verbs` are those that exist. What was stored before `revised` may not be what the
-    schema asks for, because that has changed since.
+    `has_generation` is whether `metadata.generation` is maintained. `storage` names another kind's collection to share,
+    as for Events. `fields` are the paths that field selectors support. `revised` is the resourceVersion of the last
+    schema change; older objects may not match the schema.
     """
 
     group: str
     plural: str
     kind: str
-    versions: tuple[Version, ...]
+    versions: tuple[KindVersion, ...]
     namespaced: bool = True
     singular: str = ""
     list_kind: str = ""
@@ -92,22 +90,22 @@ class Kind:
 
     @property
     def key(self) -> tuple[str, str]:
-        """Where the objects are kept."""
+        """Return the key of the storage collection."""
         return self.storage if self.storage[1] else (self.group, self.plural)
 
     @property
     def qualified(self) -> str:
-        """The name in messages: `widgets.example.com`, or just `pods`."""
+        """Return the name for messages, such as `widgets.example.com` or `pods`."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
     @property
     def served_versions(self) -> list[str]:
-        """Best first."""
+        """Return the served versions, preferred first."""
         names = [version.name for version in self.versions if version.served]
         return sorted(names, key=version_rank, reverse=True)
 
     def endpoint(self, version: str) -> Endpoint | None:
-        """This kind in a served version."""
+        """Return the endpoint for a version, or `None` if it is not served."""
         for candidate in self.versions:
             if candidate.name == version and candidate.served:
                 return Endpoint(self, candidate)
@@ -122,10 +120,10 @@ class Kind:
 
 @dataclasses.dataclass(frozen=True, eq=False)
 class Endpoint:
-    """A kind in one served version."""
+    """Convert the objects of a kind between storage and one served version."""
 
     kind: Kind
-    version: Version
+    version: KindVersion
 
     @functools.cached_property
     def api_version(self) -> str:
@@ -133,21 +131,21 @@ class Endpoint:
 
     @functools.cached_property
     def _stored(self) -> Schema | None:
-        """The schema by which objects are kept, if they are of a custom resource."""
+        """Return the storage schema of a custom resource, or `None` for a built-in kind."""
         return next((version.schema for version in self.kind.versions if version.is_storage), None)
 
     @functools.cached_property
     def _converts(self) -> bool:
-        """Whether objects are kept by another schema than this version has."""
+        """Return whether this version's schema differs from the storage schema."""
         mine, stored = self.version.schema, self._stored
         return mine is not None and stored is not None and mine.source != stored.source
 
     def _is_as_kept(self, record: Record) -> bool:
-        """Whether this version shows a record's own text."""
+        """Return whether a record's stored JSON can be served without conversion."""
         return self.version.from_storage is None and not self._converts and record.version >= self.kind.revised
 
     def view(self, body: Raw, version: int) -> Raw:
-        """What this version shows of a stored body: pruned and with defaults, if its schema is not the one it had."""
+        """Convert a stored body to this version, pruning and defaulting it if the schema differs."""
         if self.version.from_storage is not None:
             return self.version.from_storage(body)
         if self._stored is not None and version < self.kind.revised:
@@ -155,7 +153,7 @@ class Endpoint:
         return self.version.schema.complete(body, []) if self._converts and self.version.schema is not None else body
 
     def kept(self, body: Raw) -> Raw:
-        """What is stored of a completed body of this version."""
+        """Convert a defaulted body of this version to its stored form."""
         if self._stored is None:
             return body
         kept = self._stored.complete(body, []) if self._converts else body
@@ -163,14 +161,14 @@ class Endpoint:
 
     @functools.cached_property
     def prefix(self) -> bytes:
-        """What stands before a record's own text to make the object in this version."""
+        """Return the JSON prefix, with apiVersion and kind, to put before a record's fields."""
         head = json.dumps({"apiVersion": self.api_version, "kind": self.kind.kind}, separators=(",", ":"))
         return head[:-1].encode() + b","
 
     def require_subresource(self, subresource: str, name: str) -> None:
-        """Raises 404 unless it is there."""
+        """Raise 404 unless this version has the subresource."""
         if subresource not in self.version.subresources:
-            # Of a custom resource, a server says that the object is missing, though it is there.
+            # For a custom resource, kube-apiserver reports the object itself as not found.
             raise errors.no_such_resource() if self.kind.is_builtin else errors.not_found(self.kind, name)
 
     @property
@@ -178,34 +176,34 @@ class Endpoint:
         return self.kind.list_kind or f"{self.kind.kind}List"
 
     def encode(self, record: Record) -> bytes:
-        """The object as JSON text in this version."""
+        """Return an object as JSON in this version."""
         if not self._is_as_kept(record):
             return encode(self.decode(record))
-        # Lists of thousands are put together from texts as they are kept: none of them is parsed.
+        # Reuse the stored JSON, so that large lists need no parsing.
         return self.prefix + record.data[1:]
 
     def encode_item(self, record: Record) -> bytes:
-        """The object as an item of a list: those of built-in kinds don't repeat the kind."""
+        """Return an object as JSON for a list, in which built-in kinds omit apiVersion and kind."""
         if not self.kind.is_builtin:
             return self.encode(record)
         return record.data if self._is_as_kept(record) else encode(self.view(decode(record.data), record.version))
 
     def decode(self, record: Record) -> Raw:
-        """The object as a dict of its own in this version."""
+        """Return an object as a new dict in this version."""
         body = self.view(decode(record.data), record.version)
         return {"apiVersion": self.api_version, "kind": self.kind.kind, **body}
 
     def to_storage(self, body: Raw) -> Raw:
-        """What is kept of a body of this version: all but the two words that say the version."""
+        """Remove apiVersion and kind from a body, and convert it to the storage version."""
         kept = {key: value for key, value in body.items() if key not in ("apiVersion", "kind")}
         return self.version.to_storage(kept) if self.version.to_storage is not None else kept
 
     def event(self, type: str, record: Record) -> bytes:
-        """One line of a watch stream."""
+        """Encode one watch event as a line."""
         return b'{"type":"' + type.encode() + b'","object":' + self.encode(record) + b"}\n"
 
     def resource(self) -> Resource:
-        """The same in opkit's own words."""
+        """Return this endpoint as an `opkit.Resource`."""
         kind = self.kind
         return Resource(
             group=kind.group,

@@ -1,9 +1,4 @@
-"""
-How the value at some place of an object is merged: as a whole, as a set, or item by item with keys.
-
-Takes a custom resource's schema, or the type of a built-in kind; gives rules that are asked on the way down. Never
-looks at a value.
-"""
+"""Derive the merge strategy of each field from a CRD schema or a built-in type."""
 
 from __future__ import annotations
 
@@ -17,44 +12,43 @@ from opkit._apiserver.kinds.kind import Endpoint
 from opkit._core.api.body import Raw
 
 
-class Rules(Protocol):
-    """How the value at some place is merged."""
+class MergeRules(Protocol):
+    """Describe how the value at one position of an object is merged."""
 
-    def field(self, name: str) -> Rules: ...
+    def field(self, name: str) -> MergeRules: ...
 
-    def item(self) -> Rules: ...
+    def item(self) -> MergeRules: ...
 
     def declares(self, name: str) -> bool:
-        """Whether an object here can have this field."""
+        """Return whether the object at this position may have the field."""
 
     @property
     def expects(self) -> str:
-        """What stands here: string, numeric, boolean, list or map. Empty if that is open."""
+        """Return the expected type (string, numeric, boolean, list or map), or an empty string for any type."""
 
     @property
     def keys(self) -> Mapping[str, Any]:
         """
-        The fields that tell items of this list apart, with their defaults (`None`: there is no default). Empty for a
-        list that is replaced as a whole.
+        Return this list's merge keys with their defaults (`None` for no default). Empty unless it is a keyed list.
         """
 
     @property
     def is_set(self) -> bool:
-        """Whether this list is a set of values."""
+        """Return whether this list is a set."""
 
     @property
     def is_atomic(self) -> bool:
-        """Whether this object is replaced as a whole."""
+        """Return whether this object is replaced as a whole."""
 
 
 class SchemaRules:
-    """Rules from a custom resource's schema; metadata has those of every kind."""
+    """Provide merge rules from a CRD schema. Metadata uses the rules of ObjectMeta."""
 
     def __init__(self, schema: Raw, is_root: bool = False) -> None:
         self._schema = schema
         self._is_root = is_root
 
-    def field(self, name: str) -> Rules:
+    def field(self, name: str) -> MergeRules:
         if self._is_root and name == "metadata":
             return type_rules("meta.v1.ObjectMeta")
         known = (self._schema.get("properties") or {}).get(name)
@@ -63,7 +57,7 @@ class SchemaRules:
             known = additional if isinstance(additional, dict) else None
         return SchemaRules(known) if known else _OPEN
 
-    def item(self) -> Rules:
+    def item(self) -> MergeRules:
         items = self._schema.get("items")
         return SchemaRules(items if isinstance(items, dict) else {})
 
@@ -119,10 +113,10 @@ _PLAIN_TYPES = {
 
 class TypeRules:
     """
-    Rules of built-in kinds, from the field where a value stands and its type.
+    Provide merge rules from a built-in type and the field that holds it.
 
-    `is_merged`, `merge_key` and `is_replaced` are those of strategic merge patches: whether a list is merged, by which
-    key (none: as a set), and whether an object is replaced as a whole.
+    For strategic merge patches, `is_merged` is whether a list is merged, `merge_key` is its key (empty for a set), and
+    `is_replaced` is whether an object is replaced as a whole.
     """
 
     __slots__ = ("_below", "_field", "_type", "is_atomic", "is_merged", "is_replaced", "is_set", "keys", "merge_key")
@@ -138,7 +132,7 @@ class TypeRules:
         self.merge_key = field.patch_key
         self.is_replaced = "replace" in field.patch
 
-    def field(self, name: str) -> Rules:
+    def field(self, name: str) -> MergeRules:
         return self.below(name) or _OPEN
 
     def declares(self, name: str) -> bool:
@@ -151,7 +145,7 @@ class TypeRules:
         return "map" if "." in self._type or self._type.startswith("{}") else _PLAIN_TYPES.get(self._type, "")
 
     def below(self, name: str) -> TypeRules | None:
-        """The rules of a field, if the type has it."""
+        """Return the rules of a field, or `None` if the type lacks it."""
         if self._type.startswith("{}"):
             return self._only("{}", _NO_FIELD)
         if name not in self._below:
@@ -162,11 +156,11 @@ class TypeRules:
         return self._below[name]
 
     def item(self) -> TypeRules:
-        # The only rule of a list's field that applies to its items.
+        # Items inherit only `atomic` from their list's field.
         return self._only("[]", Field("", "", atomic=self._field.atomic))
 
     def _only(self, start: str, field: Field) -> TypeRules:
-        """The rules of whatever is in a list or a map."""
+        """Return the rules of the elements of a list or map."""
         if start not in self._below:
             self._below[start] = TypeRules(self._type.removeprefix(start), field)
         return self._below[start]
@@ -177,12 +171,12 @@ _NO_FIELD = Field("", "")
 
 @functools.cache
 def type_rules(type: str) -> TypeRules:
-    """The rules of a type by its name."""
+    """Return the rules of a named type."""
     return TypeRules(type, _NO_FIELD)
 
 
-def rules_of(endpoint: Endpoint) -> Rules:
-    """How the fields of this kind are merged."""
+def rules_of(endpoint: Endpoint) -> MergeRules:
+    """Return the merge rules of an endpoint's kind."""
     if endpoint.version.schema is not None:
         return SchemaRules(endpoint.version.schema.source, is_root=True)
     return builtin_rules(endpoint.api_version, endpoint.kind.kind)
@@ -190,7 +184,7 @@ def rules_of(endpoint: Endpoint) -> Rules:
 
 @functools.cache
 def builtin_rules(api_version: str, kind: str) -> TypeRules:
-    """The rules of a built-in kind."""
+    """Return the merge rules of a built-in kind."""
     type = types.kind_type(api_version, kind)
     assert type is not None, f"the types of {api_version} {kind} are not known"
     return type_rules(type.name)

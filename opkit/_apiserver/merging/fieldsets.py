@@ -1,11 +1,8 @@
 """
-Sets of fields, as `metadata.managedFields` holds them.
+Compute and serialize the field sets of `metadata.managedFields`.
 
-Takes bodies and the rules of their fields; gives sets, and reads and writes their JSON. Never changes a body, and never
-knows whose fields they are.
-
-A set is a frozenset of paths, a path a tuple of steps: `f:name` for a field, `k:{"name":"a"}` for an item of a list
-with keys, `v:"x"` for a value of a list that is a set, and a last `.` for the item itself.
+A set is a frozenset of paths, and a path is a tuple of steps: `f:name` for a field, `k:{"name":"a"}` for an item of a
+keyed list, `v:"x"` for a value in a set, and a final `.` for the item itself.
 """
 
 from __future__ import annotations
@@ -14,7 +11,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from opkit._apiserver.merging.field_rules import Rules
+from opkit._apiserver.merging.field_rules import MergeRules
 from opkit._apiserver.schemas.checks import same
 from opkit._core.api.body import Raw
 
@@ -22,33 +19,35 @@ Path = tuple[str, ...]
 Fields = frozenset[Path]
 
 _IDENTITY = frozenset({"apiVersion", "kind"})
-# Nobody manages the rest of the metadata.
+# Other metadata fields have no manager.
 _MANAGED_METADATA = ("annotations", "finalizers", "labels", "ownerReferences")
 _METADATA = "f:metadata"
-_encode = json.JSONEncoder(separators=(",", ":"), sort_keys=True).encode  # `json.dumps` would make one for each call
+_encode = json.JSONEncoder(
+    separators=(",", ":"), sort_keys=True
+).encode  # `json.dumps` would create an encoder for each call
 
 
-def of(body: Raw, rules: Rules) -> Fields:
-    """All fields that a body sets, but for those that are the object's identity or the server's own."""
+def of(body: Raw, rules: MergeRules) -> Fields:
+    """Return the fields that a body sets, excluding its identity and server-managed metadata."""
     return frozenset(path for path, _ in _leaves(body, rules))
 
 
-def changed(old: Raw, new: Raw, rules: Rules) -> tuple[Fields, Fields]:
-    """The fields that are set anew or to another value, and those that are gone."""
+def changed(old: Raw, new: Raw, rules: MergeRules) -> tuple[Fields, Fields]:
+    """Return the added or changed fields, and the removed fields."""
     before, after = values(old, rules), values(new, rules)
     different = frozenset(path for path, value in after.items() if path not in before or not same(before[path], value))
     return different, frozenset(before.keys() - after.keys())
 
 
-def values(body: Raw, rules: Rules) -> dict[Path, Any]:
-    """Each field with its value."""
+def values(body: Raw, rules: MergeRules) -> dict[Path, Any]:
+    """Return the value of each field, by path."""
     return dict(_leaves(body, rules))
 
 
 Leaf = tuple[Path, Any]
 
 
-def _leaves(body: Raw, rules: Rules) -> list[Leaf]:
+def _leaves(body: Raw, rules: MergeRules) -> list[Leaf]:
     found: list[Leaf] = []
     for key, value in body.items():
         if key in _IDENTITY:
@@ -63,7 +62,7 @@ def _leaves(body: Raw, rules: Rules) -> list[Leaf]:
     return found
 
 
-def _walk(value: Any, rules: Rules, path: Path, found: list[Leaf]) -> None:
+def _walk(value: Any, rules: MergeRules, path: Path, found: list[Leaf]) -> None:
     if isinstance(value, dict) and value and not rules.is_atomic:
         for key, item in value.items():
             if isinstance(item, (dict, list)):
@@ -91,23 +90,23 @@ def _have_keys(items: list[Any], keys: Mapping[str, Any]) -> bool:
 
 
 def _keys_of(item: Raw, keys: Mapping[str, Any]) -> Raw:
-    """The item's own keys, and the defaults of those that it does not have."""
+    """Return an item's key fields, using defaults for missing ones."""
     found = {key: item.get(key, default) for key, default in keys.items()}
     return {key: value for key, value in found.items() if value is not None}
 
 
 def item_step(item: Raw, keys: Mapping[str, Any]) -> str:
-    """The step that names an item of a list with keys."""
+    """Return the path step for an item of a keyed list."""
     return "k:" + _encode(_keys_of(item, keys))
 
 
 def value_step(value: Any) -> str:
-    """The step that names a value of a list that is a set."""
+    """Return the path step for a value in a set."""
     return f"v:{json.dumps(value)}"
 
 
 def to_json(fields: Fields) -> Raw:
-    """The set as `fieldsV1`."""
+    """Serialize a field set as `fieldsV1`."""
     root: Raw = {}
     for path in sorted(fields):
         node = root
@@ -117,7 +116,7 @@ def to_json(fields: Fields) -> Raw:
 
 
 def from_json(tree: Any) -> Fields:
-    """Read `fieldsV1`. A node with children stands for itself only where it has a `.`."""
+    """Parse `fieldsV1`. A node with children is itself in the set only if it has a `.` entry."""
     return frozenset(_paths(tree, ())) if isinstance(tree, dict) else frozenset()
 
 
@@ -132,7 +131,7 @@ def _paths(tree: Raw, path: Path) -> Iterator[Path]:
 
 
 def show(path: Path) -> str:
-    """A path for people: `.spec.containers[name="a"].image`."""
+    """Format a path for messages, such as `.spec.containers[name="a"].image`."""
     text = ""
     for step in path:
         if step.startswith("f:"):

@@ -1,11 +1,8 @@
 """
-Field managers: who has set which fields, as recorded in `metadata.managedFields`.
+Maintain `metadata.managedFields`, which records the fields that each manager owns.
 
-Takes an object's states before and after a write, and who writes; gives entries. Never changes any field but
-`managedFields`, and never judges who may write: that is up to `server_side_apply`.
-
-An entry belongs to a manager, an operation (Update or Apply), a version and a subresource. Entries are kept as JSON in
-the object and read into `Entry` where they are needed.
+Each entry has a manager, an operation (Update or Apply), a version and a subresource. Conflicts are detected in
+`server_side_apply`.
 """
 
 from __future__ import annotations
@@ -23,8 +20,8 @@ UPDATE, APPLY = "Update", "Apply"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Entry:
-    """One manager's fields."""
+class ManagerEntry:
+    """Hold one manager's fields."""
 
     manager: str
     operation: str
@@ -35,7 +32,7 @@ class Entry:
 
     @property
     def owner(self) -> tuple[str, str, str]:
-        """Who: entries with the same owner are one."""
+        """Return the key that identifies this entry."""
         return (self.manager, self.operation, self.subresource)
 
     def as_json(self) -> Raw:
@@ -50,8 +47,8 @@ class Entry:
         return entry | ({"subresource": self.subresource} if self.subresource else {})
 
 
-def read(meta: Raw) -> list[Entry]:
-    """The entries of an object. Those that can't be read count as empty."""
+def read(meta: Raw) -> list[ManagerEntry]:
+    """Parse an object's entries. An unreadable field set counts as empty."""
     return [_read_entry(entry) for entry in meta.get("managedFields") or ()]
 
 
@@ -63,8 +60,8 @@ def are_valid(entries: list[Raw] | None) -> bool:
     )
 
 
-def _read_entry(entry: dict[str, Any]) -> Entry:
-    return Entry(
+def _read_entry(entry: dict[str, Any]) -> ManagerEntry:
+    return ManagerEntry(
         manager=str(entry.get("manager") or ""),
         operation=str(entry.get("operation") or UPDATE),
         api_version=str(entry.get("apiVersion") or ""),
@@ -74,7 +71,7 @@ def _read_entry(entry: dict[str, Any]) -> Entry:
     )
 
 
-def write(meta: Raw, entries: list[Entry]) -> None:
+def write(meta: Raw, entries: list[ManagerEntry]) -> None:
     """Store the entries that have any fields left."""
     kept = [entry.as_json() for entry in in_order(entries) if entry.fields]
     if kept:
@@ -83,30 +80,30 @@ def write(meta: Raw, entries: list[Entry]) -> None:
         meta.pop("managedFields", None)
 
 
-def in_order(entries: list[Entry]) -> list[Entry]:
-    """In a server's order, which does not depend on who wrote last: a write that changes nothing keeps it."""
+def in_order(entries: list[ManagerEntry]) -> list[ManagerEntry]:
+    """Sort entries as kube-apiserver does, so that a no-op write keeps their order."""
 
-    def place(entry: Entry) -> tuple[str, ...]:
+    def place(entry: ManagerEntry) -> tuple[str, ...]:
         return (entry.operation, entry.time, entry.manager, entry.api_version, entry.subresource)
 
     return sorted(entries, key=place)
 
 
-def created(endpoint: Endpoint, body: Raw, manager: str, time: str) -> list[Entry]:
-    """The entry of the one who creates an object."""
+def created(endpoint: Endpoint, body: Raw, manager: str, time: str) -> list[ManagerEntry]:
+    """Return the entries for a newly created object."""
     fields = fieldsets.of(body, rules_of(endpoint))
-    return [Entry(manager, UPDATE, endpoint.api_version, "", fields, time)]
+    return [ManagerEntry(manager, UPDATE, endpoint.api_version, "", fields, time)]
 
 
-def updated(endpoint: Endpoint, old: Raw, new: Raw, manager: str, subresource: str, time: str) -> list[Entry]:
-    """The entries after an update. Its manager owns what it changes; nobody owns what it removes."""
+def updated(endpoint: Endpoint, old: Raw, new: Raw, manager: str, subresource: str, time: str) -> list[ManagerEntry]:
+    """Return the entries after an update. Its manager owns the changed fields, and removed fields lose their owners."""
     entries = read((new if are_valid(new["metadata"].get("managedFields")) else old)["metadata"])
     changed, removed = fieldsets.changed(old, new, rules_of(endpoint))
     if not changed and not removed:
         return entries
-    # An update takes fields without asking. Whoever had applied them gets a conflict at the next apply.
+    # An update takes ownership without a conflict. A manager that applied these fields gets one on its next apply.
     lost = changed | removed
-    mine = Entry(manager, UPDATE, endpoint.api_version, subresource, changed, time)
+    mine = ManagerEntry(manager, UPDATE, endpoint.api_version, subresource, changed, time)
     kept = []
     for entry in entries:
         if entry.owner == mine.owner:

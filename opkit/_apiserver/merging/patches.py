@@ -1,9 +1,4 @@
-"""
-Merge patches (RFC 7386) and JSON patches (RFC 6902), refused in the words of a real server.
-
-Takes a document that is the caller's own and may be changed; gives the patched one. Never judges what comes out: an
-update does that.
-"""
+"""Apply merge patches (RFC 7386) and JSON patches (RFC 6902) in place, with the errors of kube-apiserver."""
 
 from __future__ import annotations
 
@@ -17,16 +12,16 @@ from opkit._apiserver import errors
 from opkit._apiserver.storage.records import encode
 from opkit._core.api.body import Raw, without_nulls
 
-# The limits of a real server.
+# The limits of kube-apiserver.
 _OPERATIONS_LIMIT = 10_000
 _SIZE_LIMIT = 3 * 1024 * 1024
 
 
 def merge(document: Any, patch: Any) -> Any:
     """
-    RFC 7386: null deletes, objects merge, all else is replaced.
+    Merge by RFC 7386: null deletes, objects merge, and other values replace.
 
-    As on a server, objects in new lists lose their nulls, too, unless the list replaces an object.
+    As in kube-apiserver, nulls are also removed from objects in a new list, unless the list replaces an object.
     """
     if not isinstance(document, dict):
         return without_nulls(patch)
@@ -41,7 +36,7 @@ def merge(document: Any, patch: Any) -> Any:
 
 
 def apply_merge_patch(document: Raw, patch: Any) -> Raw:
-    """Raises 422 for what is not an object."""
+    """Apply a merge patch. Raises 422 if it is not an object."""
     if not isinstance(patch, dict):
         raise errors.invalid_patch("a merge patch must be an object")
     merged: Raw = merge(document, patch)
@@ -49,7 +44,7 @@ def apply_merge_patch(document: Raw, patch: Any) -> Raw:
 
 
 def apply_json_patch(document: Raw, patch: Any) -> Raw:
-    """Raises 400 for what is not a list of operations, 422 for operations that can't be carried out."""
+    """Apply a JSON patch. Raises 400 if it is not a list of operations, and 422 if an operation fails."""
     if not isinstance(patch, list) or not all(isinstance(operation, dict) for operation in patch):
         raise errors.bad_request("a JSON patch must be a list of operations")
     if len(patch) > _OPERATIONS_LIMIT:
@@ -64,7 +59,7 @@ def apply_json_patch(document: Raw, patch: Any) -> Raw:
         KeyError,
         AttributeError,
     ) as error:
-        # The library checks values' types only as far as it happens to need them.
+        # The library does not validate types, so malformed operations raise various errors.
         raise errors.invalid_patch() from error
     if not isinstance(patched, dict):
         raise errors.invalid_patch("the result is not an object")
@@ -72,7 +67,7 @@ def apply_json_patch(document: Raw, patch: Any) -> Raw:
 
 
 def _apply(document: Any, patch: Sequence[Raw]) -> Any:
-    """Carry out copies one by one, under a limit: a few dozen that each double a document would fill any memory."""
+    """Apply operations, checking the size after each copy: a few dozen doubling copies would exhaust memory."""
     if not any(operation.get("op") == "copy" for operation in patch):
         return jsonpatch.JsonPatch(patch).apply(document, in_place=True)
     for operation in patch:

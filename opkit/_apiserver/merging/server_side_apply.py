@@ -1,9 +1,4 @@
-"""
-The merge of server-side apply: a manager's configuration becomes part of an object, but fields of others are protected.
-
-Takes the object as it is, and the configuration as decoded JSON, which may be changed; gives the merged object and who
-owns what in it. Never changes the object that it was given, and never stores anything.
-"""
+"""Merge an apply configuration into a copy of an object, and update field ownership."""
 
 from __future__ import annotations
 
@@ -14,9 +9,9 @@ from typing import Any
 from opkit._apiserver import errors
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import fieldsets, managers, typed
-from opkit._apiserver.merging.field_rules import Rules, rules_of
+from opkit._apiserver.merging.field_rules import MergeRules, rules_of
 from opkit._apiserver.merging.fieldsets import Fields, Path
-from opkit._apiserver.merging.managers import APPLY, Entry
+from opkit._apiserver.merging.managers import APPLY, ManagerEntry
 from opkit._core.api.body import Raw, clone
 
 _METADATA = ("f:metadata",)
@@ -24,49 +19,48 @@ _METADATA = ("f:metadata",)
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Applied:
-    """The object after an apply, and who owns what in it."""
+    """Hold the object and its managed fields after an apply."""
 
     body: Raw
-    entries: list[Entry]
+    entries: list[ManagerEntry]
 
 
 def merge(
     endpoint: Endpoint, live: Raw, config: Raw, *, manager: str, subresource: str, force: bool, time: str
 ) -> Applied:
     """
-    Merge `config` into `live`.
+    Merge `config` into a copy of `live`.
 
-    Raises 500 for fields that the kind does not declare, 409 with a cause per field where others own fields with
-    another value, unless `force` takes them.
+    Raises 500 for undeclared fields. Unless `force` is set, raises 409 for changes to fields that other managers own.
     """
     typed.check(endpoint, config, live["metadata"].get("name") or config["metadata"].get("name") or "")
     rules = rules_of(endpoint)
     entries = managers.read(live["metadata"])
     wanted = fieldsets.of(config, rules)
-    mine = Entry(manager, APPLY, endpoint.api_version, subresource, wanted, time)
+    mine = ManagerEntry(manager, APPLY, endpoint.api_version, subresource, wanted, time)
     others = [entry for entry in entries if entry.owner != mine.owner]
     before = next((entry for entry in entries if entry.owner == mine.owner), None)
 
     body: Raw = _merged(clone(live), config, rules)
-    # Configured fields that the object lacks count, too: others may have applied them in a form that is not stored.
+    # Fields that the object lacks can conflict too: another manager may have applied them in a form that is not stored.
     contested = _contested(live, body, rules) if others else frozenset()
     if not force:
-        _refuse_conflicts(others, contested)
+        _raise_conflicts(others, contested)
     others = [dataclasses.replace(entry, fields=entry.fields - contested) for entry in others]
 
     if before is not None:
         _remove(body, before.fields, mine.fields.union(*(entry.fields for entry in others)))
         for path, value in fieldsets.values(config, rules).items():
-            # Unlike an empty map or a null, an empty list does not keep the field that it has emptied.
+            # Unlike an empty map or a null, an empty list removes the field.
             if value == [] and _at(body, path) is None:
                 _remove_at(body, path)
-        # The old time is kept, so that a repeated apply changes nothing and makes no new version.
+        # Keep the old time, so that a repeated apply is a no-op.
         if before.fields == mine.fields and before.api_version == mine.api_version:
             mine = dataclasses.replace(mine, time=before.time)
     return Applied(body, managers.in_order([*others, mine]))
 
 
-def _contested(live: Raw, merged: Raw, rules: Rules) -> Fields:
+def _contested(live: Raw, merged: Raw, rules: MergeRules) -> Fields:
     """Return the fields that get another value, including scalars and lists that become maps."""
     changed, gone = fieldsets.changed(live, merged, rules)
     return changed | {
@@ -74,7 +68,7 @@ def _contested(live: Raw, merged: Raw, rules: Rules) -> Fields:
     }
 
 
-def _refuse_conflicts(others: list[Entry], contested: Fields) -> None:
+def _raise_conflicts(others: list[ManagerEntry], contested: Fields) -> None:
     causes = [
         errors.Cause(
             "FieldManagerConflict",
@@ -88,27 +82,27 @@ def _refuse_conflicts(others: list[Entry], contested: Fields) -> None:
         raise errors.apply_conflict(causes)
 
 
-def _describe(entry: Entry) -> str:
+def _describe(entry: ManagerEntry) -> str:
     part = f' with subresource "{entry.subresource}"' if entry.subresource else ""
     return f'"{entry.manager}"{part}' + (f" using {entry.api_version}" if entry.operation != APPLY else "")
 
 
-def _merged(live: Any, config: Any, rules: Rules) -> Any:
+def _merged(live: Any, config: Any, rules: MergeRules) -> Any:
     if isinstance(live, dict) and isinstance(config, dict) and not rules.is_atomic:
         for key, value in config.items():
             live[key] = _merged(live.get(key), value, rules.field(key))
         return live
     if isinstance(live, list) and isinstance(config, list) and (rules.keys or rules.is_set):
         return _merged_items(live, config, rules)
-    # Where values are merged, null removes nothing. It replaces only an empty value.
+    # A null does not clear a merged map or list; it replaces only an empty one.
     is_merged = (
         not rules.is_atomic if isinstance(live, dict) else isinstance(live, list) and (rules.keys or rules.is_set)
     )
     return live if config is None and is_merged and live else config
 
 
-def _merged_items(live: list[Any], config: list[Any], rules: Rules) -> list[Any]:
-    """The items of both lists: those of the configuration in its order, the others as close to the start as before."""
+def _merged_items(live: list[Any], config: list[Any], rules: MergeRules) -> list[Any]:
+    """Merge two lists. Configured items follow the configuration's order, and the others stay near their position."""
     steps, wanted = [_step(item, rules) for item in live], [_step(item, rules) for item in config]
     merged: list[Any] = []
     added: list[Any] = []
@@ -128,7 +122,7 @@ def _merged_items(live: list[Any], config: list[Any], rules: Rules) -> list[Any]
     return [*merged, *(other for other, name in rest if name not in wanted), *added]
 
 
-def _step(item: Any, rules: Rules) -> str:
+def _step(item: Any, rules: MergeRules) -> str:
     if rules.keys and isinstance(item, dict):
         return fieldsets.item_step(item, rules.keys)
     return fieldsets.value_step(item)
@@ -136,15 +130,15 @@ def _step(item: Any, rules: Rules) -> str:
 
 def _remove(body: Raw, fields: Fields, owned: Fields) -> None:
     """
-    Remove in place what the manager applied last time, unless it or others own it, or anything in it, now.
+    Remove the previously applied fields that no manager owns any more, in place.
 
-    It goes as a whole, with what the server had added: nobody owns defaults.
+    A field is removed together with the defaults inside it, which have no owner.
     """
     places = {path[:length] for path in owned for length in range(1, len(path) + 1)}
     for path in sorted(fields - owned):
         steps = path[:-1] if path[-1] == "." else path
         gone = next((steps[:length] for length in range(1, len(steps) + 1) if steps[:length] not in places), None)
-        # The object has more metadata than anybody owns, and an item that stays is still found by its keys.
+        # Never remove all of the metadata, or the keys of a remaining item.
         if gone == _METADATA:
             gone = steps[:2]
         if gone is not None and not _is_key(gone):
@@ -152,13 +146,13 @@ def _remove(body: Raw, fields: Fields, owned: Fields) -> None:
 
 
 def _is_key(path: Path) -> bool:
-    """Whether this is a field by which its item is found."""
+    """Return whether a path is a merge key of its list item."""
     is_below_item = len(path) > 1 and path[-2].startswith("k:")
     return is_below_item and path[-1][2:] in json.loads(path[-2][2:])
 
 
 def _remove_at(node: Any, path: Path) -> None:
-    """Remove what stands at a path. What becomes empty by that becomes null, as on a server."""
+    """Remove the value at a path. As in kube-apiserver, a container that becomes empty becomes null."""
     place = _place(node, path[0])
     if place is None:
         return
@@ -178,7 +172,7 @@ def _at(node: Any, path: Path) -> Any:
 
 
 def _place(node: Any, step: str) -> Any:
-    """Where in a dict or a list the value is that a step names."""
+    """Return the dict key or list index that a step refers to, or `None`."""
     if step.startswith("f:"):
         return step[2:] if isinstance(node, dict) and step[2:] in node else None
     if not isinstance(node, list):

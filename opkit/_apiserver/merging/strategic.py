@@ -1,9 +1,4 @@
-"""
-Strategic merge patches: what kubectl sends for built-in kinds, whose lists are merged by a key.
-
-Takes a document and a patch that are the caller's own, and the rules of the kind; gives the merged document. Never
-knows custom resources: a real server refuses such patches for them.
-"""
+"""Apply strategic merge patches, which merge lists by key. Only built-in kinds support them."""
 
 from __future__ import annotations
 
@@ -19,7 +14,7 @@ _ORDER, _DELETE_ITEMS = "$setElementOrder/", "$deleteFromPrimitiveList/"
 
 
 def apply_strategic_patch(document: Raw, patch: Any, rules: TypeRules) -> Raw:
-    """Merge. Raises 400 for what is not an object, and 500, as a real server does, for items without their key."""
+    """Apply a patch. Raises 400 if it is not an object and, like kube-apiserver, 500 if an item lacks its merge key."""
     if not isinstance(patch, dict):
         raise errors.bad_request("a strategic merge patch must be an object")
     return _merge_object(document, patch, rules)
@@ -50,7 +45,7 @@ def _merge_object(document: Raw, patch: Raw, rules: TypeRules | None) -> Raw:
 
 
 def _retained(document: Raw, patch: Raw) -> Raw:
-    """Only the keys that a patch wants kept, if it names any."""
+    """Apply the `$retainKeys` directive, if present."""
     if "$retainKeys" not in patch:
         return document
     retained = patch["$retainKeys"]
@@ -80,7 +75,7 @@ def _merge_field(merged: Raw, key: str, value: Any, rules: TypeRules | None, ord
 
 
 def _put(merged: Raw, key: str, value: Any) -> None:
-    """Take the value of a patch without its directives and nulls."""
+    """Set a field to a patch value, without its directives and nulls."""
     if isinstance(value, dict) and "$patch" in value:
         merged.pop(key, None)
     else:
@@ -136,9 +131,10 @@ def _key_of(item: Any, key: str) -> Any:
 
 def _in_order(items: Iterable[Any], order: Any, known: Sequence[Any], key: str) -> list[Any]:
     """
-    Put the items that `order` names into that order.
+    Sort the items that `order` names into that order.
 
-    The others keep their own order. They stay before named items that they stood before in `known`, or else come last.
+    Other items keep their relative order. They stay before the named items that they preceded in `known`, or else go
+    last.
     """
     if not isinstance(order, list):
         raise errors.bad_request("invalid patch format of setElementOrder list")
@@ -157,5 +153,5 @@ def _in_order(items: Iterable[Any], order: Any, known: Sequence[Any], key: str) 
 
 
 def _impossible(message: str) -> ApiError:
-    # A client's mistake, but this is how a real server answers it.
+    # A client error, but kube-apiserver returns 500 for it.
     return ApiError.of(500, "", message)

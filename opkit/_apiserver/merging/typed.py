@@ -1,9 +1,4 @@
-"""
-Whether server-side apply can merge a manager's configuration: its fields have to be declared, and of the right types.
-
-Takes the configuration and the kind's endpoint. Raises an error for the first field that can't be merged, as a real
-server does: misspelt fields are refused here, and not dropped. Never changes anything.
-"""
+"""Reject apply configurations with undeclared fields or wrong types, which other writes would prune or decode."""
 
 from __future__ import annotations
 
@@ -11,7 +6,7 @@ from typing import Any
 
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import fieldsets
-from opkit._apiserver.merging.field_rules import Rules, rules_of
+from opkit._apiserver.merging.field_rules import MergeRules, rules_of
 from opkit._apiserver.merging.fieldsets import Path
 from opkit._core.api.body import Raw
 from opkit.errors import ApiError
@@ -21,10 +16,10 @@ _NULL_IN_SET = "without keys has an element that's an explicit null"
 
 
 def check(endpoint: Endpoint, config: Raw, name: str) -> None:
-    """Raises 500, with which a real server answers this mistake of a client."""
+    """Check a configuration. Like kube-apiserver, this raises 500 for the first invalid field."""
     rules = rules_of(endpoint)
     for key, value in config.items():
-        if key == "metadata":  # whose types were checked when it was read
+        if key == "metadata":  # its types were checked during decoding
             lists = {field: items for field, items in value.items() if isinstance(items, list) and None in items}
             problem = _problem(lists, rules.field(key), ("f:metadata",))
         else:
@@ -34,14 +29,14 @@ def check(endpoint: Endpoint, config: Raw, name: str) -> None:
             raise ApiError.of(500, "", f"failed to create typed patch object ({target}): {problem}")
 
 
-def _field_problem(name: str, value: Any, rules: Rules, path: Path) -> str:
+def _field_problem(name: str, value: Any, rules: MergeRules, path: Path) -> str:
     path = (*path, f"f:{name}")
     if not rules.declares(name):
         return f"{fieldsets.show(path)}: field not declared in schema"
     return _problem(value, rules.field(name), path)
 
 
-def _problem(value: Any, rules: Rules, path: Path) -> str:
+def _problem(value: Any, rules: MergeRules, path: Path) -> str:
     if value is None or not rules.expects:
         return ""
     found = _describe(value)
@@ -56,7 +51,7 @@ def _problem(value: Any, rules: Rules, path: Path) -> str:
     return next(filter(None, problems), "")
 
 
-def _items_problem(items: list[Any], rules: Rules, path: Path) -> str:
+def _items_problem(items: list[Any], rules: MergeRules, path: Path) -> str:
     seen = set()
     below = rules.item()
     for index, item in enumerate(items):

@@ -1,9 +1,8 @@
 """
-Validation rules of a schema (`x-kubernetes-validations`), which are written in CEL.
+Evaluate the CEL rules of a schema (`x-kubernetes-validations`).
 
-Takes the values that have rules; gives the causes of those that are broken. Needs opkit's extra `cel`: without
-it, or where that library lacks a function, a rule is not checked, and the log says so once. What a rule costs is not
-judged.
+This needs the `cel` extra. Without it, or if a rule uses an unsupported function, the rule is skipped with one warning.
+Cost limits are not enforced.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from opkit._core.api.body import Raw
 
 logger = logging.getLogger("opkit.simulation")
 
-WORD = "x-kubernetes-validations"
+KEYWORD = "x-kubernetes-validations"
 _BLOCKING = frozenset(
     f"FieldValue{reason}" for reason in ("NotSupported", "Required", "TooLong", "TooMany", "TypeInvalid")
 )
@@ -35,31 +34,31 @@ _NOT_CHECKED = (
     "some validation rules were not checked because the object was invalid; "
     "correct the existing errors to complete validation"
 )
-# Names that CEL keeps for itself, and letters that names there can't have.
+# CEL's reserved words, and the escapes for characters that identifiers can't contain.
 _RESERVED = re.compile(
     "true|false|null|in|as|break|const|continue|else|for|function|if|import|let|loop|package|namespace|return|var|void"
     "|while"
 )
 _ESCAPES = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
 _LACKING = ("Undefined variable or function", "unsupported syntax")
-# Failures of a rule for which a server refuses the object, too.
+# Evaluation errors for which kube-apiserver also rejects the object.
 _FAILURES = re.compile(r"index out of bounds: -?\d+|division by zero")
 _DURATION = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h)")
 _SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
 def blocked(found: list[Cause]) -> list[Cause]:
-    """What a server says instead of checking the rules, if other faults prevent that."""
+    """Return the error that replaces rule evaluation if other validation errors prevent it."""
     if any(cause.reason in _BLOCKING for cause in found):
         return [Cause("FieldValueInvalid", "<nil>", f"Invalid value: null: {_NOT_CHECKED}")]
     return []
 
 
 def causes(place: Structure, value: Any, old: Any = NOTHING, path: str = "") -> Iterator[Cause]:
-    """The rules that are broken, from the top down. `old` is the value before an update."""
+    """Yield the violated rules, top-down. `old` is the value before an update."""
     if value is None:
         return
-    if place.schema.get(WORD):
+    if place.schema.get(KEYWORD):
         yield from _causes_here(place, value, old, path)
     if isinstance(value, dict):
         for key, item in value.items():
@@ -73,7 +72,7 @@ def causes(place: Structure, value: Any, old: Any = NOTHING, path: str = "") -> 
 
 
 def _counterpart(item: Any, old: Any, schema: Raw) -> Any:
-    """An item as it was before: only those of a list with keys can be found again."""
+    """Return the old version of a list item. Only items of keyed lists can be correlated."""
     keys = schema.get("x-kubernetes-list-map-keys")
     if not keys or not isinstance(old, list) or not isinstance(item, dict):
         return NOTHING
@@ -82,16 +81,16 @@ def _counterpart(item: Any, old: Any, schema: Raw) -> Any:
 
 
 def is_about_change(text: str) -> bool:
-    """Whether a rule compares a value with the one before an update."""
+    """Return whether a rule is a transition rule, which uses `oldSelf`."""
     return re.search(r"\boldSelf\b", text) is not None
 
 
 def _causes_here(place: Structure, value: Any, old: Any, path: str) -> Iterator[Cause]:
-    """The rules of this one place that are broken."""
+    """Yield the violated rules of one schema node."""
     has_old = old is not NOTHING
     is_new = not (has_old and same(old, value))
-    # A rule about a change needs an old value. All others are skipped where nothing has changed.
-    due = [rule for rule in place.schema[WORD] if (has_old if is_about_change(rule["rule"]) else is_new)]
+    # Transition rules need an old value. Other rules are skipped for unchanged values (ratcheting).
+    due = [rule for rule in place.schema[KEYWORD] if (has_old if is_about_change(rule["rule"]) else is_new)]
     typed = _typed(value, place) if due else None
     for rule in due:
         before = _typed(old, place) if is_about_change(rule["rule"]) else None
@@ -106,7 +105,7 @@ def _broken(rule: Raw, place: Structure, value: Any, variables: Raw, path: str) 
     except KeyError as error:
         yield bad_value(path, place.schema.get("type") or "", f"no such key: {error.args[0]} evaluating rule: {text}")
         return
-    except Exception as error:  # the library raises many kinds, and few prove that the object is wrong
+    except Exception as error:  # most of the library's errors do not mean that the object is invalid
         if found := _FAILURES.match(problem := str(error).splitlines()[0]):
             yield bad_value(path, place.schema.get("type") or "", f"{found[0]} evaluating rule: {text}")
         else:
@@ -140,7 +139,7 @@ def _cause(reason: str | None, field: str, value: Any, message: str) -> Cause:
 
 
 def _typed(value: Any, place: Structure | None) -> Any:
-    """A value with the types that CEL has for it: times, durations, bytes and floats."""
+    """Convert a value to CEL's types: timestamps, durations, bytes and doubles."""
     if isinstance(value, dict) and place is not None:
         named = place.schema.get("properties") or {}
         return {escape(key) if key in named else key: _typed(item, place.at(key)) for key, item in value.items()}
@@ -158,7 +157,7 @@ def _typed_text(value: str, format: str | None) -> Any:
         try:
             time = datetime.datetime.fromisoformat(value.upper())
         except ValueError:
-            return value  # a time that Python can't hold, as of the year 0: only rules about it are not checked
+            return value  # out of Python's range, such as the year 0; rules that use it are skipped
         return time if time.tzinfo else time.replace(tzinfo=datetime.UTC)
     if format == "duration":
         return datetime.timedelta(seconds=sum(float(n) * _SECONDS[unit] for n, unit in _DURATION.findall(value)))
@@ -166,14 +165,14 @@ def _typed_text(value: str, format: str | None) -> Any:
 
 
 def escape(name: str) -> str:
-    """A field's name as rules write it: `__namespace__` for `namespace`."""
+    """Escape a field name for CEL, such as `__namespace__` for `namespace`."""
     if _RESERVED.fullmatch(name):
         return f"__{name}__"
     return re.sub(r"__|[./-]", lambda found: _ESCAPES[found[0]], name)
 
 
 def syntax_problem(text: str) -> str | None:
-    """What is wrong with an expression; `None` for a good one, and where the library can't tell."""
+    """Return an expression's syntax error, or `None` if it is valid or can't be checked."""
     try:
         if (library := _library()) is not None:
             library.compile(text)
@@ -202,14 +201,16 @@ def _library() -> Any:
     try:
         import cel
     except ImportError:
-        logger.warning("Validation rules (%s) are not checked: install opkit with the extra `cel` to check them.", WORD)
+        logger.warning(
+            "Validation rules (%s) are not checked: install opkit with the extra `cel` to check them.", KEYWORD
+        )
         return None
     return cel
 
 
 @functools.cache
 def _context() -> Any:
-    """The variables and functions of all rules: what Kubernetes has beside the language, as far as it is known here."""
+    """Return the shared CEL context, with the supported subset of the Kubernetes function libraries."""
     import cel.stdlib
 
     context = cel.Context()

@@ -1,11 +1,8 @@
 """
-Whether a value is what a schema asks for: types, bounds, patterns, formats, alternatives.
+Validate values against an OpenAPI schema, with the error messages of kube-apiserver.
 
-Takes a schema and values; gives causes in the words of a real server. Never changes a value, and never drops one:
-`structure` does that before.
-
-Each verdict comes with a score, which counts what was right: if all of several alternatives fail, a server reports the
-causes of the one that fits best. On an update, a value that has not changed may stay as wrong as it is.
+Each result has a score that counts the passed checks: if all alternatives fail, the errors of the best match are
+reported. On update, unchanged values are allowed to stay invalid (ratcheting).
 """
 
 from __future__ import annotations
@@ -18,12 +15,12 @@ from opkit._apiserver.errors import Cause, bad_type, bad_value, required, unsupp
 from opkit._apiserver.schemas import formats, numbers, patterns
 from opkit._core.api.body import Raw
 
-Verdict = tuple[list[Cause], int]
+ValidationResult = tuple[list[Cause], int]
 
 NOTHING: Any = object()
-"""Stands for an old value where there is none; `None` is a value."""
+"""The sentinel for a missing old value, because `None` is a valid value."""
 
-# What a value is called, and the format that it has by itself.
+# The OpenAPI type and implicit format of each Python type.
 _TYPES: Mapping[type, tuple[str, str]] = {
     dict: ("object", ""),
     list: ("array", ""),
@@ -33,21 +30,21 @@ _TYPES: Mapping[type, tuple[str, str]] = {
     float: ("number", "float64"),
 }
 _PLAIN = {"string": str, "integer": int, "boolean": bool}
-# What a value of each type scores that is only asked for its type.
+# The score of a value whose schema has only a type.
 _PLAIN_SCORE = {str: 7, int: 8, bool: 6}
 _ANNOTATIONS = frozenset({"type", "description", "default", "title", "example", "externalDocs", "nullable"})
 
 
 def whole_object(path: str, message: str) -> Cause:
-    """A cause that names no field of its own: it is about several of them."""
+    """Return an error that belongs to no single field."""
     return Cause("FieldValueInvalid", "<nil>", f'Invalid value: "": {errors.show(path)} {message}')
 
 
 class Checks:
     """
-    The checks of one place in a schema. Those of the places below are made when a value first reaches them.
+    Validate the values of one schema node. Child validators are created on first use.
 
-    With `any_format`, as for defaults, a format also counts where it does not fit the type, or is none.
+    With `any_format`, used for defaults, a format applies even if it is unknown or does not suit the type.
     """
 
     def __init__(self, schema: Raw, *, any_format: bool = False) -> None:
@@ -66,12 +63,12 @@ class Checks:
         self._additional = schema.get("additionalProperties")
         self._has_alternatives = any(schema.get(word) not in (None, []) for word in ("anyOf", "oneOf", "allOf", "not"))
         self.plain = _PLAIN.get(kind or "") if schema.keys() <= _ANNOTATIONS else None
-        """The Python type of values that need no look, where nothing but a type is asked for."""
+        """The Python type that is valid without further checks, if the schema has only a type."""
 
-    def judge(self, value: Any, path: str, old: Any = NOTHING) -> Verdict:
-        """What is wrong with a value, and how much is right."""
+    def validate(self, value: Any, path: str, old: Any = NOTHING) -> ValidationResult:
+        """Return a value's validation errors and its score."""
         if value is None:
-            return self._judge_null(path)
+            return self._validate_null(path)
         word, width = _TYPES[type(value)]
         causes: list[Cause] = []
         score = 1
@@ -81,10 +78,10 @@ class Checks:
             score += 1 if problem is not None else 2
         score += 2
         if self._has_alternatives:
-            score += self._judge_alternatives(value, path, causes)
+            score += self._validate_alternatives(value, path, causes)
         if word in ("object", "array"):
-            judge = self._judge_object if word == "object" else self._judge_list
-            score += 1 + judge(value, path, old, causes)
+            validate = self._validate_object if word == "object" else self._validate_list
+            score += 1 + validate(value, path, old, causes)
         elif word == "string":
             score += 1
             self._check_text(value, path, causes)
@@ -97,7 +94,7 @@ class Checks:
 
     def is_unchanged(self, old: Any, new: Any) -> bool:
         """
-        Whether a value is what it was, as far as a server can tell: it can't compare fields that have no schema.
+        Return whether a value is unchanged. As in kube-apiserver, fields without a schema always count as changed.
         """
         if isinstance(old, dict) and isinstance(new, dict):
             return old.keys() == new.keys() and all(
@@ -115,7 +112,7 @@ class Checks:
             )
         return same(old, new)
 
-    def _judge_null(self, path: str) -> Verdict:
+    def _validate_null(self, path: str) -> ValidationResult:
         causes: list[Cause] = []
         if self._types and not self._schema.get("nullable"):
             causes.append(bad_type(path, "null", f'{path} in body must be of type {",".join(self._types)}: "null"'))
@@ -129,14 +126,14 @@ class Checks:
         is_right = word in types or is_whole or (word == "integer" and "number" in types)
         if self._format and word not in ("string", "array") and not is_right and width != self._format:
             return _wrong_type(path, self._format, width)
-        # A server leaves the type of what has a format to the format, which looks at texts only.
+        # With a format, kube-apiserver skips the type check, and the format check applies only to strings.
         if self._format and word in ("string", "array") and "number" not in types and "integer" not in types:
             return None
         return None if is_right else _wrong_type(path, ",".join(types), word)
 
     def _check_text(self, value: str, path: str, causes: list[Cause]) -> None:
         schema = self._schema
-        # Lengths count characters; only the first thing that is wrong is told.
+        # Lengths count characters. Only the first violation is reported.
         if (most := schema.get("maxLength")) is not None and len(value) > most:
             causes.append(errors.too_long(path, most))
         elif (least := schema.get("minLength")) is not None and len(value) < least:
@@ -146,7 +143,7 @@ class Checks:
         if self._format and not formats.has_format(self._format, value):
             causes.append(bad_type(path, value, f"{path} in body must be of type {self._format}: {errors.show(value)}"))
 
-    def _judge_object(self, value: Raw, path: str, old: Any, causes: list[Cause]) -> int:
+    def _validate_object(self, value: Raw, path: str, old: Any, causes: list[Cause]) -> int:
         schema, score = self._schema, 0
         count = len(value)
         if (least := schema.get("minProperties")) is not None and count < least:
@@ -177,13 +174,13 @@ class Checks:
         return self._at(("additionalProperties",), self._additional) if isinstance(self._additional, dict) else None
 
     def _at(self, place: Any, schema: Raw) -> Checks:
-        """The checks below: a property's by its name, all others by a tuple."""
+        """Return a cached child validator. Properties are keyed by name, and other keywords by a tuple."""
         known = self._below.get(place)
         if known is None:
             known = self._below[place] = Checks(schema, any_format=self._any_format)
         return known
 
-    def _judge_list(self, value: list[Any], path: str, old: Any, causes: list[Cause]) -> int:
+    def _validate_list(self, value: list[Any], path: str, old: Any, causes: list[Cause]) -> int:
         schema, score = self._schema, 1
         if isinstance(schema.get("items"), dict):
             below = self._at(("items",), schema["items"])
@@ -204,7 +201,7 @@ class Checks:
         return score
 
     def _items_by_key(self, old: Any) -> dict[str, Any]:
-        """The items of an old list, by which new ones find their former state. Only lists with keys allow that."""
+        """Index the items of an old keyed list, so that new items can be correlated with them."""
         if not self._map_keys or not isinstance(old, list):
             return {}
         return {self._key(item): item for item in old}
@@ -212,63 +209,63 @@ class Checks:
     def _key(self, item: Any) -> str:
         return errors.show([item.get(name) for name in self._map_keys] if isinstance(item, dict) else item)
 
-    def _judge_alternatives(self, value: Any, path: str, causes: list[Cause]) -> int:
-        """Alternatives judge a value as a whole, so nothing below is excused for being old."""
+    def _validate_alternatives(self, value: Any, path: str, causes: list[Cause]) -> int:
+        """Validate `anyOf`, `oneOf`, `allOf` and `not`. There is no ratcheting inside them."""
         score = 0
-        for word, judge in (("anyOf", _judge_any), ("oneOf", _judge_one), ("allOf", _judge_all)):
+        for word, validate in (("anyOf", _validate_any_of), ("oneOf", _validate_one_of), ("allOf", _validate_all_of)):
             if parts := self._schema.get(word):
                 checks = [self._at((word, index), part) for index, part in enumerate(parts)]
-                found, right = judge([part.judge(value, path) for part in checks], path)
+                found, right = validate([part.validate(value, path) for part in checks], path)
                 _add(causes, found)
                 score += right
-        refused = self._schema.get("not")
-        if refused is not None and not self._at(("not",), refused).judge(value, path)[0]:
+        negated = self._schema.get("not")
+        if negated is not None and not self._at(("not",), negated).validate(value, path)[0]:
             _add(causes, [whole_object(path, "must not validate the schema (not)")])
         return score
 
 
-def _judge_any(verdicts: list[Verdict], path: str) -> Verdict:
-    for causes, score in verdicts:
+def _validate_any_of(results: list[ValidationResult], path: str) -> ValidationResult:
+    for causes, score in results:
         if not causes:
             return [], score
-    best, score = max(verdicts, key=lambda verdict: verdict[1])
+    best, score = max(results, key=lambda result: result[1])
     return [whole_object(path, "must validate at least one schema (anyOf)"), *best], score
 
 
-def _judge_one(verdicts: list[Verdict], path: str) -> Verdict:
-    right = [score for causes, score in verdicts if not causes]
+def _validate_one_of(results: list[ValidationResult], path: str) -> ValidationResult:
+    right = [score for causes, score in results if not causes]
     if len(right) == 1:
         return [], right[0]
     message = "must validate one and only one schema (oneOf). "
     if right:
         return [whole_object(path, f"{message}Found {len(right)} valid alternatives")], 0
-    best, score = max(verdicts, key=lambda verdict: verdict[1])
+    best, score = max(results, key=lambda result: result[1])
     return [whole_object(path, f"{message}Found none valid"), *best], score
 
 
-def _judge_all(verdicts: list[Verdict], path: str) -> Verdict:
-    causes = [cause for found, _ in verdicts for cause in found]
+def _validate_all_of(results: list[ValidationResult], path: str) -> ValidationResult:
+    causes = [cause for found, _ in results for cause in found]
     if causes:
-        end = "" if any(not found for found, _ in verdicts) else ". None validated"
+        end = "" if any(not found for found, _ in results) else ". None validated"
         causes.append(whole_object(path, f"must validate all the schemas (allOf){end}"))
-    return causes, sum(score for _, score in verdicts)
+    return causes, sum(score for _, score in results)
 
 
 def _descend(below: Checks, item: Any, path: str, old: Any, causes: list[Cause]) -> int:
-    found, score = below.judge(item, path, old)
-    # What was stored under an older schema may stay as it is. Otherwise nobody could change anything beside it.
+    found, score = below.validate(item, path, old)
+    # Ratcheting: an unchanged invalid value must not block updates to other fields.
     if found and (old is NOTHING or not below.is_unchanged(old, item)):
         causes += found
     return score
 
 
 def same(one: Any, other: Any) -> bool:
-    """Whether two values are the same JSON. In Python 1, 1.0 and true are equal, too."""
+    """Return whether two JSON values are equal, distinguishing 1, 1.0 and true."""
     return bool(one == other) and _have_same_types(one, other)
 
 
 def _have_same_types(one: Any, other: Any) -> bool:
-    """Of two values that are equal in Python."""
+    """Return whether two values that are equal in Python also have the same types."""
     if isinstance(one, dict):
         return all(_have_same_types(item, other[key]) for key, item in one.items())
     if isinstance(one, list):
@@ -277,7 +274,7 @@ def _have_same_types(one: Any, other: Any) -> bool:
 
 
 def _add(causes: list[Cause], found: list[Cause]) -> None:
-    """Add causes that are not there yet: alternatives often find the same ones."""
+    """Add errors without duplicates, because alternatives often report the same ones."""
     causes += [cause for cause in dict.fromkeys(found) if cause not in causes]
 
 
@@ -286,7 +283,7 @@ def _wrong_type(path: str, expected: str, actual: str) -> Cause:
 
 
 def _supported_format(name: str, types: tuple[str, ...]) -> str:
-    """A format that does not fit the type asks for nothing."""
+    """Return the format if it applies to the type, or else an empty string."""
     kind = types[0] if len(types) == 1 else ""
     if kind == "integer":
         return name if name in ("int32", "int64") else ""
@@ -301,7 +298,7 @@ def _is_map_list(schema: Raw) -> bool:
 
 def _is_enumerated(value: Any, item: Any) -> bool:
     if isinstance(value, float) and type(item) is int:
-        # A server converts the value before it compares, which cuts off the fraction.
+        # kube-apiserver truncates the value before comparing.
         return int(value) == item
     if isinstance(item, float) and type(value) is int:
         return value == item

@@ -1,8 +1,7 @@
 """
-What `format` in a schema asks of a text.
+Validate string formats in CRD schemas.
 
-Takes a format's name and a text; gives whether the text has it. Formats that a server does not know ask for nothing.
-The rules are those of a real server, with all their oddities: `a-b` is a hostname there, and `a-b-c` is none.
+The rules reproduce the quirks of kube-apiserver: for example, `a-b` is a valid hostname but `a-b-c` is not.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ import re
 import unicodedata
 from collections.abc import Callable
 
-from opkit._core.api.names import DOMAIN, WORD
+from opkit._core.api.names import DNS_LABEL, DOMAIN
 
 _CLOCK = re.compile(r"(\d\d):(\d\d):(\d\d)(.\d+)?(z|[+-]\d\d:\d\d)", re.ASCII | re.DOTALL)
 _AMOUNT = re.compile(r"\d+\s*([A-Za-zµ]+)")
@@ -36,7 +35,7 @@ _BYTE = r"(0|[1-9]\d?|1\d\d?|2[0-4]\d|25[0-5])"
 
 
 def has_format(name: str, text: str) -> bool:
-    """Whether a text has this format; true if a server does not know the format."""
+    """Return whether a string has this format. Unknown formats accept everything."""
     known = _FORMATS.get(name.replace("-", ""))
     return known is None or known(text)
 
@@ -54,7 +53,7 @@ def _is_date(text: str) -> bool:
     if not re.fullmatch(r"\d{4}-\d\d-\d\d", text, re.ASCII):
         return False
     try:
-        # Year 0 exists for Go, and has the length of the year 4.
+        # Go has a year 0, which is a leap year like the year 4.
         datetime.date(int(text[:4]) or 4, int(text[5:7]), int(text[8:]))
     except ValueError:
         return False
@@ -68,7 +67,7 @@ def _is_date_time(text: str) -> bool:
 
 
 def _is_duration(text: str) -> bool:
-    """As Go writes them, or any number with a unit somewhere: `PT1H30M` has two."""
+    """Accept a Go duration, or any string that contains a number with a unit, such as `PT1H30M`."""
     if text in ("0", "+0", "-0"):
         return True
     units = [unit.lower() for unit in _AMOUNT.findall(text)]
@@ -76,7 +75,7 @@ def _is_duration(text: str) -> bool:
 
 
 def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    # Zeros in front of a number were fine in older versions of Go, so they are here.
+    # Accept leading zeros, as older versions of Go did.
     plain = re.sub(r"(?<![\da-fA-F:])0+(?=\d)", "", text) if "." in text else text
     try:
         return None if "%" in text else ipaddress.ip_address(plain)
@@ -92,7 +91,7 @@ def _is_cidr(text: str) -> bool:
 
 def _is_hostname(text: str) -> bool:
     shape = "".join(map(_shape, text))
-    # One word, or words that end with one of letters alone.
+    # Either one label, or several of which the last has only letters.
     if not re.fullmatch(r"[as](-?[as]{0,62})?|([as]([as-]{0,61}[as])?\.)+a{2,63}", shape):
         return False
     return len(text.encode()) <= 255 and all(len(word.encode()) <= 63 for word in text.split("."))
@@ -108,7 +107,7 @@ def _shape(letter: str) -> str:
 
 
 def _is_uri(text: str) -> bool:
-    """What a request line may hold: absolute, or a path from the root."""
+    """Accept a request URI: an absolute URL or an absolute path."""
     if not text or any(letter < " " or letter == "\x7f" for letter in text):
         return False
     scheme = _SCHEME.match(text)
@@ -125,7 +124,7 @@ def _is_uri(text: str) -> bool:
 
 
 def _is_mac(text: str) -> bool:
-    """6, 8 or 20 bytes, with the same sign between all, between every two, or with none."""
+    """Accept 6, 8 or 20 bytes, with one separator between all bytes, between pairs of bytes, or nowhere."""
     return _MAC.fullmatch(text) is not None and len(re.sub("[:.-]", "", text)) in (12, 16, 40)
 
 
@@ -180,6 +179,6 @@ _FORMATS: dict[str, Callable[[str], bool]] = {
     "date": _is_date,
     "duration": _is_duration,
     "datetime": _is_date_time,
-    "k8sshortname": lambda text: len(text) <= 63 and re.fullmatch(WORD, text) is not None,
+    "k8sshortname": lambda text: len(text) <= 63 and re.fullmatch(DNS_LABEL, text) is not None,
     "k8slongname": lambda text: len(text) <= 253 and re.fullmatch(DOMAIN, text) is not None,
 }

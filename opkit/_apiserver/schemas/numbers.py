@@ -1,8 +1,4 @@
-"""
-What a schema asks of a number, and how numbers are kept.
-
-Takes numbers as JSON has them; gives causes, and numbers as a server stores them. Never looks at anything else.
-"""
+"""Validate and normalize the numbers in custom objects."""
 
 from __future__ import annotations
 
@@ -13,23 +9,23 @@ from opkit._apiserver.errors import Cause, bad_value
 from opkit._core.api.body import Raw
 
 _LEAST, _MOST = -(2**63), 2**63 - 1
-# Above this, floats can't tell neighbouring integers apart, so a server takes none of them for an integer.
+# Above this, floats can't represent every integer, so none is accepted as an integer.
 _SAFE = 2.0**53 - 1
 _TOLERANCE = 1e-9
 
 
 def read(value: float) -> float:
-    """A number as a server reads it: an integer that does not fit into 64 bits is a float."""
+    """Convert an integer that overflows int64 to a float, as kube-apiserver does."""
     return float(value) if isinstance(value, int) and not _LEAST <= value <= _MOST else value
 
 
 def stored(value: float) -> float:
-    """A number as a server keeps it: 1.0 becomes 1."""
+    """Convert an integral float to an integer for storage."""
     return int(value) if isinstance(value, float) and abs(value) <= _SAFE and value == int(value) else value
 
 
 def is_whole(value: float) -> bool:
-    """Whether a float passes for an integer."""
+    """Return whether a float is accepted as an integer."""
     if not abs(value) <= _SAFE:
         return False
     nearest = round(value)
@@ -37,25 +33,25 @@ def is_whole(value: float) -> bool:
 
 
 def causes(value: float, schema: Raw, types: tuple[str, ...], format: str, path: str) -> list[Cause]:
-    """All that is wrong with a number, but for its type."""
+    """Validate a number's range, bounds and `multipleOf`."""
     kind = types[0] if len(types) == 1 else ""
     found = _range_causes(value, kind, format, "Checked", path)
     if (factor := schema.get("multipleOf")) is not None:
-        misfit = _range_causes(factor, kind, format, "MultipleOf", path)
-        found += [*misfit, *_multiple_causes(float(value) if misfit else value, factor, path)]
+        out_of_range = _range_causes(factor, kind, format, "MultipleOf", path)
+        found += [*out_of_range, *_multiple_causes(float(value) if out_of_range else value, factor, path)]
     for word, prefix, comparison in (("minimum", "Minimum", "greater"), ("maximum", "Maximum", "less")):
         if (bound := schema.get(word)) is not None:
-            misfit = _range_causes(bound, kind, format, f"{prefix} boundary", path)
+            out_of_range = _range_causes(bound, kind, format, f"{prefix} boundary", path)
             is_exclusive = bool(schema.get(f"exclusive{prefix}"))
             found += [
-                *misfit,
-                *_bound_causes(float(value) if misfit else value, bound, is_exclusive, comparison, path),
+                *out_of_range,
+                *_bound_causes(float(value) if out_of_range else value, bound, is_exclusive, comparison, path),
             ]
     return found
 
 
 def _range_causes(value: float, kind: str, format: str, what: str, path: str) -> list[Cause]:
-    """Whether a number fits into its format; bounds and factors in a schema have to, too."""
+    """Check that a value, bound or factor is within the range of its format."""
     if kind != "integer":
         fits = format != "float" or abs(value) < 3.4028235677973366e38
     elif isinstance(value, float) and value != int(value):
@@ -71,7 +67,7 @@ def _range_causes(value: float, kind: str, format: str, what: str, path: str) ->
 
 
 def _multiple_causes(value: float, factor: float, path: str) -> list[Cause]:
-    # An integer is compared with integers: the fraction of a factor is cut off, and may leave 0.
+    # For an integer value, the factor is truncated, possibly to 0.
     used: Any = int(factor) if isinstance(value, int) else factor
     if used <= 0:
         message = f"factor MultipleOf declared for {path} must be positive: {errors.show(used)}"

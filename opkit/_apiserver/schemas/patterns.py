@@ -1,8 +1,7 @@
 """
-Regular expressions as Go reads them, by RE2, which has the same syntax.
+Match regular expressions with RE2, whose syntax is that of Go.
 
-Takes patterns and texts; gives answers. Never reads a pattern in Python's own syntax: that one takes look-arounds,
-which a server refuses, and refuses `^(?i)a`, which a server takes.
+Python's `re` is unsuitable: it accepts lookarounds, which the API server rejects, and rejects `^(?i)a`.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ from __future__ import annotations
 import functools
 from typing import Any
 
-# What RE2 and Go call the same mistakes.
+# RE2's error messages and their Go equivalents.
 _PROBLEMS = {
     "missing )": "missing closing )",
     "missing ]": "missing closing ]",
@@ -25,20 +24,20 @@ _PROBLEMS = {
 
 
 def matches(pattern: str, text: str) -> bool:
-    """Whether a text has a match anywhere. A bad pattern matches nothing, as on a server."""
+    """Return whether a pattern matches anywhere in a string. An invalid pattern matches nothing."""
     compiled = _compiled(pattern)
     return not isinstance(compiled, str) and compiled.search(text) is not None
 
 
 def problem(pattern: str) -> str | None:
-    """What is wrong with a pattern, in Go's words; nothing for a good one."""
+    """Return Go's error message for an invalid pattern, or `None`."""
     compiled = _compiled(pattern)
     return compiled if isinstance(compiled, str) else None
 
 
 @functools.lru_cache(maxsize=4096)
 def _compiled(pattern: str) -> Any:
-    # Loaded with the first pattern: an operator on a real cluster never needs it.
+    # Imported lazily, because most operators never need it.
     import re2
 
     options = re2.Options()
@@ -52,7 +51,7 @@ def _compiled(pattern: str) -> Any:
 
 
 def find(pattern: str, text: str) -> str:
-    """The first match in a text; the empty text if there is none."""
+    """Return the first match, or an empty string."""
     compiled = _compiled(pattern)
     found = None if isinstance(compiled, str) else compiled.search(text)
     return "" if found is None else str(found.group())

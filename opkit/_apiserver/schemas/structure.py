@@ -1,9 +1,4 @@
-"""
-Which fields there are: pruning, defaults, and the places of an object together with what its schema says there.
-
-Takes a schema and values; gives completed copies, and places. Never changes a value that it was given, and never judges
-one: `checks` does that.
-"""
+"""Prune, default and traverse objects according to a structural schema."""
 
 from __future__ import annotations
 
@@ -14,14 +9,14 @@ from opkit._apiserver.schemas import numbers
 from opkit._core.api.body import Raw, clone
 
 OBJECT_FIELDS = ("apiVersion", "kind", "metadata")
-"""What every object has, whatever its schema says."""
+"""The fields that every object has, regardless of its schema."""
 
 Unknown = list[str]
-"""The paths of fields that were dropped, as in `spec.items[0].colour`."""
+"""The paths of pruned fields, such as `spec.items[0].colour`."""
 
 
 class Structure:
-    """What a schema says of the fields at one place. Places below are prepared when a value first reaches them."""
+    """Prune and default the values of one schema node. Child nodes are created on first use."""
 
     __slots__ = ("_additional", "_below", "_defaulted", "_properties", "is_embedded", "is_nullable", "keeps", "schema")
 
@@ -33,18 +28,18 @@ class Structure:
         self._properties: dict[str, Raw] = schema.get("properties") or {}
         self._additional = schema.get("additionalProperties")
         self._below: dict[Any, Structure] = {}
-        # A default of null is none.
+        # A null default is no default.
         self._defaulted = [name for name, below in self._properties.items() if below.get("default") is not None]
 
     def at(self, name: str) -> Structure | None:
-        """The structure of a field; `None` if the schema has no such field."""
+        """Return the structure of a field, or `None` if the schema lacks it."""
         if (known := self._below.get(name)) is not None:
             return known
         if (schema := self._properties.get(name)) is not None:
             return self._prepared(name, schema)
         if self._additional is None:
             return None
-        # `true` allows any name, but says nothing of the fields below, which are dropped.
+        # `additionalProperties: true` allows any key, but nested fields are pruned.
         return self._prepared(None, self._additional) if isinstance(self._additional, dict) else _BARE
 
     @property
@@ -59,7 +54,7 @@ class Structure:
         return known
 
     def complete(self, value: Any, unknown: Unknown, path: str = "", *, keeps: bool = False) -> Any:
-        """A copy without unknown fields and with defaults. `keeps` is said by the list that the value is in."""
+        """Return a pruned and defaulted copy. `keeps` means that the enclosing list preserves unknown fields."""
         if isinstance(value, dict):
             return self._complete_object(value, unknown, path, keeps or self.keeps)
         if isinstance(value, list):
@@ -77,7 +72,7 @@ class Structure:
                     made[key] = plain(item)
                 else:
                     unknown.append(f"{path}.{key}" if path else key)
-            # A null is kept only where it is declared; elsewhere the field counts as left out.
+            # Null counts as absent unless the field is nullable.
             elif item is not None or below.is_nullable:
                 made[key] = below.complete(item, unknown, f"{path}.{key}" if path else key)
             elif below.schema.get("default") is not None:
@@ -102,17 +97,17 @@ class Structure:
         ]
 
     def default(self) -> Any:
-        """A default of its own, with those below it filled in. None if there is none."""
+        """Return a copy of the default with nested defaults applied, or `None`."""
         value = self.schema.get("default")
         return self.complete(clone(value), []) if value is not None else None
 
 
 _BARE = Structure({"nullable": True})
-"""The structure of values without a schema of their own: they keep none of their fields."""
+"""The structure of values without a schema, all of whose fields are pruned."""
 
 
 def plain(value: Any) -> Any:
-    """A copy of what no schema speaks of, with numbers as a server reads them."""
+    """Copy a value without pruning, converting integers that overflow int64."""
     if isinstance(value, dict):
         return {key: plain(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -121,7 +116,7 @@ def plain(value: Any) -> Any:
 
 
 def stored(value: Any) -> Any:
-    """A copy as it is kept: 1.0 is written as 1."""
+    """Copy a value for storage, converting integral floats to integers."""
     if isinstance(value, dict):
         return {key: stored(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -129,17 +124,17 @@ def stored(value: Any) -> Any:
     return numbers.stored(value) if type(value) is float else value
 
 
-class Place(NamedTuple):
-    """A value of an object, where it is, and what its schema says there."""
+class SchemaValue(NamedTuple):
+    """Hold a value with its path and schema node."""
 
     path: str
     value: Any
     structure: Structure
 
 
-def places(value: Any, structure: Structure, path: str = "") -> Iterator[Place]:
-    """All values of an object that its schema speaks of, from the top down."""
-    yield Place(path, value, structure)
+def places(value: Any, structure: Structure, path: str = "") -> Iterator[SchemaValue]:
+    """Yield all values of an object that have a schema, top-down."""
+    yield SchemaValue(path, value, structure)
     if isinstance(value, dict):
         for key, item in value.items():
             below = structure.at(key)

@@ -1,8 +1,4 @@
-"""
-The objects of one kind: by key and in order, with the recent history and those who watch.
-
-Pure bookkeeping: assigns no versions and knows no rules.
-"""
+"""Store the objects of one kind, with their recent history and watchers."""
 
 from __future__ import annotations
 
@@ -10,16 +6,16 @@ import bisect
 from collections.abc import Callable, Iterator
 
 from opkit._apiserver import errors
-from opkit._apiserver.storage.records import Change, Record
+from opkit._apiserver.storage.records import Record, StoredChange
 from opkit._apiserver.storage.watchers import Seen, Selection, Watcher
 
 
 class Collection:
     """
-    One kind's objects.
+    Store the objects of one kind, sorted by key.
 
-    `floor` is the oldest version from which the history is complete. At most `history_limit` changes are kept
-    (some more between two cuts).
+    `floor` is the oldest version from which the history is complete. The history is trimmed to `history_limit` changes
+    when it exceeds twice that.
     """
 
     def __init__(self, floor: int, history_limit: int, buffer_limit: int) -> None:
@@ -28,7 +24,7 @@ class Collection:
         self._buffer_limit = buffer_limit
         self._records: dict[str, Record] = {}
         self._keys: list[str] = []
-        self._history: list[Change] = []
+        self._history: list[StoredChange] = []
         self._watchers: dict[Watcher, None] = {}
 
     def __len__(self) -> int:
@@ -41,8 +37,8 @@ class Collection:
     def get(self, namespace: str, name: str) -> Record | None:
         return self._records.get(f"{namespace}/{name}" if namespace else name)
 
-    def put(self, change: Change) -> None:
-        """Carry out a change, remember it, and tell the watchers: one step."""
+    def put(self, change: StoredChange) -> None:
+        """Apply a change, add it to the history and notify the watchers."""
         record = change.record
         key = record.key
         if change.type == "DELETED":
@@ -53,7 +49,7 @@ class Collection:
                 bisect.insort(self._keys, key)
             self._records[key] = record
         self._history.append(change)
-        # Only at twice the limit, since each cut copies all that is kept.
+        # Trim only at twice the limit, because trimming copies the remaining history.
         if len(self._history) > self._history_limit * 2:
             self._cut(self._history_limit)
         # A copy, since a watcher with a full buffer removes itself.
@@ -61,7 +57,7 @@ class Collection:
             watcher.offer(change)
 
     def compact(self, version: int) -> None:
-        """Forget the history up to this version."""
+        """Discard the history up to this version."""
         self._history.clear()
         self.floor = version
 
@@ -69,22 +65,22 @@ class Collection:
         self.floor = self._history[-keep - 1].version
         del self._history[:-keep]
 
-    def since(self, version: int) -> list[Change]:
-        """All changes after this version. Raises 410 if some of them are forgotten."""
+    def since(self, version: int) -> list[StoredChange]:
+        """Return the changes after this version. Raises 410 if the history is incomplete."""
         if version < self.floor:
             raise errors.expired(version, self.floor)
         return self._history[bisect.bisect_right(self._history, version, key=_version_of) :]
 
     def at(self, version: int, namespace: str | None = None, start: str = "") -> Iterator[Record]:
         """
-        The objects as they were at this version, in the order of their keys, from the key after `start`.
+        Return the objects as of this version, sorted by key and starting after `start`.
 
-        Raises 410 (before the first one is taken) if that state can't be told any more.
+        Raises 410 immediately if the version has been compacted.
         """
         changes = self.since(version)
         if not changes:
             return self._in_order(self._records, self._keys, namespace, start)
-        # Undo the changes from the newest back: each one knows what it has replaced.
+        # Undo the changes, newest first.
         records = dict(self._records)
         for change in reversed(changes):
             if change.previous is None:
@@ -94,7 +90,7 @@ class Collection:
         return self._in_order(records, sorted(records), namespace, start)
 
     def all(self, namespace: str | None = None) -> Iterator[Record]:
-        """The objects as they are, in the order of their keys. Don't write while iterating."""
+        """Return the current objects, sorted by key. Do not write while iterating."""
         return self._in_order(self._records, self._keys, namespace, "")
 
     @staticmethod
@@ -109,8 +105,7 @@ class Collection:
 
     def watch(self, selection: Selection, since: int | None, notify: Callable[[], None]) -> Watcher:
         """
-        Register a watcher with what came after `since`, or with all that exists, waiting in its buffer: one
-        step.
+        Register a watcher, preloaded with the changes after `since` or else with all current objects.
 
         Raises 410 if `since` is too old.
         """
@@ -128,10 +123,10 @@ class Collection:
         self._watchers.pop(watcher, None)
 
     def close_watchers(self) -> None:
-        """End all watches: the kind is gone."""
+        """End all watches."""
         for watcher in tuple(self._watchers):
             watcher.close()
 
 
-def _version_of(change: Change) -> int:
+def _version_of(change: StoredChange) -> int:
     return change.version

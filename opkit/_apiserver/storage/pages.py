@@ -1,8 +1,7 @@
 """
-Lists in pages: all pages of a list show the state at the first page's version.
+Paginate lists, so that all pages show the state at the first page's version.
 
-A continuation token names that version and the last key; the state is told from the history, so a token lives
-as long as the history does.
+A continue token holds that version and the last key. It expires when the history is compacted.
 """
 
 from __future__ import annotations
@@ -21,25 +20,25 @@ from opkit.errors import ApiError
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Page:
-    """One page: its objects, the version of the whole list, the token of the next page if there is one."""
+class ListPage:
+    """Hold one page of a list: its objects, the list's version and the continue token, if any."""
 
     records: list[Record]
     version: int
     token: str = ""
     remaining: int | None = None
     shards: str = ""
-    """The part of the objects that it shows, if the server tells."""
+    """The shard selector to report in `shardInfo`, if any."""
 
 
 def page(
     collection: Collection, selection: Selection, version: int, *, limit: int = 0, token: str = "", exact: bool = False
-) -> Page:
+) -> ListPage:
     """
-    List one page of at most `limit` objects (0: all).
+    Return one page of at most `limit` objects, where 0 means no limit.
 
-    `version` is the state to show: the current one, or with `exact` an older one. Raises 400 for nonsense as
-    the token, 410 for one that is too old.
+    `version` is the current version, or an older one with `exact`. Raises 400 for an invalid token, and 410 for an
+    expired one.
     """
     start = ""
     if token:
@@ -54,14 +53,14 @@ def page(
     if selection.is_narrow:
         found = (record for record in found if selection.selects(record))
     if not limit:
-        return Page(list(found), version)
+        return ListPage(list(found), version)
     records = list(itertools.islice(found, limit))
     rest = sum(1 for _ in found) if not selection.is_narrow else len(list(itertools.islice(found, 1)))
     if not rest:
-        return Page(records, version)
-    # With a selector, a server does not say how many are left: it would have to read them all.
+        return ListPage(records, version)
+    # With a selector, kube-apiserver omits `remainingItemCount`, which would require reading all objects.
     remaining = None if selection.is_narrow else rest
-    return Page(records, version, _write_token(version, records[-1].key), remaining)
+    return ListPage(records, version, _write_token(version, records[-1].key), remaining)
 
 
 def _write_token(version: int, key: str) -> str:

@@ -1,9 +1,8 @@
 """
-Stored objects and changes.
+Define the immutable records in which objects are stored.
 
-Takes bodies; gives records, which keep an object as JSON text without `apiVersion` and `kind` (these depend on the
-version that a client reads), and beside it the little that lists and watches look at. A record never changes: who wants
-to change an object decodes it, which gives a dict of its own, and stores another record.
+A record holds an object as JSON without `apiVersion` and `kind`, which depend on the requested version. The few fields
+that lists and watches need are also kept decoded.
 """
 
 from __future__ import annotations
@@ -19,10 +18,10 @@ _encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=
 
 
 def encode(value: Any) -> bytes:
-    """JSON text. Raises 400 for what JSON can't say; lone surrogates become U+FFFD, as in Go."""
+    """Encode a value as JSON, or raise 400. Lone surrogates become U+FFFD, as in Go."""
     try:
         text = _encode(value)
-    except (TypeError, ValueError) as error:  # infinite numbers; dates and the like, from callers in Python
+    except (TypeError, ValueError) as error:  # non-finite numbers, or Python objects such as dates
         raise errors.bad_request(f"the object can't be written as JSON: {error}") from None
     try:
         return text.encode()
@@ -36,7 +35,7 @@ def decode(data: bytes) -> Any:
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Record:
-    """One state of one object. `data` is its JSON text, which begins with its metadata."""
+    """Hold one version of an object. `data` is its JSON, starting with the metadata."""
 
     namespace: str
     name: str
@@ -47,7 +46,7 @@ class Record:
 
     @classmethod
     def of(cls, body: Raw, version: int) -> Record:
-        """Store this body (without apiVersion and kind) as of this version, which is written into it."""
+        """Create a record from a body without apiVersion and kind, setting its resourceVersion."""
         meta = body["metadata"]
         meta["resourceVersion"] = str(version)
         return cls(
@@ -61,7 +60,7 @@ class Record:
 
     @classmethod
     def preview(cls, body: Raw, version: str = "") -> Record:
-        """A state that is not stored: it shows the version of what is, if anything is."""
+        """Create a record that is not stored, such as a dry-run result, with an optional existing version."""
         meta = body["metadata"]
         if version:
             meta["resourceVersion"] = version
@@ -69,21 +68,21 @@ class Record:
 
     @property
     def key(self) -> str:
-        """`namespace/name`, or the name alone: lists are in the order of this text."""
+        """Return the sort key: `namespace/name`, or just the name."""
         return f"{self.namespace}/{self.name}" if self.namespace else self.name
 
     def body(self) -> Raw:
-        """A dict of its own, without apiVersion and kind."""
+        """Return the object as a new dict, without apiVersion and kind."""
         return decode(self.data)  # type: ignore[no-any-return]  # a stored object is a dict
 
     def at(self, version: int) -> Record:
-        """The same state as the last word on an object that is gone as of this version."""
+        """Return a copy with another resourceVersion, for a DELETED event."""
         return Record.of(self.body(), version)
 
 
 @dataclasses.dataclass(slots=True, eq=False)
-class Change:
-    """One change of one object. `record` is the new state, or the last one of an object that is gone."""
+class StoredChange:
+    """Record one change. `record` is the new state, or the final state of a deleted object."""
 
     type: str
     record: Record
@@ -96,10 +95,7 @@ class Change:
 
     @property
     def departed(self) -> Record:
-        """
-        What a watch is shown whose selector no longer matches: the state before, at the version of the
-        change.
-        """
+        """Return the previous state at this change's version, for watches whose selector no longer matches."""
         if self._departed is None:
             self._departed = (self.previous or self.record).at(self.version)
         return self._departed

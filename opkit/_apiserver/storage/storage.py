@@ -1,9 +1,4 @@
-"""
-Storage: all objects by kind, under one counter of versions, as etcd keeps them. Start reading here.
-
-Takes bodies that are complete; gives records, and tells each change to whoever subscribes. Never judges a body, and
-never looks into one: by what rules an object comes here, and what follows from it, is for others to know.
-"""
+"""Store all objects by kind under one resourceVersion counter, and notify subscribers of each change."""
 
 from __future__ import annotations
 
@@ -12,22 +7,22 @@ from collections.abc import Callable
 
 from opkit._apiserver import errors
 from opkit._apiserver.storage.collection import Collection
-from opkit._apiserver.storage.records import Change, Record
+from opkit._apiserver.storage.records import Record, StoredChange
 from opkit._core.api.body import Raw
 
-# The limit of etcd, if nobody sets another one.
+# etcd's default request size limit.
 _MOST_BYTES = 1536 * 1024
 
 FIRST_VERSION = 500
-"""Versions below are too old on any server, however new: clients find out at once if they make them up."""
+"""The initial version. Lower ones are expired, so that clients that invent a version fail immediately."""
 
 Key = tuple[str, str]
-"""Which collection: the group and the plural of its kind."""
+"""The key of a collection: API group and plural."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Commit:
-    """A change that is done. `record` is the new state, or with no body the last one of an object that is gone."""
+    """Describe a committed change. For a deletion, `body` is `None` and `record` is the final state."""
 
     key: Key
     record: Record
@@ -39,11 +34,7 @@ Subscriber = Callable[[Commit], None]
 
 
 class Storage:
-    """
-    All collections.
-
-    `history_limit` changes of each can be watched again, `buffer_limit` events wait for each reader.
-    """
+    """Hold all collections. Each keeps `history_limit` changes, and each watcher buffers `buffer_limit` events."""
 
     def __init__(self, history_limit: int, buffer_limit: int) -> None:
         self.version = FIRST_VERSION
@@ -53,9 +44,9 @@ class Storage:
 
     def subscribe(self, subscriber: Subscriber) -> None:
         """
-        Be told of each change, in the order of subscription, after the watchers.
+        Register a callback for each change. Subscribers are called in order, after the watchers.
 
-        A subscriber may write: the changes that it makes are told to all before this one is told to the next.
+        A subscriber may write. Its changes reach all subscribers before the original change reaches the next one.
         """
         self._subscribers.append(subscriber)
 
@@ -63,52 +54,52 @@ class Storage:
         return self._collections[key]
 
     def open(self, key: Key) -> None:
-        """Have a collection for this key; one that is there stays as it is."""
+        """Create a collection if it does not exist."""
         if key not in self._collections:
-            # What happened before has no place in its history: who watches from there has to list.
+            # Its history starts now, so a watch from an earlier version must relist.
             self._collections[key] = Collection(self.version, *self._limits)
 
     def drop(self, key: Key) -> None:
-        """Forget a collection with all that is in it; its watches end."""
+        """Delete a collection and end its watches."""
         self._collections.pop(key).close_watchers()
 
     def commit(self, key: Key, body: Raw, previous: Record | None) -> Record:
-        """Assign a version, store, remember and tell: one step. `previous` is the state that this one replaces."""
-        # This may still refuse the body, and a refused write must not use up a version.
+        """Store a body under a new version and notify watchers. `previous` is the record that it replaces."""
+        # Encode before incrementing, so that a rejected write uses up no version.
         record = Record.of(body, self.version + 1)
         if len(record.data) > _MOST_BYTES:
             raise errors.too_large_to_store()
         self.version += 1
         is_new = previous is None
-        self._collections[key].put(Change("ADDED" if is_new else "MODIFIED", record, previous))
-        self._tell(Commit(key, record, body, is_new))
+        self._collections[key].put(StoredChange("ADDED" if is_new else "MODIFIED", record, previous))
+        self._notify(Commit(key, record, body, is_new))
         return record
 
     def remove(self, key: Key, record: Record) -> Record:
-        """Take an object away; gives the last word on it."""
-        # A deletion has a version of its own, which the last state is shown with: watches go on from there.
+        """Remove an object and return its final state."""
+        # A deletion gets its own version, from which watches resume.
         self.version += 1
         last = record.at(self.version)
-        self._collections[key].put(Change("DELETED", last, record))
-        self._tell(Commit(key, record, None))
+        self._collections[key].put(StoredChange("DELETED", last, record))
+        self._notify(Commit(key, record, None))
         return last
 
     def put_back(self, key: Key, record: Record) -> None:
-        """Have an object again as it was, at its old version. Nobody is told: nothing has happened."""
-        # Its old version breaks the order of the history, so whoever restores a state compacts it afterwards.
-        self._collections[key].put(Change("ADDED", record, None))
+        """Restore an object at its old version, without notifying subscribers."""
+        # The old version breaks the order of the history, so the caller must compact afterwards.
+        self._collections[key].put(StoredChange("ADDED", record, None))
 
-    def _tell(self, commit: Commit) -> None:
+    def _notify(self, commit: Commit) -> None:
         for subscriber in self._subscribers:
             subscriber(commit)
 
     def compact(self) -> None:
-        """Forget all history: what was seen before can't be watched from, and continuation tokens end (410)."""
+        """Discard all history, so that older watches and continue tokens get 410."""
         for collection in self._collections.values():
             collection.compact(self.version)
 
     def statistics(self) -> dict[str, int]:
-        """How many objects and watchers there are, and the version."""
+        """Return the numbers of objects and watchers, and the current version."""
         return {
             "objects": sum(len(collection) for collection in self._collections.values()),
             "watchers": sum(collection.watchers for collection in self._collections.values()),

@@ -1,9 +1,8 @@
 """
-What a list or a watch selects, and the bounded buffer between the store and one watch.
+Filter and buffer the events of a watch.
 
-The store offers each change to each watcher of the kind, synchronously; whoever reads drains the buffer when
-it likes. A reader that is too slow loses its stream, and never holds up a write: it has to list again, as
-with any server.
+The store offers each change to every watcher synchronously. A slow reader never blocks a write: its watch is closed,
+and it must relist.
 """
 
 from __future__ import annotations
@@ -11,17 +10,17 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable
 
-from opkit._apiserver.storage.records import Change, Record
+from opkit._apiserver.storage.records import Record, StoredChange
 from opkit._apiserver.storage.shards import Shards
 from opkit._core.api.selector import FieldSelector, LabelSelector
 
 Seen = tuple[str, Record]
-"""What a watch is shown: the type of the event and the state of the object."""
+"""A watch event: its type and the object's record."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Selection:
-    """The objects that a list or a watch asks for."""
+    """Select the objects of a list or watch."""
 
     namespace: str | None = None
     labels: LabelSelector = dataclasses.field(default_factory=LabelSelector)
@@ -30,11 +29,11 @@ class Selection:
 
     @property
     def is_narrow(self) -> bool:
-        """Whether a selector is given at all."""
+        """Return whether there is a label, field or shard selector."""
         return bool(self.labels or self.fields or self.shards)
 
     def selects(self, record: Record) -> bool:
-        """Whether the object in this state is among them."""
+        """Return whether a record matches."""
         if self.namespace is not None and record.namespace != self.namespace:
             return False
         if self.labels and not self.labels.matches(record.labels):
@@ -43,8 +42,8 @@ class Selection:
             return False
         return not self.fields or self._matches_fields(record)
 
-    def sees(self, change: Change) -> Seen | None:
-        """What a watch is shown of a change: an object that enters is added, one that leaves is deleted."""
+    def sees(self, change: StoredChange) -> Seen | None:
+        """Return the watch event for a change, if any. Entering the selection is ADDED, and leaving it is DELETED."""
         record = change.record
         if not self.is_narrow:
             is_here = self.namespace is None or record.namespace == self.namespace
@@ -66,11 +65,10 @@ class Selection:
 
 class Watcher:
     """
-    One watch. `notify` is called, synchronously and inside the write, when the first event waits or when it
-    ends.
+    Buffer the events of one watch.
 
-    `is_closed` says that it has ended: the kind is gone, or the reader was too slow. What is pending may still be
-    drained, and then the stream ends.
+    `notify` is called synchronously when the buffer becomes non-empty or the watch closes. A watch closes if its kind
+    is removed or its buffer overflows; pending events can still be drained.
     """
 
     __slots__ = ("_close", "_limit", "_notify", "_pending", "is_closed", "selection")
@@ -85,8 +83,8 @@ class Watcher:
         self._limit = limit
         self._pending: list[Seen] = []
 
-    def offer(self, change: Change) -> None:
-        """Take note of a change, if it is selected."""
+    def offer(self, change: StoredChange) -> None:
+        """Buffer a change if it matches the selection."""
         seen = self.selection.sees(change)
         if seen is None or self.is_closed:
             return
@@ -98,16 +96,16 @@ class Watcher:
             self._notify()
 
     def preload(self, seen: list[Seen]) -> None:
-        """Put the initial state or the history before what is to come. Not bounded, and not notified."""
+        """Buffer the initial events, without a limit or a notification."""
         self._pending.extend(seen)
 
     def drain(self) -> list[Seen]:
-        """Take all that waits, in order."""
+        """Remove and return all pending events, in order."""
         pending, self._pending = self._pending, []
         return pending
 
     def close(self) -> None:
-        """End it, from either side. May be called again."""
+        """Close the watch. Calling it again is safe."""
         if not self.is_closed:
             self.is_closed = True
             self._close(self)

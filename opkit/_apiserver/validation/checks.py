@@ -1,12 +1,8 @@
 """
-All that is wrong with a value of a built-in type, and with what is in it.
+Validate a value of a built-in type recursively.
 
-Takes a value that is read and completed; gives causes. Required fields and closed lists of values are known from the
-types; all else is in the tables of the other modules. Never looks at an older state: that is up to
-`admission.builtin_changes`.
-
-For each type a plan is made when it is first needed: the fields that have rules, and those that have any below them. So
-most of a body is not visited.
+Required fields and enums come from the type table, and other rules from the sibling modules. A cached plan for each
+type lists the fields that have rules, so most of a body is never visited.
 """
 
 from __future__ import annotations
@@ -32,8 +28,8 @@ _CHECKS: dict[str, Check] = {
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Plan:
-    """What there is to check of one type."""
+class _CheckPlan:
+    """List the checks for one type."""
 
     values: tuple[tuple[str, bool, tuple[str, ...], Format | None], ...]
     below: tuple[tuple[str, str, str], ...]
@@ -46,7 +42,7 @@ class _Plan:
 
 
 def check(type: str, value: Raw, at: str, found: Found) -> None:
-    """Add all that is wrong with a value of this type. `at` is its path, with a dot at its end."""
+    """Add a value's validation errors to `found`. `at` is its path, with a trailing dot."""
     plan = _plan(type)
     for name, is_required, supported, problem in plan.values:
         item = value.get(name)
@@ -91,7 +87,7 @@ def _check_unique(items: Any, at: str, key: str, found: Found) -> None:
 
 
 @functools.cache
-def _plan(type: str) -> _Plan:
+def _plan(type: str) -> _CheckPlan:
     known = named(type)
     values = [
         (name, is_required, fields.SUPPORTED.get(f"{type}.{name}", field.enum), problem)
@@ -112,7 +108,7 @@ def _plan(type: str) -> _Plan:
     ]
     unique = [(name, key) for name in known.fields if (key := fields.UNIQUE.get(f"{type}.{name}"))]
     items = [(name, problem) for name in known.fields if (problem := fields.ITEMS.get(f"{type}.{name}"))]
-    return _Plan(tuple(values), tuple(below), tuple(items), tuple(unique), _CHECKS.get(type))
+    return _CheckPlan(tuple(values), tuple(below), tuple(items), tuple(unique), _CHECKS.get(type))
 
 
 def _is_required(type: str, field: Field) -> bool:
@@ -121,5 +117,5 @@ def _is_required(type: str, field: Field) -> bool:
 
 
 def _is_checked(type: str) -> bool:
-    """Statuses are the controllers' own, metadata and definitions have checks of their own."""
+    """Return whether a type is validated here. Statuses are not, and metadata and CRDs have their own checks."""
     return not type.endswith("Status") and not type.startswith(("meta.v1.ObjectMeta", "apiextensions."))

@@ -1,8 +1,4 @@
-"""
-Checks of containers: their ports, variables, resources, probes and rights.
-
-Takes values of the types of a container; adds causes. Never knows the volumes, which belong to the Pod.
-"""
+"""Validate containers: their ports, environment, resources, probes and security context."""
 
 from __future__ import annotations
 
@@ -40,7 +36,7 @@ _SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "
 
 
 def _container(container: Raw, at: str, found: Found) -> None:
-    """What all sorts of containers have in common."""
+    """Run the checks that apply to all types of containers."""
     for source in container.get("envFrom", ()):
         if "configMapRef" not in source and "secretRef" not in source:
             found.append(bad_value(f"{at}envFrom", "", "must specify one of: `configMapRef` or `secretRef`"))
@@ -86,7 +82,7 @@ def _variable(variable: Raw, at: str, found: Found) -> None:
 
 
 def check_pod_field(selector: Raw, at: str, found: Found, known: Iterable[str] = _POD_FIELDS) -> None:
-    """A field of the Pod that a variable or a file shows."""
+    """Validate a downward API reference to a Pod field."""
     path = selector.get("fieldPath")
     if path and path not in known and not path.startswith(_SUBSCRIPTS):
         message = f"error converting fieldPath: field label not supported: {path}"
@@ -117,7 +113,7 @@ def _resources(resources: Raw, at: str, found: Found) -> None:
 
 
 def resource_problems(name: str) -> list[str]:
-    """What is wrong with the name of a resource of containers."""
+    """Validate the name of a container resource."""
     problems = list(key_problems(name))
     if "/" not in name and name not in _STANDARD and not name.startswith("hugepages-"):
         problems.append("must be a standard resource for containers")
@@ -127,7 +123,7 @@ def resource_problems(name: str) -> list[str]:
 
 
 def check_amount(name: str, amount: str, at: str, found: Found) -> None:
-    """One resource with its quantity, of a container or of a Pod."""
+    """Validate one resource name and quantity of a container or Pod."""
     found += [bad_value(at, name, problem) for problem in resource_problems(name)]
     if quantities.value(amount) < 0:
         found.append(bad_value(at, amount, "must be greater than or equal to 0"))
@@ -149,7 +145,7 @@ def _request(action: Raw, at: str, found: Found) -> None:
             found.append(bad_value(f"{at}httpHeaders", header["name"], problem))
 
 
-def _rights(context: Raw, at: str, found: Found) -> None:
+def _security_context(context: Raw, at: str, found: Found) -> None:
     if context.get("allowPrivilegeEscalation") is False:
         if context.get("privileged"):
             message = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true"
@@ -169,7 +165,7 @@ def _seccomp(profile: Raw, at: str, found: Found) -> None:
 
 
 def check_probes(container: Raw, at: str, found: Found) -> None:
-    """What depends on what a probe is for."""
+    """Run the checks that are specific to liveness, startup and readiness probes."""
     for name in ("livenessProbe", "startupProbe"):
         probe: Any = container.get(name)
         if probe is not None and probe["successThreshold"] != 1:
@@ -184,7 +180,7 @@ def check_probes(container: Raw, at: str, found: Found) -> None:
 
 
 def check_volumes(container: Raw, at: str, volumes: Mapping[str, Raw], found: Found) -> None:
-    """Mounts and devices must name volumes of the Pod."""
+    """Check that mounts and devices name volumes of the Pod."""
     for field in ("volumeMounts", "volumeDevices"):
         for index, mount in enumerate(container.get(field, ())):
             if mount["name"] not in volumes:
@@ -192,7 +188,7 @@ def check_volumes(container: Raw, at: str, volumes: Mapping[str, Raw], found: Fo
 
 
 def check_host_ports(containers: Iterable[Raw], at: str, found: Found) -> None:
-    """No two containers may use the same port of the node."""
+    """Check that no two containers use the same host port."""
     seen = set()
     for number, container in enumerate(containers):
         for index, port in enumerate(container.get("ports", ())):
@@ -214,5 +210,5 @@ CHECKS: Mapping[str, Check] = {
     "core.v1.ResourceFieldSelector": _resource_field,
     "core.v1.ResourceRequirements": _resources,
     "core.v1.SeccompProfile": _seccomp,
-    "core.v1.SecurityContext": _rights,
+    "core.v1.SecurityContext": _security_context,
 }

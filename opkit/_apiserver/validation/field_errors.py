@@ -1,8 +1,4 @@
-"""
-What a check is, and the causes that only checks of built-in kinds have.
-
-Takes fields and values; gives causes in the words of a real server. Never decides whether something is wrong.
-"""
+"""Define the validator type and error helpers for built-in kinds."""
 
 from __future__ import annotations
 
@@ -14,17 +10,17 @@ from opkit._core.api.body import Raw
 
 Found = list[Cause]
 Check = Callable[[Raw, str, Found], None]
-"""Takes a value of one type, its path, and the causes so far, to which it adds its own."""
+"""A validator, which takes a value, its path and the error list to append to."""
 
 
 def only(found: Found, path: str, cause: Cause) -> None:
-    """Add a cause for all that is at a path, in place of those that were found below it."""
+    """Replace all errors below a path with one error."""
     found[:] = [other for other in found if not other.field.startswith((f"{path}.", f"{path}["))]
     found.append(cause)
 
 
 def unsupported(field: str, value: Any, supported: Iterable[str]) -> Cause:
-    """A cause with the supported values in order, as a server keeps those of built-in kinds in sets."""
+    """Return an unsupported-value error with sorted values, as kube-apiserver does for built-in kinds."""
     return unsupported_value(field, value, sorted(supported))
 
 

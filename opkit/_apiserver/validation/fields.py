@@ -1,8 +1,7 @@
 """
-Rules of single fields of built-in types.
+List the validation rules of individual fields of built-in types.
 
-Tables: the name of a type and a field, and what may stand there. The types themselves say which fields are required and
-which values a field may have; only where a server deviates from them is that repeated here.
+Required fields and enums come from the type table, and appear here only where kube-apiserver deviates from it.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ from collections.abc import Mapping
 
 from opkit._apiserver.builtins import formats
 from opkit._apiserver.builtins.formats import Format
-from opkit._core.api.names import domain_problems, key_problems, segment_problems, word_problems
+from opkit._core.api.names import dns_label_problems, domain_problems, key_problems, segment_problems
 
 REQUIRED = frozenset(
     {
@@ -35,7 +34,7 @@ REQUIRED = frozenset(
         "networking.v1.IngressClassSpec.controller",
     }
 )
-"""Fields that have to be given, though their type does not say so."""
+"""Required fields that the type table does not mark as required."""
 
 OPTIONAL = frozenset(
     {
@@ -62,7 +61,7 @@ OPTIONAL = frozenset(
         "rbac.v1.RoleRef.kind",
     }
 )
-"""Fields that a type calls required, but that a server checks in another way or not at all."""
+"""Fields that the type table marks as required, but that kube-apiserver checks differently or not at all."""
 
 SUPPORTED: Mapping[str, tuple[str, ...]] = {
     "apps.v1.StatefulSetPersistentVolumeClaimRetentionPolicy.whenDeleted": ("Delete", "Retain"),
@@ -76,7 +75,7 @@ SUPPORTED: Mapping[str, tuple[str, ...]] = {
     "core.v1.ServiceSpec.trafficDistribution": ("PreferClose", "PreferSameZone", "PreferSameNode"),
     "storage.v1.StorageClass.reclaimPolicy": ("Delete", "Retain"),
 }
-"""Values that a field may have, where its type does not tell."""
+"""The allowed values of fields that have no enum in the type table."""
 
 UNIQUE: Mapping[str, str] = {
     "core.v1.Container.ports": "name",
@@ -85,7 +84,7 @@ UNIQUE: Mapping[str, str] = {
     "core.v1.ServiceSpec.ports": "name",
     "core.v1.LimitRangeSpec.limits": "type",
 }
-"""Lists whose items may not share this field."""
+"""Lists whose items must be unique in the given field."""
 
 ITEMS: Mapping[str, Format] = {
     "core.v1.HostAlias.hostnames": domain_problems,
@@ -99,7 +98,7 @@ ITEMS: Mapping[str, Format] = {
     "networking.v1.IPBlock.except": formats.network,
     "networking.v1.IngressTLS.hosts": formats.host,
 }
-"""What is wrong with one value of a list."""
+"""The validators for the items of list fields."""
 
 PROBLEMS: Mapping[str, Format] = {
     "admissionregistration.v1.MutatingWebhook.timeoutSeconds": formats.between(1, 30),
@@ -157,22 +156,22 @@ PROBLEMS: Mapping[str, Format] = {
     "core.v1.ConfigMapKeySelector.key": formats.config_key,
     "core.v1.ConfigMapKeySelector.name": domain_problems,
     "core.v1.ConfigMapVolumeSource.defaultMode": formats.mode,
-    "core.v1.Container.name": word_problems,
+    "core.v1.Container.name": dns_label_problems,
     "core.v1.ContainerPort.containerPort": formats.port_number,
     "core.v1.ContainerPort.hostPort": formats.port_number,
     "core.v1.ContainerPort.name": formats.port_name,
     "core.v1.DownwardAPIVolumeFile.mode": formats.mode,
     "core.v1.DownwardAPIVolumeFile.path": formats.file_path,
     "core.v1.DownwardAPIVolumeSource.defaultMode": formats.mode,
-    "core.v1.EndpointAddress.hostname": word_problems,
+    "core.v1.EndpointAddress.hostname": dns_label_problems,
     "core.v1.EndpointAddress.ip": formats.address,
     "core.v1.EndpointAddress.nodeName": domain_problems,
     "core.v1.EndpointPort.appProtocol": key_problems,
-    "core.v1.EndpointPort.name": word_problems,
+    "core.v1.EndpointPort.name": dns_label_problems,
     "core.v1.EndpointPort.port": formats.port_number,
     "core.v1.EnvFromSource.prefix": formats.variable_name,
     "core.v1.EnvVar.name": formats.variable_name,
-    "core.v1.EphemeralContainer.name": word_problems,
+    "core.v1.EphemeralContainer.name": dns_label_problems,
     "core.v1.GRPCAction.port": formats.port_number,
     "core.v1.HTTPGetAction.port": formats.port,
     "core.v1.HostAlias.ip": formats.address,
@@ -189,13 +188,13 @@ PROBLEMS: Mapping[str, Format] = {
     "core.v1.PodSecurityContext.runAsGroup": formats.user,
     "core.v1.PodSecurityContext.runAsUser": formats.user,
     "core.v1.PodSpec.activeDeadlineSeconds": formats.between(1, (1 << 31) - 1),
-    "core.v1.PodSpec.hostname": word_problems,
+    "core.v1.PodSpec.hostname": dns_label_problems,
     "core.v1.PodSpec.hostnameOverride": domain_problems,
     "core.v1.PodSpec.nodeName": domain_problems,
     "core.v1.PodSpec.priorityClassName": domain_problems,
     "core.v1.PodSpec.runtimeClassName": domain_problems,
     "core.v1.PodSpec.serviceAccountName": domain_problems,
-    "core.v1.PodSpec.subdomain": word_problems,
+    "core.v1.PodSpec.subdomain": dns_label_problems,
     "core.v1.PreferredSchedulingTerm.weight": formats.between(1, 100),
     "core.v1.Probe.failureThreshold": formats.not_negative,
     "core.v1.Probe.initialDelaySeconds": formats.not_negative,
@@ -215,7 +214,7 @@ PROBLEMS: Mapping[str, Format] = {
     "core.v1.ServiceAccountTokenProjection.expirationSeconds": formats.between(600, 1 << 32),
     "core.v1.ServiceSpec.loadBalancerClass": key_problems,
     "core.v1.ServicePort.appProtocol": key_problems,
-    "core.v1.ServicePort.name": word_problems,
+    "core.v1.ServicePort.name": dns_label_problems,
     "core.v1.ServicePort.port": formats.port_number,
     "core.v1.ServicePort.targetPort": formats.port,
     "core.v1.Sysctl.name": formats.kernel_parameter,
@@ -223,16 +222,16 @@ PROBLEMS: Mapping[str, Format] = {
     "core.v1.Toleration.key": key_problems,
     "core.v1.TopologySpreadConstraint.minDomains": formats.positive,
     "core.v1.TopologySpreadConstraint.maxSkew": formats.positive,
-    "core.v1.Volume.name": word_problems,
+    "core.v1.Volume.name": dns_label_problems,
     "core.v1.WeightedPodAffinityTerm.weight": formats.between(1, 100),
-    "discovery.v1.Endpoint.hostname": word_problems,
+    "discovery.v1.Endpoint.hostname": dns_label_problems,
     "discovery.v1.Endpoint.nodeName": domain_problems,
     "discovery.v1.EndpointPort.appProtocol": key_problems,
     "discovery.v1.EndpointPort.name": formats.optional_label,
     "networking.v1.IPBlock.cidr": formats.network,
     "networking.v1.IngressClassSpec.controller": formats.domain_path,
     "networking.v1.IngressRule.host": formats.host,
-    "networking.v1.IngressServiceBackend.name": word_problems,
+    "networking.v1.IngressServiceBackend.name": dns_label_problems,
     "networking.v1.IngressSpec.ingressClassName": domain_problems,
     "networking.v1.IngressTLS.secretName": domain_problems,
     "networking.v1.NetworkPolicyPort.endPort": formats.port_number,
@@ -244,4 +243,4 @@ PROBLEMS: Mapping[str, Format] = {
     "rbac.v1.RoleRef.name": segment_problems,
     "storage.v1.StorageClass.provisioner": formats.provisioner,
 }
-"""What is wrong with a value of a field that has one."""
+"""The validators for scalar fields, applied if the field is set."""

@@ -1,8 +1,4 @@
-"""
-Checks of the kinds that have no Pods: data, storage, rights, quotas, Events.
-
-Takes values of their types; adds causes. Never counts or grants anything.
-"""
+"""Validate ConfigMaps, Secrets, storage, RBAC, quotas, webhooks and Events."""
 
 from __future__ import annotations
 
@@ -41,7 +37,7 @@ VOLUME_FIELDS = frozenset(
         "volumeMode",
     }
 )
-"""The fields of a volume that don't tell where it is."""
+"""The PersistentVolume spec fields that are not volume sources."""
 _LIMIT_TYPES = ("Pod", "Container", "PersistentVolumeClaim")
 _RBAC = "rbac.authorization.k8s.io"
 _HIGHEST_PRIORITY = 1_000_000_000
@@ -156,7 +152,7 @@ def _volume(spec: Raw, at: str, found: Found) -> None:
         found.append(unsupported(f"{at}capacity", list(spec["capacity"]), ("storage",)))
 
 
-# Rights
+# RBAC
 
 
 def _role(role: Raw, at: str, found: Found) -> None:
@@ -285,14 +281,15 @@ def _webhook_rule(rule: Raw, at: str, found: Found) -> None:
 
 def _event(event: Raw, at: str, found: Found) -> None:
     namespace, involved = event["metadata"].get("namespace"), event["involvedObject"].get("namespace", "")
-    # Events about what has no namespace are kept in "default". The newer ones may be about another namespace.
+    # Events about cluster-scoped objects belong in the default namespace. New-style Events may refer to another
+    # namespace.
     is_new = bool(event["eventTime"])
     homes = ("default", "kube-system") if is_new else ("default",)
     if (not involved and namespace not in homes) or (involved and involved != namespace and not is_new):
         found.append(bad_value(f"{at}involvedObject.namespace", involved, "does not match event.namespace"))
     if not is_new:
         return
-    # The newer form says who reports, and what was done.
+    # New-style Events must name their reporter and action.
     for field in ("reportingComponent", "reportingInstance", "action", "reason"):
         if not event.get(field):
             found.append(required(at + field))
@@ -305,7 +302,7 @@ def _event(event: Raw, at: str, found: Found) -> None:
 
 
 def check_new_event(event: Raw, old: Raw | None, found: Found) -> None:
-    """Checks of Events that are sent to events.k8s.io, which is stricter: updates may only change the series."""
+    """Run the stricter checks of events.k8s.io, where an update may change only the series."""
     found[:] = [
         dataclasses.replace(cause, field="reportingController") if cause.field == "reportingComponent" else cause
         for cause in found

@@ -1,8 +1,4 @@
-"""
-Checks of Pods and of their templates: how containers and volumes fit together, and where a Pod may run.
-
-Takes values of the types of a Pod; adds causes. Never makes a Pod, and nothing runs.
-"""
+"""Validate Pods and Pod templates: containers, volumes and scheduling constraints."""
 
 from __future__ import annotations
 
@@ -14,13 +10,13 @@ from opkit._apiserver.validation import containers
 from opkit._apiserver.validation.field_errors import Check, Found, only
 from opkit._core.api import quantities
 from opkit._core.api.body import Raw
-from opkit._core.api.names import key_problems, value_problems, word_problems
+from opkit._core.api.names import dns_label_problems, key_problems, value_problems
 
 _FILE_FIELDS = ("metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid")
 
 
 def check_spec(spec: Raw, at: str, found: Found, claims: Mapping[str, Raw] | None = None) -> None:
-    """A Pod's spec as a whole. `claims` are volumes that a StatefulSet adds."""
+    """Validate a Pod spec. `claims` are the volumes from a StatefulSet's claim templates."""
     _check_containers(spec, at, found, _good_volumes(spec, at, found) | dict(claims or {}))
     if spec["dnsPolicy"] == "None" and not spec.get("dnsConfig", {}).get("nameservers"):
         _miss_nameservers(spec, at, found)
@@ -32,7 +28,7 @@ def check_spec(spec: Raw, at: str, found: Found, claims: Mapping[str, Raw] | Non
 
 
 def _good_volumes(spec: Raw, at: str, found: Found) -> dict[str, Raw]:
-    """By name. A volume that is wrong counts as none, so that its mounts are refused, too."""
+    """Return the valid volumes by name. Invalid ones are omitted, so that their mounts are rejected too."""
     wrong = {cause.field.partition("]")[0] for cause in found if cause.field.startswith(f"{at}volumes[")}
     volumes = enumerate(spec.get("volumes", ()))
     return {volume["name"]: volume for index, volume in volumes if f"{at}volumes[{index}" not in wrong}
@@ -78,7 +74,7 @@ def _check_labels(labels: Mapping[str, str], at: str, found: Found) -> None:
 
 
 def check_template(template: Raw, at: str, found: Found, claims: Mapping[str, Raw] | None = None) -> None:
-    """A template of Pods, wherever it stands."""
+    """Validate a Pod template."""
     _check_labels(template["metadata"].get("labels", {}), f"{at}labels", found)
     for key in template["metadata"].get("annotations", {}):
         found += [bad_value(f"{at}annotations", key, problem) for problem in key_problems(key.lower())]
@@ -140,7 +136,7 @@ def _spread(constraint: Raw, at: str, found: Found) -> None:
 
 
 def _requirement(requirement: Raw, at: str, found: Found) -> None:
-    """A condition on labels, of Pods or of nodes."""
+    """Validate a label selector requirement."""
     operator, values = requirement["operator"], requirement.get("values", ())
     if operator in ("In", "NotIn"):
         if not values:
@@ -183,7 +179,7 @@ def _affinity_term(term: Raw, at: str, found: Found) -> None:
         if field in term and "labelSelector" not in term:
             found.append(forbidden_value(at + field, "must not be specified when labelSelector is not set"))
     for name in term.get("namespaces", ()):
-        found += [bad_value(f"{at}namespace", name, problem) for problem in word_problems(name)]
+        found += [bad_value(f"{at}namespace", name, problem) for problem in dns_label_problems(name)]
     found += [bad_value(f"{at}topologyKey", term["topologyKey"], text) for text in key_problems(term["topologyKey"])]
 
 

@@ -1,8 +1,4 @@
-"""
-Checks of what directs traffic to Pods: Services, their endpoints, Ingresses and network policies.
-
-Takes values of their types; adds causes. Never knows other objects, such as the Services that an Ingress names.
-"""
+"""Validate Services, endpoints, Ingresses and NetworkPolicies."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""
-Checks of the kinds that make Pods from a template, and of those that decide how many there should be.
-
-Takes values of their types; adds causes. Never makes a Pod.
-"""
+"""Validate workloads, Jobs, PodDisruptionBudgets and HorizontalPodAutoscalers."""
 
 from __future__ import annotations
 
@@ -25,7 +21,7 @@ _METRICS = {
 
 
 def _selecting(spec: Raw, at: str, found: Found) -> None:
-    """A workload must select the Pods that it makes, and these must run until they are stopped."""
+    """Check that a workload's selector matches its template, and that its Pods are long-running."""
     selector, template = spec["selector"], spec["template"]
     labels = template["metadata"].get("labels", {})
     is_daemon_set = "updateStrategy" in spec and "podManagementPolicy" not in spec
@@ -83,7 +79,7 @@ def _rolling_daemon_set(update: Raw, at: str, found: Found) -> None:
 
 def _stateful_set(spec: Raw, at: str, found: Found) -> None:
     _selecting(spec, at, found)
-    # Its Pods get names of their own in place of these, so a server does not check them.
+    # A StatefulSet overwrites these fields in its Pods, so kube-apiserver does not check them.
     names = (f"{at}template.spec.hostname", f"{at}template.spec.subdomain")
     found[:] = [cause for cause in found if cause.field not in names]
 
@@ -124,7 +120,7 @@ def _pod_template(template: Raw, at: str, found: Found) -> None:
 
 
 def _job(job: Raw, at: str, found: Found) -> None:
-    """Checks of Jobs that templates of Jobs don't have: their selector is generated when they are created."""
+    """Validate a Job's selector, which Job templates lack because it is generated on creation."""
     spec = job["spec"]
     if spec.get("selector") is None:
         found.append(required(f"{at}spec.selector"))
@@ -157,7 +153,7 @@ def _job_spec(spec: Raw, at: str, found: Found) -> None:
 
 
 def _check_indexes(spec: Raw, at: str, found: Found) -> None:
-    """No number of Pods may exceed the number of completions."""
+    """Check that `maxFailedIndexes` and `succeededCount` do not exceed `completions`."""
     completions = spec.get("completions")
     if completions is None:
         return
@@ -188,7 +184,7 @@ def _success_rule(rule: Raw, at: str, found: Found) -> None:
 
 
 def _check_ending(spec: Raw, at: str, found: Found) -> None:
-    """A Job must be able to end, so its Pods may not be restarted for ever."""
+    """Check a Job's restart and replacement policies, which must let it finish."""
     if "podFailurePolicy" in spec and spec.get("podReplacementPolicy", "Failed") != "Failed":
         found.append(unsupported(f"{at}podReplacementPolicy", spec["podReplacementPolicy"], ("Failed",)))
     policy = spec["template"]["spec"]["restartPolicy"]
@@ -224,7 +220,7 @@ def _autoscaler(spec: Raw, at: str, found: Found) -> None:
 
 def _scaled(target: Raw, at: str, found: Found) -> None:
     if at.endswith("describedObject."):
-        return  # a measured object may be of the core group, a scaled one may not
+        return  # a metric's object may be in the core group, unlike a scale target
     version = target.get("apiVersion", "")
     if "/" not in version and target["kind"] != "ReplicationController":
         found.append(bad_value(f"{at}apiVersion", version, "apiVersion must specify API group"))
@@ -244,7 +240,7 @@ def _object_metric(source: Raw, at: str, found: Found) -> None:
 
 
 def _metric_source(targets: tuple[str, ...]) -> Check:
-    """The check of a source whose target has to have one of these values."""
+    """Return a validator that requires exactly one of these target fields."""
 
     def check(source: Raw, at: str, found: Found) -> None:
         if not any(name in source["target"] for name in targets):

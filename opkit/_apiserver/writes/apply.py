@@ -1,9 +1,4 @@
-"""
-Server-side apply: a manager's configuration becomes part of an object, which is created if it is not there.
-
-Takes a client's body, which is the server's own from then on; gives the record. The merge is made by
-`server_side_apply`, and stored by the ordinary create or update, which keep all other rules. Never stores by itself.
-"""
+"""Handle server-side apply requests: merge the configuration, then create or update the object."""
 
 from __future__ import annotations
 
@@ -23,7 +18,7 @@ from opkit._core.api.body import Raw
 def apply(
     backend: Backend, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
 ) -> tuple[Record, bool]:
-    """Apply a body. Tells whether the object was created. Raises 409 with a cause for each contested field."""
+    """Apply a body, and return the record and whether it was created. Raises 409 on field conflicts."""
     check_subresource(endpoint, name, options)
     bodies.check_type(endpoint, body)
     with errors.reading(endpoint):
@@ -33,7 +28,7 @@ def apply(
     result = server_side_apply.merge(
         endpoint,
         endpoint.decode(record) if record is not None else {"metadata": {}},
-        # Unlike other writes, an apply takes 1.0 and 1 for the same.
+        # Unlike other writes, an apply treats 1.0 and 1 as equal.
         structure.stored(_config(endpoint, body, meta, options)),
         manager=options.manager,
         subresource=options.subresource,
@@ -41,14 +36,14 @@ def apply(
         time=backend.stamps.time(),
     )
     applied = {**result.body, "apiVersion": endpoint.api_version, "kind": endpoint.kind.kind}
-    # A version locks only if the client gave one; that of the object came along with the merge.
+    # The resourceVersion is a precondition only if the client sent it, not if it came from the merge.
     if record is None or "resourceVersion" not in meta:
         applied["metadata"].pop("resourceVersion", None)
     if record is not None and (body.get("metadata") or {}).get("resourceVersion", "") is None:
         require_version(endpoint, name)  # the null replaces the version of the object
     if record is None:
         return create(backend, endpoint, applied, namespace, options, result.entries), True
-    # Like a patch it says only what is wanted: it may leave out the name and the version.
+    # As in a patch, the name and resourceVersion may be omitted.
     return update(backend, endpoint, record, applied, options, is_patch=True, entries=result.entries), False
 
 
@@ -58,8 +53,8 @@ def _check_target(endpoint: Endpoint, name: str, meta: Raw, record: Record | Non
     if meta.get("name", name) != name:
         raise errors.other_name(meta["name"], name)
     if record is not None and meta.get("uid", record.uid) != record.uid:
-        raise errors.conflict(endpoint.kind, name, "Precondition failed: the UID is another one")
-    # An apply with a UID means that very object, and must not create another one with its name.
+        raise errors.conflict(endpoint.kind, name, "Precondition failed: the UID does not match")
+    # An apply with a UID must not recreate a deleted object.
     if record is None and "uid" in meta:
         raise errors.conflict(
             endpoint.kind,
@@ -73,9 +68,9 @@ def _check_target(endpoint: Endpoint, name: str, meta: Raw, record: Record | Non
 
 
 def _config(endpoint: Endpoint, body: Raw, meta: Raw, options: Options) -> Raw:
-    """What of a body counts here: the status at the status subresource, all else at the object."""
+    """Return the part of a body that applies: only the status for that subresource, and the rest otherwise."""
     if endpoint.version.schema is not None:
-        body = structure.plain(body)  # numbers are compared as such here, whatever their form is
+        body = structure.plain(body)  # normalize numbers before comparing them
     if options.subresource:
         return {"metadata": {}, **{key: value for key, value in body.items() if key == options.subresource}}
     dropped = ("metadata", "status") if endpoint.version.has_status else ("metadata",)

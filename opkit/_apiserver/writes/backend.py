@@ -1,9 +1,4 @@
-"""
-What a write works on: storage, the kinds that are served, and stamps.
-
-Takes endpoints and names; gives records as they are now. Never changes anything by itself: writes and controllers do,
-through `storage` and `catalog`.
-"""
+"""Bundle the dependencies of a write: storage, the catalog of kinds and the stamp generator."""
 
 from __future__ import annotations
 
@@ -17,12 +12,12 @@ from opkit._apiserver.storage.storage import Storage
 from opkit._apiserver.writes.stamps import Stamps
 
 NAMESPACES = ("", "namespaces")
-"""The key of the kind whose objects other objects are in."""
+"""The storage key of Namespaces."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Backend:
-    """The server below its requests."""
+    """Give writes and controllers access to the store's internals."""
 
     storage: Storage
     catalog: Catalog
@@ -32,14 +27,14 @@ class Backend:
         return self.storage[endpoint.kind.key].get(namespace or "", name)
 
     def get(self, endpoint: Endpoint, name: str, namespace: str | None = None) -> Record:
-        """Raises 404."""
+        """Return an object's record. Raises 404."""
         record = self.find(endpoint, name, namespace)
         if record is None:
             raise errors.not_found(endpoint.kind, name)
         return record
 
     def records(self, endpoint: Endpoint, namespace: str | None = None) -> list[Record]:
-        """All objects as they are now, in order."""
+        """Return the current records, sorted by key."""
         return list(self.storage[endpoint.kind.key].all(namespace))
 
     def namespace(self, name: str) -> Record | None:

@@ -1,9 +1,4 @@
-"""
-Create an object.
-
-Takes a client's body, which is the server's own from then on; gives the record that is stored, or that would be. Raises
-`ApiError` and changes nothing, or commits once. Never replaces what is there.
-"""
+"""Handle create requests."""
 
 from __future__ import annotations
 
@@ -12,14 +7,14 @@ from opkit._apiserver.admission import bodies, metadata
 from opkit._apiserver.errors import bad_value
 from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._apiserver.merging import managers
-from opkit._apiserver.merging.managers import Entry
+from opkit._apiserver.merging.managers import ManagerEntry
 from opkit._apiserver.storage.records import Record, encode
 from opkit._apiserver.writes.backend import NAMESPACES, Backend
 from opkit._apiserver.writes.options import Options
 from opkit._core.api.body import Raw
 from opkit.errors import ApiError
 
-# With the five letters that follow, the name fits into a label.
+# With the five-character suffix, a generated name is at most 63 characters long.
 _NAME_BASE_LIMIT = 58
 
 
@@ -29,16 +24,16 @@ def create(
     body: Raw,
     namespace: str | None,
     options: Options,
-    entries: list[Entry] | None = None,
+    entries: list[ManagerEntry] | None = None,
 ) -> Record:
-    """Create an object. `entries` are given by an apply, which knows its managers already."""
+    """Create an object. A server-side apply passes its managed fields as `entries`."""
     kind = endpoint.kind
     bodies.check_type(endpoint, body)
     unknown: list[str] = []
     with errors.reading(endpoint):
         meta = metadata.clean(body, unknown)
     if "resourceVersion" in meta:
-        # A real server takes this for a fault of its own.
+        # kube-apiserver returns 500 for this client error.
         raise ApiError.of(500, "", "resourceVersion should not be set on objects to be created")
     if kind.verbs == ("create",):
         return _review(endpoint, body)
@@ -46,7 +41,7 @@ def create(
     if kind.namespaced:
         _require_namespace(backend, kind, namespace or "", meta.get("name") or "")
     new = _new_state(backend, endpoint, meta, body, namespace, options, unknown, is_apply=entries is not None)
-    # Checked last, as on a real server, which notices when it stores: an invalid body is reported first.
+    # Checked last, because kube-apiserver reports an invalid body before a name conflict.
     if backend.find(endpoint, meta["name"], namespace) is not None:
         raise errors.already_exists(kind, meta["name"])
     if entries is None:
@@ -72,11 +67,11 @@ def _namespace_of(endpoint: Endpoint, meta: Raw, namespace: str | None) -> str |
 
 
 def _require_namespace(backend: Backend, kind: Kind, namespace: str, name: str) -> None:
-    """Raises 404 if it does not exist, 403 if it is being deleted."""
+    """Raise 404 if the namespace does not exist, and 403 if it is terminating."""
     record = backend.namespace(namespace)
     if record is None:
         raise errors.not_found(backend.catalog[NAMESPACES], namespace)
-    # Looked for in the text first: namespaces are asked for with every create, and hardly ever on their way out.
+    # Search the raw JSON first, because this runs for every create and namespaces rarely terminate.
     if b'"deletionTimestamp"' in record.data and record.body()["metadata"].get("deletionTimestamp"):
         message = f"namespace {namespace} is being terminated"
         cause = {"reason": "NamespaceTerminating", "message": message, "field": "metadata.namespace"}
@@ -94,24 +89,24 @@ def _new_state(
     unknown: list[str],
     is_apply: bool,
 ) -> Raw:
-    """The whole object, completed and without fault. `meta` becomes its metadata."""
+    """Return the defaulted and validated new object, with `meta` as its metadata."""
     _complete_metadata(backend, endpoint, meta, namespace)
     new = {"metadata": meta, **bodies.rest(endpoint.to_storage(body))}
     if endpoint.version.has_status:
-        # It is written through its subresource only.
+        # The status can be written only through its subresource.
         new.pop("status", None)
     given = new
     with errors.reading(endpoint):
         new = bodies.complete(endpoint, new, None, unknown)
-    options.heed(endpoint, unknown)
-    options.heed_finalizers(endpoint, meta)
+    options.validate_fields(endpoint, unknown)
+    options.warn_about_finalizers(endpoint, meta)
     checked = bodies.with_applied_nulls(endpoint, given, new) if is_apply and not options.drops_nulls else new
-    bodies.refuse(endpoint, meta, bodies.causes(endpoint, checked, None))
+    bodies.raise_if_invalid(endpoint, meta, bodies.causes(endpoint, checked, None))
     return new
 
 
 def _complete_metadata(backend: Backend, endpoint: Endpoint, meta: Raw, namespace: str | None) -> None:
-    """What a client may choose, and the server's own for a new object."""
+    """Set the server-managed metadata of a new object."""
     # Dropped silently: clients send them along when they copy an object.
     for field in (*metadata.SYSTEM_FIELDS, "managedFields"):
         meta.pop(field, None)
@@ -126,16 +121,16 @@ def _complete_metadata(backend: Backend, endpoint: Endpoint, meta: Raw, namespac
 
 
 def _review(endpoint: Endpoint, body: Raw) -> Record:
-    """Access reviews are answered, not stored: whoever has the token may do everything."""
+    """Respond to an access review without storing it. Every authenticated request is allowed."""
     spec = body.get("spec")
     if not isinstance(spec, dict):
         raise errors.invalid(endpoint.kind, "", [errors.required("spec")])
     if bool(spec.get("resourceAttributes")) == bool(spec.get("nonResourceAttributes")):
         cause = bad_value("spec.resourceAttributes", None, "exactly one of resource and nonResource is needed")
         raise errors.invalid(endpoint.kind, "", [cause])
-    answer = {
+    review = {
         "metadata": {},
         "spec": spec,
         "status": {"allowed": True, "reason": "everything is allowed here"},
     }
-    return Record("", "", "", 0, None, encode(answer))
+    return Record("", "", "", 0, None, encode(review))

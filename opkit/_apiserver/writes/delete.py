@@ -1,9 +1,4 @@
-"""
-Delete an object: at once, or by a mark if something has to be done before it goes.
-
-Takes a record as it is now; gives what became of it. Raises `ApiError` and changes nothing, or commits once. Never
-touches another object: what goes along with this one is left to controllers.
-"""
+"""Delete an object, or set its `deletionTimestamp` if it has finalizers. Cascading is left to the controllers."""
 
 from __future__ import annotations
 
@@ -18,22 +13,22 @@ from opkit._apiserver.writes.options import DeleteOptions
 from opkit._core.api.body import Raw
 
 ORPHAN, FOREGROUND = "orphan", "foregroundDeletion"
-# Whoever deletes one of these has to ask for its Pods to go along, or they stay.
+# These kinds orphan their Pods unless a propagation policy is given.
 _ORPHANING = frozenset({("batch", "jobs"), ("", "replicationcontrollers")})
-# As on a real server, which does let kube-node-lease go.
+# As in kube-apiserver, kube-node-lease is not protected.
 _LASTING_NAMESPACES = frozenset({"default", "kube-public", "kube-system"})
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Deleted:
-    """What became of it: `is_gone`, or only marked and waiting for finalizers."""
+    """Hold the result of a delete request. Unless `is_gone`, the object is waiting for finalizers."""
 
     record: Record
     is_gone: bool
 
 
 def delete(backend: Backend, endpoint: Endpoint, record: Record, options: DeleteOptions) -> Deleted:
-    """Ask for an object's deletion. Raises 409 if a precondition does not hold."""
+    """Delete an object or mark it for deletion. Raises 409 if a precondition fails."""
     kind = endpoint.kind
     _check_preconditions(kind, record, options)
     if _is_namespace(kind) and record.name in _LASTING_NAMESPACES:
@@ -64,7 +59,7 @@ def _mark(backend: Backend, kind: Kind, body: Raw, record: Record) -> Record:
         meta["deletionGracePeriodSeconds"] = 0
     else:
         body["status"] = {**(body.get("status") or {}), "phase": "Terminating"}
-    # As on a real server. Operators that filter by generation notice the deletion by this.
+    # As in kube-apiserver. This lets operators that filter by generation see the deletion.
     if meta.get("generation"):
         meta["generation"] += 1
     if crds.is_definition(kind):
@@ -77,7 +72,7 @@ def _mark(backend: Backend, kind: Kind, body: Raw, record: Record) -> Record:
 
 def _added_finalizers(kind: Kind, propagation: str | None, finalizers: list[str]) -> list[str]:
     if crds.is_definition(kind):
-        # The definition has to outlive its objects: without it, nobody could remove their finalizers.
+        # The CRD must outlive its objects, or their finalizers could not be removed.
         return [crds.CLEANUP_FINALIZER]
     if propagation is None and kind.key in _ORPHANING and FOREGROUND not in finalizers:
         propagation = "Orphan"
@@ -90,15 +85,15 @@ def _is_namespace(kind: Kind) -> bool:
 
 
 def _check_preconditions(kind: Kind, record: Record, options: DeleteOptions) -> None:
-    for word, asked, actual, guess in (
+    for word, requested, actual, guess in (
         ("UID", options.uid, record.uid, "deleted and then recreated"),
         ("ResourceVersion", options.version, str(record.version), "modified"),
     ):
-        if asked is not None and asked != actual:
-            # Here a real server names the kind, and not the resource.
+        if requested is not None and requested != actual:
+            # Here, kube-apiserver names the kind instead of the resource.
             named = dataclasses.replace(kind, plural=kind.kind)
             message = (
-                f"the {word} in the precondition ({asked}) does not match the {word} in record ({actual})."
+                f"the {word} in the precondition ({requested}) does not match the {word} in record ({actual})."
                 f" The object might have been {guess}"
             )
             raise errors.conflict(named, record.name, message)

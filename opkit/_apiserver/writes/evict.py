@@ -6,7 +6,7 @@ import dataclasses
 
 from opkit._apiserver import errors
 from opkit._apiserver.admission import metadata
-from opkit._apiserver.kinds.kind import Endpoint, Kind, Version
+from opkit._apiserver.kinds.kind import Endpoint, Kind, KindVersion
 from opkit._apiserver.writes.backend import Backend
 from opkit._apiserver.writes.delete import delete
 from opkit._apiserver.writes.options import DeleteOptions, Options
@@ -15,7 +15,7 @@ from opkit._core.api.body import Raw
 from opkit._core.api.selector import LabelSelector
 from opkit.errors import ApiError
 
-_KIND = Kind(group="policy", plural="evictions", kind="Eviction", versions=(Version("v1"), Version("v1beta1")))
+_KIND = Kind(group="policy", plural="evictions", kind="Eviction", versions=(KindVersion("v1"), KindVersion("v1beta1")))
 EVICTION = _KIND.preferred
 """The type of the request body. No URL serves it."""
 

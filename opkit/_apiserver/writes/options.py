@@ -1,8 +1,4 @@
-"""
-How a write and a deletion are asked for.
-
-Takes what a client sent; gives values that never change, or an `ApiError`. Never knows the object that is meant.
-"""
+"""Parse and hold the options of write and delete requests."""
 
 from __future__ import annotations
 
@@ -21,13 +17,13 @@ _POLICIES = ("Foreground", "Background", "Orphan")
 FIELD_VALIDATION = ("Ignore", "Warn", "Strict")
 
 
-def _unheard(warning: str) -> None:
-    """For callers that want no warnings."""
+def _ignore_warning(warning: str) -> None:
+    """Discard a warning."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Options:
-    """How a write was asked for."""
+    """Hold the options of a write request."""
 
     manager: str = "unknown"
     subresource: str = ""
@@ -37,38 +33,38 @@ class Options:
     drops_nulls: bool = False
     """Apply only: drop the nulls that a schema does not allow, as a client-side `kubectl apply` does."""
     field_validation: str = "Warn"
-    """What becomes of fields that are unknown or given twice: `Ignore`, `Warn` or `Strict`, which refuses them."""
-    doubts: tuple[str, ...] = ()
-    """Such fields that were noticed when the text was read: `duplicate field "spec.a"`."""
-    warn: Callable[[str], None] = _unheard
-    """Called with each warning for the client, in the words of a real server."""
+    """How to handle unknown and duplicate fields: `Ignore`, `Warn` or `Strict`, which rejects them."""
+    warnings: tuple[str, ...] = ()
+    """The warnings from decoding the body, such as `duplicate field "spec.a"`."""
+    warn: Callable[[str], None] = _ignore_warning
+    """The callback for each warning to the client."""
 
-    def heed_finalizers(self, endpoint: Endpoint, new: Raw, old: Raw | None = None) -> None:
-        """Warn of new finalizers whose names others may use, too."""
+    def warn_about_finalizers(self, endpoint: Endpoint, new: Raw, old: Raw | None = None) -> None:
+        """Warn about new finalizers that are not domain-qualified."""
         if not endpoint.kind.is_builtin and "finalizers" in new:
             for warning in names.finalizer_warnings(new["finalizers"], (old or {}).get("finalizers") or ()):
                 self.warn(warning)
 
-    def heed(self, endpoint: Endpoint, unknown: list[str], patched: Raw | None = None) -> None:
+    def validate_fields(self, endpoint: Endpoint, unknown: list[str], patched: Raw | None = None) -> None:
         """
-        Refuse fields that are unknown or were given twice, or warn of them, whichever the client has asked for.
+        Reject or warn about unknown and duplicate fields, according to `field_validation`.
 
-        `patched` is the result of a patch, if there was one: then the patch is refused.
+        If `patched`, the result of a patch, is given, the error refers to the patch.
         """
-        doubts = [*self.doubts, *(f'unknown field "{path}"' for path in unknown)]
-        if not doubts or self.field_validation == "Ignore":
+        warnings = [*self.warnings, *(f'unknown field "{path}"' for path in unknown)]
+        if not warnings or self.field_validation == "Ignore":
             return
         if self.field_validation == "Warn":
-            for doubt in doubts:
-                self.warn(doubt)
+            for warning in warnings:
+                self.warn(warning)
             return
-        text = f"strict decoding error: {', '.join(doubts)}"
+        text = f"strict decoding error: {', '.join(warnings)}"
         raise errors.unreadable(endpoint, text, patched)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class DeleteOptions:
-    """How a deletion was asked for."""
+    """Hold the options of a delete request."""
 
     uid: str | None = None
     version: str | None = None
@@ -77,7 +73,7 @@ class DeleteOptions:
 
     @classmethod
     def parse(cls, body: Any) -> DeleteOptions:
-        """Read `DeleteOptions` in JSON. Raises 400 or 422."""
+        """Parse a `DeleteOptions` body. Raises 400 or 422."""
         if body is None:
             return cls()
         if not isinstance(body, dict):
@@ -86,7 +82,7 @@ class DeleteOptions:
         if not isinstance(preconditions, dict):
             raise errors.bad_request("preconditions must be an object")
         propagation = body.get("propagationPolicy")
-        # The deprecated way to say the same.
+        # The deprecated equivalent of `propagationPolicy`.
         if propagation is None and body.get("orphanDependents") is not None:
             propagation = "Orphan" if body["orphanDependents"] else "Background"
         return cls(
@@ -98,14 +94,14 @@ class DeleteOptions:
 
 
 def check_propagation(policy: Any) -> str | None:
-    """Raises 422 for a policy that does not exist."""
+    """Validate a propagation policy. Raises 422."""
     if policy is not None and policy not in _POLICIES:
         raise bad_options("Delete", unsupported_value("propagationPolicy", policy, (*_POLICIES, "nil")))
     return policy if policy is None else str(policy)
 
 
 def check_dry_run(values: Any, verb: str = "Delete") -> bool:
-    """Raises 422 for anything but `All`. `verb` is that of the options: Create, Update, Patch or Delete."""
+    """Return whether a dry run is requested. Raises 422 unless the value is `All`; `verb` names the options kind."""
     if values in (None, [], ""):
         return False
     if values not in ("All", ["All"]):
@@ -114,7 +110,7 @@ def check_dry_run(values: Any, verb: str = "Delete") -> bool:
 
 
 def bad_options(verb: str, *causes: Cause) -> ApiError:
-    """422 for options that don't make sense."""
+    """Return the 422 for invalid request options."""
     options = Kind(group="meta.k8s.io", plural="", kind=f"{verb}Options", versions=())
     return errors.invalid(options, "", causes)
 

@@ -1,9 +1,4 @@
-"""
-What the server makes up itself: times, UIDs, and the ends of generated names.
-
-Takes a clock and a source of randomness; gives texts as they stand in metadata. Never asks the system for either, so
-that the same test writes the same objects each time.
-"""
+"""Generate timestamps, UIDs and name suffixes from an injected clock and random source, so tests are reproducible."""
 
 from __future__ import annotations
 
@@ -12,12 +7,12 @@ import random
 import uuid
 from collections.abc import Callable
 
-# No vowels and no digits that look like letters, as on a real server.
+# The alphabet of kube-apiserver: no vowels, and no digits that resemble letters.
 _NAME_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 
 
 class Stamps:
-    """Stamps for writes. `clock` gives times with a time zone."""
+    """Generate the server-assigned values of a write. `clock` must return timezone-aware times."""
 
     def __init__(self, clock: Callable[[], datetime.datetime], rng: random.Random) -> None:
         self._clock = clock
@@ -25,9 +20,9 @@ class Stamps:
         self._last: tuple[datetime.datetime | None, str] = (None, "")
 
     def time(self) -> str:
-        """The time as Kubernetes writes it: whole seconds, UTC."""
+        """Return the current time in Kubernetes format: whole seconds, UTC."""
         now = self._clock().replace(microsecond=0)
-        if now != self._last[0]:  # formatted once a second, and asked for twice a write
+        if now != self._last[0]:  # cached, because each write needs it twice
             self._last = (now, now.astimezone(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ"))
         return self._last[1]
 
@@ -35,5 +30,5 @@ class Stamps:
         return str(uuid.UUID(int=self._rng.getrandbits(128), version=4))
 
     def name_suffix(self) -> str:
-        """What a generated name ends with."""
+        """Return a random suffix for `generateName`."""
         return "".join(self._rng.choice(_NAME_LETTERS) for _ in range(5))

@@ -1,9 +1,4 @@
-"""
-Replace and patch an object: from what a client sent to the next state.
-
-Takes a body or a patch, which is the server's own from then on; gives the record that is stored, or that would be.
-Raises `ApiError` and changes nothing, or commits once. Never creates an object.
-"""
+"""Handle replace and patch requests for existing objects."""
 
 from __future__ import annotations
 
@@ -17,7 +12,7 @@ from opkit._apiserver.kinds.builtin_kinds import COUNTED_METADATA, LOCKED
 from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.merging import managers, patches, strategic
 from opkit._apiserver.merging.field_rules import builtin_rules
-from opkit._apiserver.merging.managers import Entry
+from opkit._apiserver.merging.managers import ManagerEntry
 from opkit._apiserver.schemas.checks import same
 from opkit._apiserver.storage.records import Record
 from opkit._apiserver.writes.backend import Backend
@@ -28,7 +23,7 @@ from opkit._core.api.body import Raw
 def replace(
     backend: Backend, endpoint: Endpoint, name: str, namespace: str | None, body: Raw, options: Options
 ) -> Record:
-    """Replace an object. A version in the body is a lock; custom resources need one."""
+    """Replace an object. The body's resourceVersion is a precondition, and required for custom resources."""
     check_subresource(endpoint, name, options)
     return update(backend, endpoint, backend.get(endpoint, name, namespace), body, options)
 
@@ -42,7 +37,7 @@ def patch(
     type: str,
     options: Options,
 ) -> Record:
-    """Patch an object. `type` is merge, json or strategic. A version in the patch is a lock."""
+    """Patch an object. `type` is merge, json or strategic. A resourceVersion in the patch is a precondition."""
     check_subresource(endpoint, name, options)
     record = backend.get(endpoint, name, namespace)
     patched = _patched(endpoint, endpoint.decode(record), change, type)
@@ -54,7 +49,7 @@ def _patched(endpoint: Endpoint, document: Raw, change: Any, type: str) -> Raw:
         return patches.apply_json_patch(document, change)
     if type == "merge":
         return patches.apply_merge_patch(document, change)
-    # The keys by which lists are merged are known of built-in kinds only.
+    # Only built-in kinds have strategic merge keys.
     if type == "strategic" and endpoint.kind.is_builtin:
         return strategic.apply_strategic_patch(
             document, change, builtin_rules(endpoint.api_version, endpoint.kind.kind)
@@ -63,7 +58,7 @@ def _patched(endpoint: Endpoint, document: Raw, change: Any, type: str) -> Raw:
 
 
 def check_subresource(endpoint: Endpoint, name: str, options: Options) -> None:
-    """Raises 404 for one that the kind does not have in this version."""
+    """Raise 404 if the requested subresource does not exist in this version."""
     if options.subresource:
         endpoint.require_subresource(options.subresource, name)
 
@@ -76,17 +71,17 @@ def update(
     options: Options,
     *,
     is_patch: bool = False,
-    entries: list[Entry] | None = None,
+    entries: list[ManagerEntry] | None = None,
 ) -> Record:
     """
-    Put a body in the place of an object's state.
+    Update an object to a new body.
 
-    A write that changes nothing gives the stored record and tells nobody. Removing the last finalizer of an object that
-    is being deleted deletes it. `entries` are given by an apply, which knows its managers already.
+    A no-op write returns the stored record and causes no event. Removing the last finalizer of a terminating object
+    deletes it. A server-side apply passes its managed fields as `entries`.
     """
     bodies.check_type(endpoint, body)
     stored = record.body()
-    # Built-in kinds with words of their own for a version are changed in the words in which they are stored.
+    # Built-in kinds with a conversion are updated in their storage version.
     old = stored if endpoint.version.from_storage is not None else endpoint.view(stored, record.version)
     unknown: list[str] = []
     patched = body if is_patch else None
@@ -95,10 +90,10 @@ def update(
     _check_identity(endpoint, record, meta, is_patch)
     _check_version(endpoint, record, meta, is_patch)
     new = _next_state(endpoint, old, meta, body, options, unknown, patched, is_apply=entries is not None)
-    # 1.0 counts as a change of 1, though 1 is what is kept: who writes it again raises the generation again.
+    # 1.0 differs from the stored 1, so writing it again increases the generation again.
     if endpoint.kind.has_generation and not same(_counted(endpoint, old), _counted(endpoint, new)):
         new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
-    # As on a real server: no new version and no event, so an operator that repeats a write wakes nobody.
+    # As in kube-apiserver, a no-op write creates no version and no event.
     if same(stored, endpoint.kept(new)) and (entries is None or entries == managers.read(old["metadata"])):
         return record
     if entries is None:
@@ -116,7 +111,7 @@ def _check_identity(endpoint: Endpoint, record: Record, meta: Raw, is_patch: boo
         raise errors.other_name(name, record.name)
     if meta.get("namespace", record.namespace) != record.namespace:
         raise errors.other_namespace()
-    # A patch with another UID is refused as well, but as a change of a field that may not change: see `change_causes`.
+    # A patch with another UID is rejected later, as a change to an immutable field: see `change_causes`.
     if not is_patch and meta.get("uid", record.uid) != record.uid:
         raise errors.conflict(
             endpoint.kind,
@@ -129,7 +124,7 @@ def require_version(endpoint: Endpoint, name: str) -> None:
     """Raise 422 for an update without a resource version, which only some built-in kinds allow."""
     if not endpoint.kind.is_builtin or endpoint.kind.plural in LOCKED:
         cause = bad_value("metadata.resourceVersion", 0, "must be specified for an update")
-        # Here a real server names the resource, and not the kind.
+        # Here, kube-apiserver names the resource instead of the kind.
         called = dataclasses.replace(endpoint.kind, kind=endpoint.kind.plural)
         raise errors.invalid(called, name, [cause])
 
@@ -142,7 +137,7 @@ def _check_version(endpoint: Endpoint, record: Record, meta: Raw, is_patch: bool
         return
     if not (version.isascii() and version.isdigit()):
         raise errors.bad_request(f"metadata.resourceVersion: Invalid value: {errors.show(version)}")
-    # Zero means "whatever there is", as for built-in kinds on a real server.
+    # Version 0 matches any version, as for built-in kinds in kube-apiserver.
     if version != str(record.version) and version != "0":
         raise errors.conflict(endpoint.kind, record.name)
 
@@ -157,7 +152,7 @@ def _next_state(
     patched: Raw | None,
     is_apply: bool,
 ) -> Raw:
-    """The whole object after the write, completed and without fault."""
+    """Return the defaulted and validated object after the write."""
     given = endpoint.to_storage(body)
     found: list[Cause] = []
     if options.subresource:
@@ -170,19 +165,19 @@ def _next_state(
     if not managers.are_valid(new["metadata"].get("managedFields")) and "managedFields" in old["metadata"]:
         new["metadata"]["managedFields"] = old["metadata"]["managedFields"]
     merged = new
-    # The rules of a Namespace put its finalizers back; this is the one request that may change them.
+    # Defaulting would restore a Namespace's finalizers, which only this subresource may change.
     if options.subresource != "finalize":
         with errors.reading(endpoint, patched):
             new = bodies.complete(endpoint, new, old, unknown)
-        options.heed(endpoint, unknown, patched)
-        options.heed_finalizers(endpoint, new["metadata"], old["metadata"])
+        options.validate_fields(endpoint, unknown, patched)
+        options.warn_about_finalizers(endpoint, new["metadata"], old["metadata"])
     checked = bodies.with_applied_nulls(endpoint, merged, new) if is_apply and not options.drops_nulls else new
-    bodies.refuse(endpoint, meta, [*found, *bodies.causes(endpoint, checked, old, options.subresource)])
+    bodies.raise_if_invalid(endpoint, meta, [*found, *bodies.causes(endpoint, checked, old, options.subresource)])
     return new
 
 
 def _with_subresource(old: Raw, given: Raw, subresource: str) -> Raw:
-    """A subresource changes its own part only, whatever else the body says."""
+    """Apply a subresource write, ignoring the rest of the body."""
     new = {**old, "metadata": dict(old["metadata"])}
     if subresource == "finalize":
         spec = given.get("spec")
@@ -199,7 +194,7 @@ def _with_subresource(old: Raw, given: Raw, subresource: str) -> Raw:
 
 
 def _with_body(endpoint: Endpoint, old: Raw, meta: Raw, given: Raw) -> Raw:
-    """The object itself changes all but the status, where that has a subresource of its own."""
+    """Apply a write to the main resource, preserving the status if it has a subresource."""
     new = {"metadata": meta, **bodies.rest(given)}
     if endpoint.version.has_status:
         new.pop("status", None)
@@ -209,21 +204,21 @@ def _with_body(endpoint: Endpoint, old: Raw, meta: Raw, given: Raw) -> Raw:
 
 
 def _keep(backend: Backend, endpoint: Endpoint, record: Record, new: Raw, options: Options) -> Record:
-    """Store a state that differs, or delete what was only waiting for this."""
+    """Store the updated object, or delete it if its last finalizer was removed."""
     kind = endpoint.kind
     new = endpoint.kept(new)
     if options.dry_run:
         return Record.preview(new, str(record.version))
     if _is_finished(new):
-        # Watches are shown the last state that was stored; only the client is shown the one without the finalizer.
+        # Watchers get the last stored state; only the client sees the object without its finalizer.
         backend.storage.remove(kind.key, record)
         return Record.preview(new, str(record.version))
     return backend.storage.commit(kind.key, new, record)
 
 
 def _counted(endpoint: Endpoint, body: Raw) -> Raw:
-    """All that counts for the generation."""
-    # Without the subresource, the status is a field like any other, and an operator that writes it wakes itself.
+    """Return the parts of an object whose changes increase the generation."""
+    # Without the status subresource, a status write also increases the generation.
     ignored = ("metadata", "status") if endpoint.version.has_status else ("metadata",)
     counted = {key: value for key, value in body.items() if key not in ignored}
     if mark := COUNTED_METADATA.get(endpoint.kind.key):
@@ -232,10 +227,10 @@ def _counted(endpoint: Endpoint, body: Raw) -> Raw:
 
 
 def _is_finished(body: Raw) -> bool:
-    """Whether an object that is being deleted has nothing left to wait for."""
+    """Return whether a terminating object has no finalizers left."""
     meta = body["metadata"]
     if not meta.get("deletionTimestamp") or meta.get("finalizers"):
         return False
-    # A Namespace has finalizers of its own in its spec, which stand until it is empty.
+    # A Namespace also has `spec.finalizers`, which remain until it is empty.
     spec = body.get("spec")
     return not (isinstance(spec, dict) and "finalizers" in spec and spec["finalizers"] == ["kubernetes"])

@@ -138,5 +138,5 @@ def test_thousands_of_faults_are_found_in_no_time():
     """Each is told once, and is not compared with all others for that."""
     checks = Checks({"type": "array", "items": {"type": "integer"}})
     before = time.process_time()
-    causes, _ = checks.judge(["x"] * 20_000, "spec.a")
+    causes, _ = checks.validate(["x"] * 20_000, "spec.a")
     assert len(causes) == 20_000 and time.process_time() - before < 10

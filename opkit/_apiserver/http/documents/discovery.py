@@ -1,4 +1,4 @@
-"""The documents by which clients find out what a server serves."""
+"""Build the API discovery documents."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ def core_versions() -> Raw:
 
 
 def groups(store: Store) -> Raw:
-    """All groups but the core one."""
+    """Return the APIGroupList, which excludes the core group."""
     names = sorted({kind.group for kind in store.kinds() if kind.group})
     found = [document for name in names if (document := _group(store, name))]
     return {"kind": "APIGroupList", "apiVersion": "v1", "groups": found}
 
 
 def group(store: Store, name: str) -> Raw | None:
-    """One group, or nothing if there is none of that name."""
+    """Return an APIGroup, or `None` if the group is not served."""
     document = _group(store, name)
     return {"kind": "APIGroup", "apiVersion": "v1", **document} if document else None
 
@@ -48,13 +48,13 @@ def _group(store: Store, name: str) -> Raw | None:
 
 
 def endpoints(store: Store, group: str, version: str) -> list[Endpoint]:
-    """All that is served in one version of a group."""
+    """Return the endpoints of one group version."""
     found = [kind.endpoint(version) for kind in store.kinds() if kind.group == group]
     return [endpoint for endpoint in found if endpoint is not None]
 
 
 def resources(store: Store, group: str, version: str) -> Raw | None:
-    """The resources of one version of a group, or nothing if it is not served."""
+    """Return the APIResourceList of a group version, or `None` if it is not served."""
     served = endpoints(store, group, version)
     if not served:
         return None

@@ -1,8 +1,4 @@
-"""
-The OpenAPI documents that kubectl asks for: enough for apply, replace, explain, and for its own validation.
-
-Custom resources show their own schemas, built-in kinds the types that they are made of.
-"""
+"""Build the OpenAPI documents that kubectl needs for apply, replace, explain and validation."""
 
 from __future__ import annotations
 
@@ -17,22 +13,22 @@ from opkit._core.api.body import Raw
 _INFO = {"title": "opkit", "version": "v1"}
 _PATCHES = ("application/json-patch+json", "application/merge-patch+json", "application/apply-patch+yaml")
 _STRATEGIC = "application/strategic-merge-patch+json"
-# Without these kubectl takes the server for an old one: it validates the fields itself, and refuses a dry run.
+# Without these, kubectl assumes an old server: it validates fields itself and rejects dry runs.
 _PARAMETERS = ("dryRun", "fieldValidation")
-# Words that version 2 does not have. Where a schema uses one, a server leaves the whole type open there.
+# Keywords that OpenAPI v2 lacks. A schema that uses one is published without a type.
 _OPEN = ("x-kubernetes-preserve-unknown-fields", "x-kubernetes-int-or-string", "nullable")
 _KEPT = ("type", "format", "description", "required", "enum", "default")
 
 
 def index(store: Store, prefix: str) -> Raw:
-    """The root of v3: one document for each version of a group, below the prefix that the client uses."""
+    """Return the OpenAPI v3 index, with one URL under `prefix` for each group version."""
     versions = {(kind.group, version) for kind in store.kinds() for version in kind.served_versions}
     paths = sorted(f"apis/{group}/{version}" if group else f"api/{version}" for group, version in versions)
     return {"paths": {path: {"serverRelativeURL": f"{prefix}/openapi/v3/{path}"} for path in paths}}
 
 
 def document(store: Store, group: str, version: str) -> Raw | None:
-    """The v3 document of one version of a group, or nothing if it is not served."""
+    """Return the OpenAPI v3 document of a group version, or `None` if it is not served."""
     endpoints = discovery.endpoints(store, group, version)
     if not endpoints:
         return None
@@ -41,7 +37,7 @@ def document(store: Store, group: str, version: str) -> Raw | None:
 
 
 def swagger(store: Store) -> Raw:
-    """The one document of v2."""
+    """Return the OpenAPI v2 document."""
     found = [kind.endpoint(version) for kind in store.kinds() for version in kind.served_versions]
     endpoints = [endpoint for endpoint in found if endpoint is not None]
     paths = {path: item for endpoint in endpoints for path, item in _paths(endpoint, 2).items()}
@@ -58,7 +54,7 @@ def _schemas(endpoints: Iterable[Endpoint], dialect: int) -> Raw:
 
 
 def _name(endpoint: Endpoint) -> str:
-    """The name of a custom resource's schema: the group's domain backwards, as on a real server."""
+    """Return the schema name of a custom resource, which starts with its reversed group."""
     domain = ".".join(reversed(endpoint.kind.group.split(".")))
     return f"{domain}.{endpoint.version.name}.{endpoint.kind.kind}"
 
@@ -75,7 +71,7 @@ def _own_schema(endpoint: Endpoint, dialect: int) -> Raw:
 
 
 def _simple(schema: Any, is_root: bool = False) -> Raw:
-    """A schema in the words that version 2 has."""
+    """Reduce a schema to the keywords of OpenAPI v2."""
     if not isinstance(schema, dict) or (not is_root and any(schema.get(key) for key in _OPEN)):
         return {key: schema[key] for key in ("description",) if isinstance(schema, dict) and key in schema}
     made = {key: schema[key] for key in _KEPT if key in schema}
@@ -88,7 +84,7 @@ def _simple(schema: Any, is_root: bool = False) -> Raw:
 
 
 def _with_identity(endpoint: Endpoint, schema: Raw, dialect: int) -> Raw:
-    """What each kind has, whatever its own schema says."""
+    """Add `apiVersion`, `kind` and `metadata` to a kind's schema."""
     reference = {"$ref": schemas.PREFIXES[dialect] + schemas.META}
     return {
         **schema,

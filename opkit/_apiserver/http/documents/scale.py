@@ -1,4 +1,4 @@
-"""The scale subresource: one number of an object's spec, read and written in the words of autoscaling."""
+"""Implement the scale subresource."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _KEPT = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
 def read(endpoint: Endpoint, record: Record) -> Raw:
-    """The Scale of an object."""
+    """Return the Scale of an object."""
     paths = _paths(endpoint)
     body = endpoint.decode(record)
     wanted = jsonpath.find(body, paths["specReplicasPath"])
@@ -35,7 +35,7 @@ def read(endpoint: Endpoint, record: Record) -> Raw:
 
 
 def write(store: Store, endpoint: Endpoint, record: Record, scale: Any, options: Options) -> Record:
-    """Set the number. A version in the Scale is a lock."""
+    """Set an object's replicas from a Scale, whose resourceVersion is a precondition."""
     spec = scale.get("spec") if isinstance(scale, dict) else None
     replicas = spec.get("replicas", 0) if isinstance(spec, dict) else 0
     if isinstance(replicas, bool) or not isinstance(replicas, int):
@@ -51,9 +51,9 @@ def write(store: Store, endpoint: Endpoint, record: Record, scale: Any, options:
 
 
 def patched(endpoint: Endpoint, record: Record, patch: Any, type: str) -> Raw:
-    """The Scale of an object after a patch to it."""
+    """Return an object's Scale with a patch applied."""
     current = read(endpoint, record)
-    # Only a version that the patch itself names is a lock.
+    # Only a resourceVersion in the patch itself is a precondition.
     current["metadata"].pop("resourceVersion", None)
     return patches.apply_json_patch(current, patch) if type == "json" else patches.apply_merge_patch(current, patch)
 

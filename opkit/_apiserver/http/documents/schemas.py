@@ -1,8 +1,4 @@
-"""
-The OpenAPI schemas of built-in kinds, made of their types: fields, and how lists are merged; no descriptions.
-
-Takes the name of a kind; gives its schema and those that it refers to, in the dialect of version 2 or 3.
-"""
+"""Generate OpenAPI v2 and v3 schemas for built-in kinds, with merge rules but without descriptions."""
 
 from __future__ import annotations
 
@@ -15,7 +11,7 @@ from opkit._apiserver.builtins.types import Field
 from opkit._core.api.body import Raw
 
 PREFIXES = {2: "#/definitions/", 3: "#/components/schemas/"}
-"""How a reference begins in each dialect."""
+"""The `$ref` prefix of each OpenAPI version."""
 
 META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 
@@ -29,7 +25,7 @@ _PRIMITIVES: dict[str, Raw] = {
     "bytes": {"type": "string", "format": "byte"},
 }
 _TIME: Raw = {"type": "string", "format": "date-time"}
-# What each of them is called, and what it is in version 2 and in version 3.
+# The schema name, v2 schema and v3 schema of each scalar type.
 _SCALARS: dict[str, tuple[str, Raw, Raw]] = {
     "Quantity": (
         f"{_MACHINERY}.api.resource.Quantity",
@@ -53,7 +49,7 @@ _SCALARS: dict[str, tuple[str, Raw, Raw]] = {
 
 
 def name_of(type: str) -> str:
-    """What a type is called in these documents."""
+    """Return the OpenAPI schema name of a type."""
     if type in _SCALARS:
         return _SCALARS[type][0]
     group, _, rest = type.partition(".")
@@ -62,13 +58,13 @@ def name_of(type: str) -> str:
 
 
 def kind(api_version: str, name: str) -> str | None:
-    """The type of a kind, if it is built in."""
+    """Return the type name of a built-in kind, or `None` for other kinds."""
     found = types.kind_type(api_version, name)
     return found.name if found is not None else None
 
 
 def collect(roots: Iterator[str], dialect: int) -> dict[str, Raw]:
-    """The schemas of these types and of all that they are made of, by name."""
+    """Return the schemas of these types and all types that they refer to, by name."""
     made: dict[str, Raw] = {}
     waiting = list(roots)
     while waiting:
@@ -81,14 +77,14 @@ def collect(roots: Iterator[str], dialect: int) -> dict[str, Raw]:
 
 
 def _named(field: Field) -> str | None:
-    """The type that a field refers to, whether it is one, a list or a map of it."""
+    """Return the non-primitive type of a field or its items, or `None`."""
     type = field.type.replace("[]", "").replace("{}", "")
     return None if type in _PRIMITIVES else type
 
 
 @functools.cache
 def _schema(type: str, dialect: int) -> Raw:
-    """Shared by all documents: nobody changes it."""
+    """Return the schema of a type. The result is cached, so callers must not modify it."""
     if type in _SCALARS:
         _, second, third = _SCALARS[type]
         return second if dialect == 2 else third
@@ -104,7 +100,7 @@ def _schema(type: str, dialect: int) -> Raw:
 def _property(field: Field, dialect: int) -> Raw:
     made = _value(field.type, dialect)
     if dialect == 3 and "$ref" in made:
-        made = {"allOf": [made]}  # beside a reference nothing else may stand there
+        made = {"allOf": [made]}  # `$ref` allows no sibling keys
     if field.enum:
         made["enum"] = list(field.enum)
     if field.patch:

@@ -1,4 +1,4 @@
-"""Objects as `kubectl get` wants them: tables, and metadata alone."""
+"""Convert objects to Table and PartialObjectMetadata responses."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ import itertools
 from typing import Any
 
 from opkit._apiserver.http.documents import jsonpath
-from opkit._apiserver.kinds.kind import Column, Endpoint
+from opkit._apiserver.kinds.kind import Endpoint, PrinterColumn
 from opkit._core.api.body import Raw
 
-_AGE = Column(
+_AGE = PrinterColumn(
     "Age",
     "date",
     ".metadata.creationTimestamp",
@@ -23,45 +23,43 @@ _NAME = {
     "description": "Name must be unique within a namespace.",
     "priority": 0,
 }
-# What an Event is about is shown as `webapp/shop`, which is no field: so this is no path.
+# A marker instead of a JSONPath, because an Event's object is shown as `webapp/shop`.
 _INVOLVED = "involvedObject as kind/name"
 
-_BUILTIN: dict[str, tuple[Column, ...]] = {
-    "namespaces": (Column("Status", "string", ".status.phase"), _AGE),
-    "nodes": (Column("Version", "string", ".status.nodeInfo.kubeletVersion"), _AGE),
+_BUILTIN: dict[str, tuple[PrinterColumn, ...]] = {
+    "namespaces": (PrinterColumn("Status", "string", ".status.phase"), _AGE),
+    "nodes": (PrinterColumn("Version", "string", ".status.nodeInfo.kubeletVersion"), _AGE),
     "pods": (
-        Column("Status", "string", ".status.phase"),
-        Column("Node", "string", ".spec.nodeName", priority=1),
+        PrinterColumn("Status", "string", ".status.phase"),
+        PrinterColumn("Node", "string", ".spec.nodeName", priority=1),
         _AGE,
     ),
     "services": (
-        Column("Type", "string", ".spec.type"),
-        Column("Cluster-IP", "string", ".spec.clusterIP"),
+        PrinterColumn("Type", "string", ".spec.type"),
+        PrinterColumn("Cluster-IP", "string", ".spec.clusterIP"),
         _AGE,
     ),
     "deployments": (
-        Column("Replicas", "integer", ".spec.replicas"),
-        Column("Ready", "integer", ".status.readyReplicas"),
-        Column("Images", "string", ".spec.template.spec.containers[*].image", priority=1),
+        PrinterColumn("Replicas", "integer", ".spec.replicas"),
+        PrinterColumn("Ready", "integer", ".status.readyReplicas"),
+        PrinterColumn("Images", "string", ".spec.template.spec.containers[*].image", priority=1),
         _AGE,
     ),
-    "secrets": (Column("Type", "string", ".type"), _AGE),
-    "leases": (Column("Holder", "string", ".spec.holderIdentity"), _AGE),
-    "customresourcedefinitions": (Column("Created At", "string", ".metadata.creationTimestamp"),),
+    "secrets": (PrinterColumn("Type", "string", ".type"), _AGE),
+    "leases": (PrinterColumn("Holder", "string", ".spec.holderIdentity"), _AGE),
+    "customresourcedefinitions": (PrinterColumn("Created At", "string", ".metadata.creationTimestamp"),),
     "events": (
-        Column("Last Seen", "date", ".lastTimestamp"),
-        Column("Type", "string", ".type"),
-        Column("Reason", "string", ".reason"),
-        Column("Object", "string", _INVOLVED),
-        Column("Message", "string", ".message"),
+        PrinterColumn("Last Seen", "date", ".lastTimestamp"),
+        PrinterColumn("Type", "string", ".type"),
+        PrinterColumn("Reason", "string", ".reason"),
+        PrinterColumn("Object", "string", _INVOLVED),
+        PrinterColumn("Message", "string", ".message"),
     ),
 }
 
 
 def table(endpoint: Endpoint, bodies: list[Raw], list_meta: Raw, now: datetime.datetime, include: str) -> Raw:
-    """
-    A Table of these objects. `include` says what stands beside each row: `Metadata`, `Object` or `None`.
-    """
+    """Return a Table of these objects. `include` selects each row's object: `Metadata`, `Object` or `None`."""
     columns = endpoint.version.columns or _BUILTIN.get(endpoint.kind.plural) or (_AGE,)
     # kube-apiserver stops at the first column whose path it can't parse.
     columns = tuple(itertools.takewhile(lambda one: one.path == _INVOLVED or jsonpath.is_valid(one.path), columns))
@@ -75,11 +73,11 @@ def table(endpoint: Endpoint, bodies: list[Raw], list_meta: Raw, now: datetime.d
 
 
 def partial(body: Raw) -> Raw:
-    """The object's metadata alone."""
+    """Return an object as PartialObjectMetadata."""
     return {"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": body["metadata"]}
 
 
-def _definition(column: Column) -> Raw:
+def _definition(column: PrinterColumn) -> Raw:
     return {
         "name": column.name,
         "type": column.type,
@@ -89,7 +87,7 @@ def _definition(column: Column) -> Raw:
     }
 
 
-def _row(columns: tuple[Column, ...], body: Raw, now: datetime.datetime, include: str) -> Raw:
+def _row(columns: tuple[PrinterColumn, ...], body: Raw, now: datetime.datetime, include: str) -> Raw:
     cells = [body["metadata"].get("name"), *(_cell(column, body, now) for column in columns)]
     row: Raw = {"cells": cells}
     if include == "Object":
@@ -99,8 +97,8 @@ def _row(columns: tuple[Column, ...], body: Raw, now: datetime.datetime, include
     return row
 
 
-def _cell(column: Column, body: Raw, now: datetime.datetime) -> Any:
-    """The first value at the column's path; nothing for one that does not have the column's type."""
+def _cell(column: PrinterColumn, body: Raw, now: datetime.datetime) -> Any:
+    """Return the first value at a column's path, or `None` if it has the wrong type."""
     if column.path == _INVOLVED:
         about = body.get("involvedObject") or {}
         return f"{about.get('kind', '').lower()}/{about.get('name', '')}"
@@ -118,7 +116,7 @@ def _cell(column: Column, body: Raw, now: datetime.datetime) -> Any:
 
 
 def _age(value: str, now: datetime.datetime) -> str:
-    """A duration as kubectl shows it: two units at most."""
+    """Format the age of a timestamp as kubectl does, with at most two units."""
     try:
         seconds = int((now - datetime.datetime.fromisoformat(value)).total_seconds())
     except (ValueError, TypeError):
@@ -127,7 +125,7 @@ def _age(value: str, now: datetime.datetime) -> str:
         # The clocks of two machines may differ by a second.
         return "<invalid>" if seconds < -1 else "0s"
     minutes, hours, days = seconds // 60, seconds // 3600, seconds // 86400
-    # Up to which age the bigger of two units is told, with how much of the smaller one.
+    # Each row: the upper age limit, whether to omit the smaller unit, the larger unit and the smaller unit.
     for limit, is_short, shown, rest in (
         (120, True, f"{seconds}s", ""),
         (600, False, f"{minutes}m", f"{seconds % 60}s"),

@@ -1,7 +1,1 @@
-"""
-What Go programs send and ask for in protobuf.
-
-    wire      the numbered fields of any message
-    decoding  bodies of built-in kinds, as the JSON that they stand for
-    swagger   the OpenAPI document that older versions of kubectl ask for
-"""
+"""Decode the protobuf requests of Go clients, and encode OpenAPI v2 for older versions of kubectl."""

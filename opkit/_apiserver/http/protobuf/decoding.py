@@ -1,8 +1,8 @@
 """
-Bodies in protobuf, which Go programs send for built-in kinds, as the JSON that they stand for.
+Decode protobuf bodies of built-in kinds to JSON values.
 
-Takes the bytes of a body; gives plain values. Knows all built-in kinds by the table of their types, and never writes
-protobuf: whoever sends it accepts JSON as well.
+This reuses the type table, whereas the protobuf library would need descriptors for every kind. Responses are always
+JSON, which all clients accept.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ _EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 
 
 class UnknownKind(ValueError):
-    """A well-formed body of a kind that is not built in."""
+    """Report a well-formed body whose kind is not built in."""
 
 
 def decode(data: bytes) -> Raw:
-    """Decode a body. Raises `UnknownKind`, or `ValueError` for what is no such body at all."""
+    """Decode a body. Raises `UnknownKind`, or `ValueError` if it is malformed."""
     if not data.startswith(MAGIC):
         shown = " ".join(str(byte) for byte in MAGIC)
         raise ValueError(f"provided data does not appear to be a protobuf message, expected prefix [{shown}]")
@@ -41,7 +41,7 @@ def decode(data: bytes) -> Raw:
     envelope = dict(wire.fields(data[len(MAGIC) :]))
     names = dict(wire.fields(_bytes(envelope.get(1, b""))))
     api_version, kind = _text(names.get(1, b"")), _text(names.get(2, b""))
-    # Each version of a group has delete options of its own, which are all the same.
+    # DeleteOptions exists in every group version, with identical fields.
     type = types.kind_type("v1" if kind == "DeleteOptions" else api_version, kind)
     if type is None:
         raise UnknownKind(f'no kind "{kind}" is registered for version "{api_version}"')
@@ -55,7 +55,7 @@ def _message(data: bytes, type: Type, depth: int) -> Raw:
     for number, value in wire.fields(data):
         field = type.numbered.get(number)
         if field is None:
-            continue  # of a newer version
+            continue  # a field of a newer version
         if not field.name:
             made.update(_message(_bytes(value), types.named(field.type), depth + 1))
         elif field.type.startswith("[]"):
@@ -69,14 +69,14 @@ def _message(data: bytes, type: Type, depth: int) -> Raw:
 
 
 def _is_left_out(value: Any, field: Field) -> bool:
-    """Go writes each field that is no pointer, if it was set or not."""
+    """Return whether a value means unset. Go encodes all non-pointer fields, even at their zero value."""
     return value is None or (not field.pointer and value in ("", 0, {}))
 
 
 def _entry(value: wire.Value | None, type: str, depth: int) -> Any:
-    """One value of a map. Those that are zero may be missing."""
+    """Decode one map value. A zero value may be missing."""
     if type.startswith("[]"):
-        # A list is no value of its own in protobuf: it stands in a message.
+        # A list in a map is wrapped in a message.
         return [_value(item, type[2:], depth) for _, item in wire.fields(_bytes(value or b""))]
     return _value((0 if type in _NUMBERS else b"") if value is None else value, type, depth)
 
@@ -94,7 +94,7 @@ def _value(value: wire.Value, type: str, depth: int) -> Any:
 
 
 def _signed(value: int) -> int:
-    """Negative numbers are sent as what their 64 bits mean without a sign."""
+    """Interpret an unsigned 64-bit varint as two's complement."""
     return value - (1 << 64) if value >> 63 else value
 
 
@@ -104,7 +104,7 @@ def _text(value: wire.Value) -> str:
 
 def _bytes(value: wire.Value) -> bytes:
     if not isinstance(value, bytes):
-        raise ValueError("proto: wrong wireType = 0 for a text or a message")
+        raise ValueError("proto: wrong wireType = 0 for a string or a message")
     return value
 
 
@@ -123,7 +123,7 @@ def _float(data: bytes) -> float:
 
 
 def _time(data: bytes, format: str = "%Y-%m-%dT%H:%M:%SZ") -> str | None:
-    """A time in UTC; none for one that was never set."""
+    """Decode a time in UTC, or return `None` if it is unset."""
     found = dict(wire.fields(data))
     if not found:
         return None
@@ -132,7 +132,7 @@ def _time(data: bytes, format: str = "%Y-%m-%dT%H:%M:%SZ") -> str | None:
         time = _EPOCH + datetime.timedelta(seconds=seconds, microseconds=nanoseconds // 1000)
     except OverflowError:
         raise ValueError("a time is out of range") from None
-    # The C library writes early years without their zeros.
+    # The C library does not zero-pad years before 1000.
     return time.strftime(format.replace("%Y", f"{time.year:04}"))
 
 
@@ -149,7 +149,7 @@ def _number_or_text(data: bytes) -> int | str:
 
 
 def _raw_json(data: bytes) -> Any:
-    """JSON in a message of its own: whoever sent it has not looked into it."""
+    """Decode a message that wraps raw JSON."""
     raw = _bytes(dict(wire.fields(data)).get(1, b""))
     try:
         return json_text.load(raw)[0] if raw else None
@@ -173,7 +173,7 @@ _SCALARS: dict[str, Callable[[bytes], Any]] = {
 
 
 def _schemas(data: bytes, type: str, depth: int) -> Any:
-    """What a definition's schema may say in two ways: by a schema, or else by a boolean or a list."""
+    """Decode a CRD schema field that holds either a schema, or a boolean or list."""
     found: dict[int, list[wire.Value]] = {}
     for number, value in wire.fields(data):
         found.setdefault(number, []).append(value)

@@ -1,8 +1,7 @@
 """
-The OpenAPI document of version 2 in protobuf, which older versions of kubectl ask for and take in no other form.
+Encode the OpenAPI v2 document as protobuf, the only format that older versions of kubectl accept.
 
-Takes the document as JSON has it; gives bytes. Writes what those clients look at: schemas, and the parameters of
-patches.
+Only the parts that they read are encoded: schemas and patch parameters.
 """
 
 from __future__ import annotations
@@ -15,11 +14,11 @@ from opkit._apiserver.http.protobuf.wire import field
 from opkit._core.api.body import Raw
 
 MEDIA_TYPE = "application/com.github.proto-openapi.spec.v2"
-"""How the media type begins; what follows is a version, written in more than one way."""
+"""The prefix of the media type. Clients spell the version suffix in different ways."""
 
 
 def encode(document: Raw) -> bytes:
-    """The whole document."""
+    """Encode the whole document."""
     info = field(1, document["info"]["title"]) + field(2, document["info"]["version"])
     paths = _all(2, _named(document["paths"], _path))
     definitions = _all(1, _named(document["definitions"], _schema))
@@ -35,7 +34,7 @@ def _named(values: Raw, encode: Any) -> Iterator[bytes]:
 
 
 def _any(value: Any) -> bytes:
-    """Any value is a text in YAML, which JSON is."""
+    """Encode an arbitrary value as YAML text. JSON is valid YAML."""
     return field(2, json.dumps(value))
 
 
@@ -73,5 +72,5 @@ def _operation(operation: Raw) -> bytes:
 
 def _parameter(parameter: Raw) -> bytes:
     query = field(2, parameter["in"]) + field(4, parameter["name"]) + field(6, parameter["type"])
-    # One of many kinds of parameters, each of which is wrapped in all that it is not.
+    # A query parameter is nested in three oneof wrappers.
     return field(1, field(2, field(3, query)))

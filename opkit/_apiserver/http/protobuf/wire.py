@@ -1,21 +1,17 @@
-"""
-Protobuf as it stands on the wire: the numbered fields of one message, read and written.
-
-Takes and gives bytes; never knows what a field means. Raises `ValueError` for what is no message.
-"""
+"""Read and write the protobuf wire format. Malformed input raises `ValueError`."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 Value = int | bytes
-"""A number of the variable-length kind (not negative: it is what 64 bits hold), or the bytes of all other kinds."""
+"""An unsigned 64-bit varint, or the bytes of any other wire type."""
 
 _LENGTHS = {1: 8, 5: 4}
 
 
 def fields(data: bytes) -> Iterator[tuple[int, Value]]:
-    """The fields of a message, in the order in which they were written."""
+    """Yield the number and value of each field of a message, in order."""
     position = 0
     while position < len(data):
         tag, position = _varint(data, position)
@@ -54,7 +50,7 @@ def _varint(data: bytes, position: int) -> tuple[int, int]:
 
 
 def field(number: int, value: Value | str) -> bytes:
-    """One field: a whole number that is not negative, a text, or the bytes of a message."""
+    """Encode one field: a non-negative integer, a string or a nested message."""
     if isinstance(value, int):
         return _number(number << 3) + _number(value)
     data = value.encode() if isinstance(value, str) else value
