@@ -20,7 +20,7 @@ def options_of(method, path, data, type="application/json"):
     store = new_store()
 
     def hear(*arguments):
-        heard.append(next(item for item in arguments if hasattr(item, "doubts")))
+        heard.append(next(item for item in arguments if hasattr(item, "warnings")))
         raise RecursionError  # which is answered as any refusal is
 
     store.create = store.replace = store.patch = store.apply = hear
@@ -57,7 +57,7 @@ def test_other_validations_are_422(method, path, kind):
 
 
 @pytest.mark.parametrize(
-    ("method", "type", "data", "doubts"),
+    ("method", "type", "data", "warnings"),
     [
         pytest.param("POST", "application/json", '{"a": 1, "a": 2}', ['duplicate field "a"'], id="json"),
         pytest.param(
@@ -77,10 +77,10 @@ def test_other_validations_are_422(method, path, kind):
         ),
     ],
 )
-def test_doubts_of_the_reader_reach_the_store(method, type, data, doubts):
+def test_doubts_of_the_reader_reach_the_store(method, type, data, warnings):
     """Each kind of text has its own words for them."""
     path = MAPS if method == "POST" else f"{MAPS}/a?fieldManager=me"
-    assert list(options_of(method, path, data, type).doubts) == doubts
+    assert list(options_of(method, path, data, type).warnings) == warnings
 
 
 def test_doubts_about_an_apply_have_their_own_words():

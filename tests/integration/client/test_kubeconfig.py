@@ -213,7 +213,7 @@ def with_plugin(**fields):
     [
         pytest.param(
             config(cluster={"insecure-skip-tls-verify": "false"}),
-            r"clusters\[0\].cluster.insecure-skip-tls-verify has to be true or false, not a text",
+            r"clusters\[0\].cluster.insecure-skip-tls-verify has to be true or false, not a string",
             id="truth",
         ),
         pytest.param(
@@ -224,7 +224,7 @@ def with_plugin(**fields):
         pytest.param(config(cluster={"proxy-url": 1}), "proxy-url has to be a string, not a number", id="proxy"),
         pytest.param(
             config(cluster=None) | {"clusters": [{"name": "c", "cluster": "secret"}]},
-            r"clusters\[0\].cluster has to be a mapping, not a text",
+            r"clusters\[0\].cluster has to be a mapping, not a string",
             id="cluster",
         ),
         pytest.param(config({"token": 123}), r"users\[0\].user.token has to be a string, not a number", id="token"),
@@ -232,7 +232,7 @@ def with_plugin(**fields):
         pytest.param(config({"token": True}), "user.token has to be a string, not true or false", id="token-true"),
         pytest.param(config({"tokenFile": {"secret": 1}}), "user.tokenFile has to be a string", id="token-file"),
         pytest.param(config({"username": 1, "password": "p"}), "user.username has to be a string", id="user-name"),
-        pytest.param(config({"as-groups": "secret"}), "user.as-groups has to be a list, not a text", id="groups"),
+        pytest.param(config({"as-groups": "secret"}), "user.as-groups has to be a list, not a string", id="groups"),
         pytest.param(
             with_top(contexts={"c": {"cluster": "c"}}), "contexts has to be a list, not a mapping", id="contexts"
         ),
@@ -241,14 +241,14 @@ def with_plugin(**fields):
             r"contexts\[0\].context.namespace has to be a string",
             id="namespace",
         ),
-        pytest.param(with_top(users="secret"), "users has to be a list, not a text", id="users"),
-        pytest.param(with_top(users=["secret"]), r"users\[0\] has to be a mapping, not a text", id="user"),
+        pytest.param(with_top(users="secret"), "users has to be a list, not a string", id="users"),
+        pytest.param(with_top(users=["secret"]), r"users\[0\] has to be a mapping, not a string", id="user"),
         pytest.param(with_top(users=[{"user": {"token": "secret"}}]), r"users\[0\].name is missing", id="no-name"),
         pytest.param(with_top(users=config()["users"] * 2), r"users\[1\].name is 'u', the name of another", id="twice"),
         pytest.param(with_top(**{"current-context": ["c"]}), "current-context has to be a string", id="current"),
         pytest.param(with_top(kind="Pod"), "kind has to be Config", id="kind"),
         pytest.param(with_top(apiVersion="v2"), "apiVersion has to be v1", id="version"),
-        pytest.param(with_plugin(args="secret"), "exec.args has to be a list, not a text", id="args"),
+        pytest.param(with_plugin(args="secret"), "exec.args has to be a list, not a string", id="args"),
         pytest.param(with_plugin(args=[1]), r"exec.args\[0\] has to be a string, not a number", id="argument"),
         pytest.param(with_plugin(env=[{"name": "A", "value": 1}]), r"exec.env\[0\].value has to be a string", id="env"),
         pytest.param(
@@ -581,7 +581,9 @@ def test_the_older_version_needs_no_word_on_the_terminal(ask):
         pytest.param({"status": {}}, "neither a token nor a certificate", id="nothing"),
         pytest.param({"status": None}, "did not print an ExecCredential", id="null"),
         pytest.param({"status": {"clientKeyData": "secret"}}, "not both", id="key-alone"),
-        pytest.param({"apiVersion": V1BETA1, "status": {"token": "secret"}}, "did not respond in version", id="version"),
+        pytest.param(
+            {"apiVersion": V1BETA1, "status": {"token": "secret"}}, "did not respond in version", id="version"
+        ),
     ],
 )
 def test_what_a_plugin_may_not_print(ask, answer, expected):
