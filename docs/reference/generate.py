@@ -22,18 +22,18 @@ from opkit._core.crd import string_types
 from opkit._endpoints.metrics.families import ALL
 from opkit._registry.declarations.arguments import ARGUMENTS
 from opkit._registry.declarations.declarations import FromSettings
-from opkit._registry.declarations.signature import Role
+from opkit._registry.declarations.signature import HandlerRole
 
 MODULES = ("filter", "schema", "testing", "metrics", "observer", "queue", "backlog")
 DECORATORS = "reconcile finalizer delete secondary poll resource rbac startup shutdown login probe"
 ROLES = {
-    "reconcile, finalizer": Role.RECONCILE,
-    "on_invalid": Role.INVALID,
-    "delete": Role.DELETE,
-    "mapper": Role.SECONDARY,
-    "poll": Role.POLL,
-    "poll with each": Role.POLL_EACH,
-    "startup, shutdown, probe": Role.ACTIVITY,
+    "reconcile, finalizer": HandlerRole.RECONCILE,
+    "on_invalid": HandlerRole.INVALID,
+    "delete": HandlerRole.DELETE,
+    "mapper": HandlerRole.SECONDARY,
+    "poll": HandlerRole.POLL,
+    "poll with each": HandlerRole.POLL_EACH,
+    "startup, shutdown, probe": HandlerRole.ACTIVITY,
 }
 # The other members of these classes serve opkit itself, or are described elsewhere.
 MEMBERS = {

@@ -292,9 +292,9 @@ class SimulatedCluster:
         fault = self.faults.take(verb, resource.plural, subresource)
         # Always yield to the event loop, as a real request would.
         await asyncio.sleep(fault.delay)
-        return self._answer(fault, resource, request)
+        return self._execute(fault, resource, request)
 
-    def _answer(self, fault: Fault, resource: Resource, request: Callable[[Endpoint], _T]) -> _T:
+    def _execute(self, fault: Fault, resource: Resource, request: Callable[[Endpoint], _T]) -> _T:
         """Execute a request, unless the fault rejects it or drops its response."""
         if fault.error is not None:
             raise fault.error

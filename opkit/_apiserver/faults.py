@@ -65,36 +65,38 @@ class _Rule:
         )
 
 
-class Failure:
+class RequestFailure:
     """Schedule faults for the requests that match one verb and resource. Calls can be chained."""
 
     def __init__(self, rules: list[_Rule], verb: str, resource: str, subresource: str | None) -> None:
         self._rules = rules
         self._what = (_SAME_VERB.get(verb, verb), resource, subresource)
 
-    def once(self, status: int = 500, reason: str = "", message: str = "", retry_after: float | None = None) -> Failure:
+    def once(
+        self, status: int = 500, reason: str = "", message: str = "", retry_after: float | None = None
+    ) -> RequestFailure:
         """Reject the next matching request."""
         return self.times(1, status, reason, message, retry_after)
 
     def times(
         self, n: int, status: int = 500, reason: str = "", message: str = "", retry_after: float | None = None
-    ) -> Failure:
+    ) -> RequestFailure:
         """Reject the next `n` matching requests without processing them."""
         return self._add(Fault(error=error(status, reason, message, retry_after)), n)
 
-    def unreachable(self, n: int = 1) -> Failure:
+    def unreachable(self, n: int = 1) -> RequestFailure:
         """Drop the next `n` matching requests, so that they are not processed and get no response."""
         return self._add(Fault(error=error(0)), n)
 
-    def reply_lost(self, n: int = 1) -> Failure:
+    def reply_lost(self, n: int = 1) -> RequestFailure:
         """Process the next `n` matching requests, but drop their responses."""
         return self._add(Fault(reply_lost=True), n)
 
-    def delay(self, seconds: float, n: int = 1) -> Failure:
+    def delay(self, seconds: float, n: int = 1) -> RequestFailure:
         """Delay the next `n` matching requests by this many seconds."""
         return self._add(Fault(delay=seconds), n)
 
-    def _add(self, fault: Fault, n: int) -> Failure:
+    def _add(self, fault: Fault, n: int) -> RequestFailure:
         self._rules.append(_Rule(*self._what, fault, n))
         return self
 
@@ -180,14 +182,14 @@ class FaultPlan:
         self.expire: Callable[[], None] = lambda: None
         """A callback that compacts the server's history; set by the server."""
 
-    def fail(self, verb: str, resource: str = ANY, subresource: str | None = None) -> Failure:
+    def fail(self, verb: str, resource: str = ANY, subresource: str | None = None) -> RequestFailure:
         """
         Select the requests to inject faults into.
 
         `verb` is `get`, `list`, `watch`, `create`, `update` (or `replace`), `patch` (or `apply`), `delete` or
         `deletecollection`. `resource` is a plural. For each argument, `*` matches anything.
         """
-        return Failure(self._rules, verb, resource, subresource)
+        return RequestFailure(self._rules, verb, resource, subresource)
 
     def watch(self, resource: str = ANY) -> StreamFailure:
         """Select the open watches to inject faults into."""

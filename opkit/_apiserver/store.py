@@ -23,7 +23,7 @@ from opkit._apiserver.kinds.kind import Endpoint, Kind
 from opkit._apiserver.storage import pages
 from opkit._apiserver.storage.pages import ListPage
 from opkit._apiserver.storage.records import Record
-from opkit._apiserver.storage.shards import Sharding, Shards
+from opkit._apiserver.storage.shards import Sharding, ShardSelector
 from opkit._apiserver.storage.storage import Commit, Key, Storage
 from opkit._apiserver.storage.watchers import Selection, Watcher
 from opkit._apiserver.writes.apply import apply
@@ -152,11 +152,11 @@ class Store:
         _check_fields(endpoint, selection)
         return self._storage[endpoint.kind.key].watch(selection, since, notify)
 
-    def shards(self, selector: str | None) -> Shards | None:
+    def shards(self, selector: str | None) -> ShardSelector | None:
         """Parse a `shardSelector`, or return `None` if sharding is off. Raises 500 for an invalid one."""
         if not selector or self.sharding is Sharding.OFF:
             return None
-        return Shards.parse(selector, is_reported=self.sharding is Sharding.ON)
+        return ShardSelector.parse(selector, is_reported=self.sharding is Sharding.ON)
 
     # Writing
 

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.crd.objects import words_of
+from opkit._core.crd.objects import resource_args_of
 
 if TYPE_CHECKING:
     from opkit._core.counters import Counters
@@ -46,5 +46,5 @@ class Internals:
 def selector_of(resource: ResourceName) -> ResourceSelector:
     """Parse a resource name, in any form that the decorators accept."""
     if isinstance(resource, type):
-        return ResourceSelector.parse(*words_of(resource))
+        return ResourceSelector.parse(*resource_args_of(resource))
     return ResourceSelector.parse(*((resource,) if isinstance(resource, str) else resource))

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, get_args
 
-from opkit._apiserver.faults import Failure, FaultPlan
+from opkit._apiserver.faults import FaultPlan, RequestFailure
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.store import Store
 from opkit._apiserver.writes import payloads
@@ -136,7 +136,7 @@ class ClusterEdits:
 
     # What goes wrong.
 
-    def fail(self, verb: str, resource: ResourceName = "*", subresource: str | None = None) -> Failure:
+    def fail(self, verb: str, resource: ResourceName = "*", subresource: str | None = None) -> RequestFailure:
         """Say which requests go wrong; the methods of what it gives say how: `.once(status=409)` and so on."""
         plural = resource if resource == "*" else self._names.resource(resource).plural
         self._recorder.note("fault", f"{verb} {plural}{f'/{subresource}' if subresource else ''}")

@@ -14,7 +14,7 @@ from opkit._apiserver.storage.storage import Key
 from opkit._apiserver.store import Store
 from opkit._core.api.resource import ResourceSelector
 from opkit._registry.plan.plan import Plan
-from opkit._registry.plan.resource_names import plural_of, singular_of, words_for
+from opkit._registry.plan.resource_names import parameter_names, plural_of, singular_of
 from opkit.testing._crds import crds_of, permissive
 
 _GROUP = "example.com"
@@ -41,7 +41,7 @@ class Guesses:
             return
         for key, selector in list(self._made.items()):
             kind = self._store.kind_at(key)
-            if kind is not None and wanted.name.lower() in words_for(selector):
+            if kind is not None and wanted.name.lower() in parameter_names(selector):
                 self._correct(kind, selector, wanted)
                 if self._is_served(wanted):
                     return

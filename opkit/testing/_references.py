@@ -10,7 +10,7 @@ from opkit._apiserver.kinds.kind import Endpoint
 from opkit._apiserver.store import Store
 from opkit._core.api.body import Raw
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.crd.objects import Object, words_of
+from opkit._core.crd.objects import Object, resource_args_of
 from opkit._registry.plan.plan import Plan
 from opkit.errors import NotFound, OpkitError
 from opkit.testing._guesses import Guesses
@@ -73,7 +73,7 @@ class Names:
             self._served = served
             self._known.clear()
         if isinstance(name, type):
-            name = words_of(name)
+            name = resource_args_of(name)
         key = name if isinstance(name, str) else tuple(name)
         found = self._known.get(key)
         if found is None:

@@ -18,8 +18,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from opkit._registry.loader.errors import told_at_the_authors_line
-from opkit._registry.loader.isolation import namesakes, put_in, take_out
+from opkit._registry.loader.errors import as_load_error
+from opkit._registry.loader.isolation import put_in, shadowing_modules, take_out
 from opkit._registry.loader.source_files import file_of
 from opkit._registry.registry import Registry
 from opkit.testing._patches import carry_over, patches_of, without_patches
@@ -35,7 +35,7 @@ def run_again(modules: Mapping[str, ModuleType]) -> Registry:
     try:
         with Registry().as_default() as registry:
             for name in modules:
-                with told_at_the_authors_line(name), _beside(name, modules[name]):
+                with as_load_error(name), _beside(name, modules[name]):
                     importlib.import_module(name)
     finally:
         sys.meta_path.remove(finder)
@@ -52,7 +52,7 @@ def _beside(name: str, module: ModuleType) -> Iterator[None]:
         yield
         return
     folder = Path(str(file_of(module))).parent
-    aside = namesakes(folder)
+    aside = shadowing_modules(folder)
     for one, namesake in aside.items():
         take_out(one, namesake)
     sys.path.insert(0, str(folder))

@@ -12,7 +12,7 @@ from aiohttp import web
 from opkit._apiserver import errors
 from opkit._apiserver.errors import Cause
 from opkit._apiserver.http import notices
-from opkit._apiserver.storage.shards import Shards
+from opkit._apiserver.storage.shards import ShardSelector
 from opkit._apiserver.storage.watchers import Selection
 from opkit._apiserver.writes.options import FIELD_VALIDATION, Options, bad_options, check_dry_run
 from opkit._core.api.selector import FieldSelector, LabelSelector
@@ -43,7 +43,7 @@ class ListQuery:
 
 
 def parse_list(
-    request: web.BaseRequest, namespace: str | None, shards: Callable[[str | None], Shards | None]
+    request: web.BaseRequest, namespace: str | None, shards: Callable[[str | None], ShardSelector | None]
 ) -> ListQuery:
     """Parse the query of a list or watch. `shards` is the store's parser for `shardSelector`."""
     query = request.query

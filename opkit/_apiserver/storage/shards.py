@@ -28,7 +28,7 @@ _RANGE = re.compile(r"shardRange\(object\.metadata\.(uid|namespace), *'0x([0-9a-
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Shards:
+class ShardSelector:
     """Hold the half-open hash ranges of a shard selector."""
 
     text: str
@@ -37,7 +37,7 @@ class Shards:
     ranges: tuple[tuple[str, int, int], ...]
 
     @classmethod
-    def parse(cls, text: str, *, is_reported: bool = True) -> Shards:
+    def parse(cls, text: str, *, is_reported: bool = True) -> ShardSelector:
         """Parse a selector. Like kube-apiserver, this raises 500 for an invalid one."""
         found = [_RANGE.fullmatch(part.strip()) for part in text.split("||")]
         if None in found:

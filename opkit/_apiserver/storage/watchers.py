@@ -11,7 +11,7 @@ import dataclasses
 from collections.abc import Callable
 
 from opkit._apiserver.storage.records import Record, StoredChange
-from opkit._apiserver.storage.shards import Shards
+from opkit._apiserver.storage.shards import ShardSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
 
 Seen = tuple[str, Record]
@@ -25,7 +25,7 @@ class Selection:
     namespace: str | None = None
     labels: LabelSelector = dataclasses.field(default_factory=LabelSelector)
     fields: FieldSelector = dataclasses.field(default_factory=FieldSelector)
-    shards: Shards | None = None
+    shards: ShardSelector | None = None
 
     @property
     def is_narrow(self) -> bool:

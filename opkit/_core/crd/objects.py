@@ -111,7 +111,7 @@ class Object:
         return f"<{type(self).__name__} {where}>"
 
 
-class Answer:
+class ResponseSource:
     """Supply a typed object with the body of an API response."""
 
     def __init__(self, raw: Raw) -> None:
@@ -257,7 +257,7 @@ def _arguments(cls: type) -> dict[Any, Any]:
     return found
 
 
-def words_of(cls: type) -> tuple[str, ...]:
+def resource_args_of(cls: type) -> tuple[str, ...]:
     """Return the resource arguments of a typed class. Raises `TypeError` for any other class."""
     if not issubclass(cls, Object) or not vars(cls).get("__opkit_resource__"):
         raise TypeError(

@@ -271,7 +271,7 @@ class ObjectNames:
         return name.lower().replace("_", "") in self.words
 
 
-class Role(enum.Enum):
+class HandlerRole(enum.Enum):
     """Name the role of a handler. The value is used in error messages."""
 
     RECONCILE = "reconcile handler"
@@ -291,32 +291,32 @@ class Role(enum.Enum):
     @property
     def has_object(self) -> bool:
         """Return whether the handler is called for an object."""
-        return self not in (Role.POLL, Role.ACTIVITY)
+        return self not in (HandlerRole.POLL, HandlerRole.ACTIVITY)
 
     @property
     def is_lenient(self) -> bool:
         """Return whether the handler is also called for objects that fail validation."""
-        return self is not Role.RECONCILE
+        return self is not HandlerRole.RECONCILE
 
     @property
     def has_clients(self) -> bool:
         """Return whether third-party clients are available. They are not in mappers, or before connecting."""
-        return self not in (Role.SECONDARY, Role.ACTIVITY)
+        return self not in (HandlerRole.SECONDARY, HandlerRole.ACTIVITY)
 
 
 _KNOWN = {
-    Role.RECONCILE: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API),
-    Role.INVALID: names(
+    HandlerRole.RECONCILE: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API),
+    HandlerRole.INVALID: names(
         ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API, ArgumentGroup.INVALID
     ),
-    Role.FINALIZER: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API),
-    Role.DELETE: names(
+    HandlerRole.FINALIZER: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API),
+    HandlerRole.DELETE: names(
         ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.RUN, ArgumentGroup.API, ArgumentGroup.DELETE
     ),
-    Role.SECONDARY: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR),
-    Role.POLL: names(ArgumentGroup.OPERATOR, ArgumentGroup.API),
-    Role.POLL_EACH: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.API),
-    Role.ACTIVITY: names(ArgumentGroup.OPERATOR),
+    HandlerRole.SECONDARY: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR),
+    HandlerRole.POLL: names(ArgumentGroup.OPERATOR, ArgumentGroup.API),
+    HandlerRole.POLL_EACH: names(ArgumentGroup.OBJECT, ArgumentGroup.OPERATOR, ArgumentGroup.API),
+    HandlerRole.ACTIVITY: names(ArgumentGroup.OPERATOR),
 }
 
 
@@ -334,7 +334,10 @@ class Signature:
 
 
 def read_signature(
-    function: Any, role: Role, words: ObjectNames | None = None, local: Mapping[str, Any] = types.MappingProxyType({})
+    function: Any,
+    role: HandlerRole,
+    words: ObjectNames | None = None,
+    local: Mapping[str, Any] = types.MappingProxyType({}),
 ) -> Signature:
     """
     Inspect a handler's signature and collect its problems.
@@ -348,7 +351,7 @@ def read_signature(
     form = _form(function)
     problems = [f"{name}() is {form}; a {role.value} must be a plain or an async function"] if form else []
     # Mappers are called inside the watch loop, which must not wait.
-    if role is Role.SECONDARY and is_async(function):
+    if role is HandlerRole.SECONDARY and is_async(function):
         problems.append(f"{name}() is async; a {role.value} is called for each event and must be synchronous")
     parameters = parameters_of(function)
     if parameters is None:
@@ -441,7 +444,7 @@ def _form(function: Any) -> str | None:
 class _SignatureReader:
     """Inspect one signature, a parameter at a time."""
 
-    def __init__(self, function: Any, role: Role, words: ObjectNames | None, local: Mapping[str, Any]) -> None:
+    def __init__(self, function: Any, role: HandlerRole, words: ObjectNames | None, local: Mapping[str, Any]) -> None:
         self.function = function
         self.words = words
         self.local = local
@@ -502,7 +505,7 @@ class _SignatureReader:
         name, optional = parameter.name, parameter.default is not parameter.empty
         if name in self.role.known and not keeps_default(parameter):
             self.arguments.append(name)
-        elif name in _EDGE_TRIGGERED and self.role is not Role.ACTIVITY:
+        elif name in _EDGE_TRIGGERED and self.role is not HandlerRole.ACTIVITY:
             self._problem(
                 f"asks for {name!r}, but reconciliation is level-triggered: a handler gets the current "
                 "object and must not depend on what has changed; to run only on certain changes, use "

@@ -11,7 +11,7 @@ from importlib.machinery import SourceFileLoader
 from pathlib import Path
 
 from opkit._registry.loader import kopf_handlers
-from opkit._registry.loader.errors import LoadError, nothing_in, told_at_the_authors_line
+from opkit._registry.loader.errors import LoadError, as_load_error, nothing_in
 from opkit._registry.loader.isolation import Load
 from opkit._registry.loader.source_files import file_of, files_of, handlers_here
 from opkit._registry.registry import Registry
@@ -83,7 +83,7 @@ def _run_file(file: Path, load: Load) -> str:
     for name, module in load.modules.items():
         if file_of(module) == str(file):
             return name  # already imported by another handler file
-    with load.looking_into(folder), told_at_the_authors_line(str(file)):
+    with load.looking_into(folder), as_load_error(str(file)):
         name = _free_name(stem, load)
         loader = SourceFileLoader(name, str(file))
         spec = importlib.util.spec_from_file_location(name, file, loader=loader)
@@ -108,7 +108,7 @@ def _run_module(name: str, load: Load) -> str:
         raise LoadError(
             Problem("", 0, f"use the module's full name, as in package.module, not {name!r}"), is_usage=True
         )
-    with load.looking_into(Path.cwd(), package=name.partition(".")[0]), told_at_the_authors_line(name):
+    with load.looking_into(Path.cwd(), package=name.partition(".")[0]), as_load_error(name):
         try:
             importlib.import_module(name)
         except ModuleNotFoundError as error:

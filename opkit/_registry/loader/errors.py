@@ -41,7 +41,7 @@ def nothing_in(sources: Iterable[object], instead: str | None = None) -> LoadErr
 
 
 @contextlib.contextmanager
-def told_at_the_authors_line(imported: str) -> Iterator[None]:
+def as_load_error(imported: str) -> Iterator[None]:
     """Convert exceptions from user code into `LoadError`. `KeyboardInterrupt` propagates."""
     try:
         yield

@@ -96,7 +96,7 @@ class Load:
         importlib.invalidate_caches()  # a file may be newer than the cached directory listing
         sys.path.insert(0, str(folder))
         if not self._packages:  # packages are found by name, so sibling files can't clash
-            self._hide(namesakes(folder))
+            self._hide(shadowing_modules(folder))
 
     def _hide(self, modules: Mapping[str, ModuleType]) -> None:
         for name, module in modules.items():
@@ -154,7 +154,7 @@ def take_out(name: str, module: ModuleType) -> None:
         del vars(sys.modules[package])[child]
 
 
-def namesakes(folder: Path) -> dict[str, ModuleType]:
+def shadowing_modules(folder: Path) -> dict[str, ModuleType]:
     """Return the user modules from other directories that would shadow an entry of this directory."""
     files = os.listdir(folder) if folder.is_dir() else ()
     names = {name.removesuffix(".py") for name in files} & sys.modules.keys() - {"__main__", "conftest"}

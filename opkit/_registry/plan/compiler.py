@@ -29,7 +29,7 @@ from opkit._registry.declarations.declarations import (
     ResourceDeclaration,
     SecondaryDeclaration,
 )
-from opkit._registry.declarations.signature import Role
+from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options, resources
 from opkit._registry.plan.crds import compile_definitions, declared_classes
 from opkit._registry.plan.functions import compile_handler
@@ -272,7 +272,7 @@ class _Compiler:
 
     def _activities(self, activity: Activity) -> tuple[Handler, ...]:
         return tuple(
-            compile_handler(declaration, Role.ACTIVITY, self.problems)
+            compile_handler(declaration, HandlerRole.ACTIVITY, self.problems)
             for declaration in self._declarations
             if isinstance(declaration, ActivityDeclaration) and declaration.activity is activity
         )
@@ -289,7 +289,7 @@ class _Compiler:
         found: dict[str, Handler] = {}
         for declaration in self._declarations:
             if isinstance(declaration, ActivityDeclaration) and declaration.activity is Activity.PROBE:
-                handler = compile_handler(declaration, Role.ACTIVITY, self.problems)
+                handler = compile_handler(declaration, HandlerRole.ACTIVITY, self.problems)
                 name = handler.name if declaration.id is None else declaration.id
                 # The name becomes a key in the liveness response.
                 self.problems.attempt(declaration.place, options.text, name, "id")

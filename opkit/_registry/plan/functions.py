@@ -15,8 +15,8 @@ from opkit._registry.declarations.declarations import (
     SourceLocation,
 )
 from opkit._registry.declarations.signature import (
+    HandlerRole,
     ObjectNames,
-    Role,
     Signature,
     filter_problems,
     read_signature,
@@ -26,7 +26,7 @@ from opkit._registry.plan import options, resources
 from opkit._registry.plan.crds import MODELS_MISSING, has_models
 from opkit._registry.plan.parts import Filters, Handler, globals_of
 from opkit._registry.plan.problems import Problems
-from opkit._registry.plan.resource_names import natural, words_for
+from opkit._registry.plan.resource_names import natural, parameter_names
 from opkit._registry.predicates.expressions import Filter, FilterKind, function_name
 
 # The decorator option for each kind of filter.
@@ -38,7 +38,7 @@ _OPTIONS = {
 }
 
 
-def compile_handler(declaration: Declaration, role: Role, problems: Problems) -> Handler:
+def compile_handler(declaration: Declaration, role: HandlerRole, problems: Problems) -> Handler:
     """Compile a handler. If problems are recorded, the result is only a placeholder."""
     function, place = declaration.function, declaration.place
     # The resource's names distinguish a misspelled argument from a parameter that is meant for the object.
@@ -71,7 +71,9 @@ def _object_names(declaration: Declaration) -> ObjectNames | None:
     except (TypeError, ValueError):
         return None  # the invalid resource is reported elsewhere
     cls = named[0] if isinstance(named, tuple) and len(named) == 1 else named
-    return ObjectNames(str(selector), words_for(selector), natural(selector), cls if isinstance(cls, type) else None)
+    return ObjectNames(
+        str(selector), parameter_names(selector), natural(selector), cls if isinstance(cls, type) else None
+    )
 
 
 def _named_by(declaration: Declaration) -> Any:

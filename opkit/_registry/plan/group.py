@@ -16,7 +16,7 @@ from opkit._registry.declarations.declarations import (
     ReconcileDeclaration,
     SecondaryDeclaration,
 )
-from opkit._registry.declarations.signature import Role
+from opkit._registry.declarations.signature import HandlerRole
 from opkit._registry.plan import options
 from opkit._registry.plan.functions import compile_filter, compile_filters, compile_handler, declared_filter
 from opkit._registry.plan.parts import ControllerPlan, Finalizer, Handler, Poll, ResourcePlan, Secondary
@@ -101,7 +101,7 @@ class ResourceGroup:
         found: dict[str, DeleteDeclaration] = {}
         handlers: dict[str, Handler] = {}
         for declaration in self.deletes:
-            handler = compile_handler(declaration, Role.DELETE, self.problems)
+            handler = compile_handler(declaration, HandlerRole.DELETE, self.problems)
             # A missing or unknown controller has already been reported.
             if not names or not self._knows(declaration, "delete", names):
                 continue
@@ -139,7 +139,7 @@ class ResourceGroup:
         checked: dict[str, Any] = {
             option: attempt(place, check, declaration.options[option]) for option, check in options.CONTROLLER.items()
         }
-        reconcile = compile_handler(declaration, Role.RECONCILE, self.problems)
+        reconcile = compile_handler(declaration, HandlerRole.RECONCILE, self.problems)
         return ControllerPlan(
             name=name,
             resource=self.resource,
@@ -161,7 +161,7 @@ class ResourceGroup:
                 f"on_invalid handles validation failures, but {reconcile.name}() has no typed parameters",
             )
         declaration = dataclasses.replace(declaration, function=declaration.on_invalid)
-        return compile_handler(declaration, Role.INVALID, self.problems)
+        return compile_handler(declaration, HandlerRole.INVALID, self.problems)
 
     def _find_duplicates(self, controllers: tuple[ControllerPlan, ...]) -> None:
         """Report duplicate controller names, and handlers registered twice with the same selectors."""
@@ -188,7 +188,7 @@ class ResourceGroup:
         finalizers = []
         for declaration in self.finalizers:
             place, attempt = declaration.place, self.problems.attempt
-            handler = compile_handler(declaration, Role.FINALIZER, self.problems)
+            handler = compile_handler(declaration, HandlerRole.FINALIZER, self.problems)
             when = compile_filter(declaration.when, FilterKind.GENERIC, "when", place, self.problems)
             order = attempt(place, options.order, declaration.order) or 0
             group = self.resource.group
@@ -208,7 +208,7 @@ class ResourceGroup:
         return Secondary(
             resource=resource,
             of=self.resource,
-            mapper=compile_handler(declaration, Role.SECONDARY, self.problems),
+            mapper=compile_handler(declaration, HandlerRole.SECONDARY, self.problems),
             filters=compile_filters(declaration, (), self.problems),
         )
 
@@ -218,7 +218,7 @@ class ResourceGroup:
         if declaration.interval is None:
             self.problems.add(place, "@opkit.poll needs interval=, in seconds")
         interval = attempt(place, options.duration, declaration.interval, "interval", off="it can't be turned off")
-        role = Role.POLL_EACH if each else Role.POLL
+        role = HandlerRole.POLL_EACH if each else HandlerRole.POLL
         return Poll(
             of=self.resource,
             interval=interval or 0.0,

@@ -39,10 +39,6 @@ class Handler:
     is_global: bool = False
     """Whether the function is a module global, which is looked up again for each call."""
 
-    def wants_all(self, function: Callable[..., Any]) -> bool:
-        """Return whether the handler takes `**kwargs`."""
-        return self.takes_all
-
     def resolve(self) -> Callable[..., Any]:
         """Return the function to call. It is looked up in its module each time, so that tests can patch it."""
         if self.is_global:

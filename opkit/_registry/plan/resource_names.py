@@ -86,7 +86,7 @@ def plain(name: str) -> str:
     return name.lower().replace("_", "").replace("-", "")
 
 
-def words_for(selector: ResourceSelector) -> frozenset[str]:
+def parameter_names(selector: ResourceSelector) -> frozenset[str]:
     """Return the normalized parameter names that can refer to an object of the resource."""
     name = plain(selector.name)
     words = {name, *_singulars(name), *_plurals(name)}

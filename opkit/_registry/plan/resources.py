@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from opkit._core.api.resource import ResourceSelector
-from opkit._core.crd.objects import words_of
+from opkit._core.crd.objects import resource_args_of
 from opkit._registry.plan.resource_names import CORE
 
 
@@ -20,7 +20,7 @@ def named(words: Any) -> ResourceSelector:
     """Parse a resource from a string, a tuple of name parts or a typed class. Raises `TypeError`."""
     given = (words,) if isinstance(words, (str, type)) else tuple(words)
     if len(given) == 1 and isinstance(given[0], type):
-        given = words_of(given[0])
+        given = resource_args_of(given[0])
     selector = ResourceSelector.parse(*given)
     # As in kubectl, `pods` of another API group must be qualified with the group.
     if selector.group is None and selector.name.lower() in CORE:

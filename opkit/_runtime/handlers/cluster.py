@@ -19,7 +19,7 @@ from opkit._core.api.body import Body, Raw, finalizers, identity, metadata
 from opkit._core.api.protocol import ClusterApi as Server
 from opkit._core.api.protocol import PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector, path_segment
-from opkit._core.crd.objects import Answer, Object, as_json, body_of, words_of
+from opkit._core.crd.objects import Object, ResponseSource, as_json, body_of, resource_args_of
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import Origin
 from opkit._runtime.handlers.invoker import in_loop_thread, wait_for
@@ -535,7 +535,7 @@ class Cluster:
         if isinstance(resource, Resource):
             return resource
         if isinstance(resource, type):
-            resource = words_of(resource)
+            resource = resource_args_of(resource)
         words = (resource,) if isinstance(resource, str) else tuple(resource)
         return await self._server.resolve(ResourceSelector.parse(*words))
 
@@ -566,7 +566,7 @@ class Cluster:
 
 def _given(resource: AnyResource, raw: Raw) -> Any:
     """Wrap a response in the requested typed class, or in a `Body`."""
-    return resource(Answer(raw)) if isinstance(resource, type) else Body.of(raw)
+    return resource(ResponseSource(raw)) if isinstance(resource, type) else Body.of(raw)
 
 
 @contextlib.contextmanager

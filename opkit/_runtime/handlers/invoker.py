@@ -191,7 +191,7 @@ class Invoker:
             self._runs.add(source)
         process = os.getpid()
         try:
-            arguments = self._bind(handler, function, source)
+            arguments = self._bind(handler, source)
             if not handler.is_async:
                 result = await self._call_plain(function, arguments, handler, source, timeout)
             elif timeout is None:
@@ -216,7 +216,7 @@ class Invoker:
         function = handler.resolve()
         process = os.getpid()
         try:
-            result = function(**self._bind(handler, function, source))
+            result = function(**self._bind(handler, source))
             if inspect.iscoroutine(result):
                 result.close()
                 raise TypeError(f"{handler.name}() is async; a mapper is called for each event and must be synchronous")
@@ -230,14 +230,13 @@ class Invoker:
         for run in self._runs:
             run.stop()
 
-    def _bind(self, handler: Handler, function: Callable[..., Any], source: Source) -> dict[str, Any]:
+    def _bind(self, handler: Handler, source: Source) -> dict[str, Any]:
         """Build the arguments that a function's signature requests."""
         kept = self._kept.get(handler)
         if kept is None:
             kept = self._kept[handler] = kept_arguments(handler.function)
         names = handler.arguments
-        # Most functions never read their `**_`, so skip building it.
-        if handler.takes_all and handler.wants_all(function):
+        if handler.takes_all:
             names = frozenset(source.names()) - kept.always
         made, makers = source.__dict__, source.makers
         arguments = {}

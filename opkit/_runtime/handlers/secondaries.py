@@ -9,7 +9,7 @@ from typing import Any, Protocol
 from opkit._core.api.body import Body, Raw, identity, reference
 from opkit._core.api.protocol import Topology
 from opkit._core.api.resource import Resource, ResourceSelector
-from opkit._core.crd.objects import Answer, Object, words_of
+from opkit._core.crd.objects import Object, ResponseSource, resource_args_of
 from opkit._core.reconcile.triggers import Trigger
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.cache.store import Origin, Store
@@ -69,8 +69,7 @@ class Secondaries:
         group.append(self)
         self._runtime = runtime
         self.is_used = any(
-            one is not None and ("secondary" in one.arguments or one.wants_all(one.function))
-            for one in (*handlers, *finalizers)
+            one is not None and ("secondary" in one.arguments or one.takes_all) for one in (*handlers, *finalizers)
         )
         """Whether any handler can call `secondary()`. If none can, writes are not tracked."""
         self._callers: set[Handler] = set()
@@ -143,7 +142,7 @@ class Secondaries:
         def secondary(resource: str | type[Object]) -> list[Any]:
             self._callers.add(handler)
             found = self._runtime.in_loop(self._read, resource, primary, self._visible_to(handler))
-            return [resource(Answer(body)) for body in found] if isinstance(resource, type) else found
+            return [resource(ResponseSource(body)) for body in found] if isinstance(resource, type) else found
 
         return secondary
 
@@ -155,7 +154,7 @@ class Secondaries:
         self._runtime.flush_client_writes()  # an async handler may not have yielded since its write
         available = [reader for member in members for reader in member._readers]
         reasons = {one: reason for member in members for one, reason in member._unserved.items()}
-        selector = ResourceSelector.parse(*(words_of(resource) if isinstance(resource, type) else (resource,)))
+        selector = ResourceSelector.parse(*(resource_args_of(resource) if isinstance(resource, type) else (resource,)))
         readers = [one for one in available if selector.select([one.resource])]
         unserved = [one for one in reasons if one.may_equal(selector)]
         if not readers and not unserved:

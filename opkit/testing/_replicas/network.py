@@ -355,7 +355,7 @@ class Wire(Connection):
             verb,
             resource,
             subresource,
-            carry_out=lambda fault: self._answer(fault, resource, request),
+            carry_out=lambda fault: self._execute(fault, resource, request),
             reply=lambda result: self._reply(functools.partial(_settle, answer, result)),
         )
         self._pod.requests.send(functools.partial(self._server.receive, sent))

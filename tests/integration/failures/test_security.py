@@ -181,7 +181,7 @@ def test_a_failure_of_the_embedded_server_does_not_log_its_token(everything):
         with FakeEventInjector(secrets_operator()) as op:
             store = op.store
         async with ApiServer(store, token=TOKEN) as server, aiohttp.ClientSession() as session:
-            server._requests.answer = None  # any bug
+            server._requests.respond = None  # any bug
             async with session.get(f"{server.url}/{TOKEN}/api/v1/secrets") as answer:
                 assert answer.status == 500
 

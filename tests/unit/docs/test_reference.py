@@ -8,7 +8,7 @@ import pytest
 
 import opkit
 from opkit._registry.declarations.arguments import ARGUMENTS
-from opkit._registry.declarations.signature import Role
+from opkit._registry.declarations.signature import HandlerRole
 from opkit._runtime.handlers.run import Run
 from tests.support import ROOT
 
@@ -32,4 +32,4 @@ def test_every_argument_can_be_made():
     """What a handler may ask for is what a run has, and nothing else."""
     given = set(inspect.signature(Run).parameters) - {"raw", "controller", "tools", "number"}
     given |= {"errors"} & set(Run.__annotations__)  # set only where there are any
-    assert given | set(Run.makers) - {"calls"} == set(ARGUMENTS) == Role.DELETE.known | Role.INVALID.known
+    assert given | set(Run.makers) - {"calls"} == set(ARGUMENTS) == HandlerRole.DELETE.known | HandlerRole.INVALID.known

@@ -72,7 +72,7 @@ def test_where_there_is_nothing_it_says_why_that_can_be(seen, registry):
     assert "in several namespaces: choose one of default, shop" in why("widgets", None, "a")
     assert "it does not match a=b" in why("configmaps", "default", "x")
     assert "it does not exist" in why("widgets", "default", "x")
-    assert "can't be" in why("*", "default", "x") or "names no resource" in why("*", "default", "x")
+    assert "can't be" in why("*", "default", "x") or "wildcard '*' is not supported" in why("*", "default", "x")
     look.op.delete(("customresourcedefinitions", "widgets.example.com"))
     look.op.advance(60)
     assert "its CustomResourceDefinition or its namespace is missing" in why("widgets", "default", "x")

@@ -7,7 +7,7 @@ import kubernetes.client
 import pykube
 import pytest
 
-from opkit._registry.declarations.signature import Role, read_signature
+from opkit._registry.declarations.signature import HandlerRole, read_signature
 
 
 def annotated(annotation, **names):
@@ -39,7 +39,7 @@ def annotated(annotation, **names):
 )
 def test_annotation_asks_for_a_client(annotation, names, library):
     """However it is written, the annotation gives the parameter that library's client, whatever its name."""
-    signature = read_signature(annotated(annotation, **names), Role.RECONCILE)
+    signature = read_signature(annotated(annotation, **names), HandlerRole.RECONCILE)
     assert (signature.clients, signature.object_argument, signature.problems) == (
         (("api", library),),
         None,
@@ -60,7 +60,7 @@ def test_annotation_asks_for_a_client(annotation, names, library):
 )
 def test_other_annotations_mean_nothing(annotation, names):
     """Any other annotation leaves the parameter to receive the object."""
-    signature = read_signature(annotated(annotation, **names), Role.RECONCILE)
+    signature = read_signature(annotated(annotation, **names), HandlerRole.RECONCILE)
     assert (signature.clients, signature.object_argument, signature.problems) == ((), "api", ())
 
 
@@ -74,11 +74,11 @@ def test_other_annotations_mean_nothing(annotation, names):
 )
 def test_other_parts_of_a_library_are_a_problem(annotation, message):
     """Nothing but the client can be injected: the problem names it."""
-    (problem,) = read_signature(annotated(annotation), Role.RECONCILE).problems
+    (problem,) = read_signature(annotated(annotation), HandlerRole.RECONCILE).problems
     assert f"the available client is {message}" in problem
 
 
-@pytest.mark.parametrize("role", [Role.ACTIVITY, Role.SECONDARY])
+@pytest.mark.parametrize("role", [HandlerRole.ACTIVITY, HandlerRole.SECONDARY])
 def test_no_clients_without_a_run(role):
     """What is called without a run of a handler can't be given a client."""
     (problem,) = read_signature(annotated("ApiClient"), role).problems

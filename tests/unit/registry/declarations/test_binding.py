@@ -130,7 +130,7 @@ def test_the_term_of_a_leader_replaces_only_none_or_an_integer(replicas, default
 
 @pytest.mark.rule("10.1")
 def test_a_new_argument_name_never_overrides_a_default(reconciled, monkeypatch):
-    role = signature.Role.RECONCILE
+    role = signature.HandlerRole.RECONCILE
     monkeypatch.setitem(signature._KNOWN, role, role.known | {"added"})
     monkeypatch.setitem(run.Run.makers, "added", lambda _: "injected")
     monkeypatch.setattr(run, "_ALL", (*run._ALL, "added"))

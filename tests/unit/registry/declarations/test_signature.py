@@ -4,7 +4,7 @@ import functools
 
 import pytest
 
-from opkit._registry.declarations.signature import Role, filter_problems, is_async, read_signature, source_of
+from opkit._registry.declarations.signature import HandlerRole, filter_problems, is_async, read_signature, source_of
 from opkit._registry.predicates.expressions import FilterKind, FunctionFilter
 
 OBJECT = {"body", "spec", "meta", "status", "name", "namespace", "uid", "labels", "annotations", "resource"}
@@ -42,13 +42,13 @@ class AsyncCallable:
 @pytest.mark.parametrize(
     "role, known",
     [
-        (Role.RECONCILE, OBJECT | RUN | OPERATOR),
-        (Role.FINALIZER, OBJECT | RUN | OPERATOR),
-        (Role.DELETE, OBJECT | RUN | OPERATOR | {"reason"}),
-        (Role.SECONDARY, OBJECT | OPERATOR),
-        (Role.POLL, OPERATOR | {"cluster", "stopping"}),
-        (Role.POLL_EACH, OBJECT | OPERATOR | {"cluster", "stopping"}),
-        (Role.ACTIVITY, OPERATOR),
+        (HandlerRole.RECONCILE, OBJECT | RUN | OPERATOR),
+        (HandlerRole.FINALIZER, OBJECT | RUN | OPERATOR),
+        (HandlerRole.DELETE, OBJECT | RUN | OPERATOR | {"reason"}),
+        (HandlerRole.SECONDARY, OBJECT | OPERATOR),
+        (HandlerRole.POLL, OPERATOR | {"cluster", "stopping"}),
+        (HandlerRole.POLL_EACH, OBJECT | OPERATOR | {"cluster", "stopping"}),
+        (HandlerRole.ACTIVITY, OPERATOR),
     ],
 )
 def test_known_names_are_passed(role, known):
@@ -59,13 +59,13 @@ def test_known_names_are_passed(role, known):
 
 def test_only_what_is_asked_for_is_passed():
     """A handler gets nothing that its signature does not name."""
-    signature = read_signature(asking("spec"), Role.RECONCILE)
+    signature = read_signature(asking("spec"), HandlerRole.RECONCILE)
     assert signature.arguments == {"spec"} and not signature.takes_all
 
 
 def test_kwargs_takes_everything():
     """`**_` gets all that the runtime knows."""
-    assert read_signature(asking("spec", "**_"), Role.RECONCILE).takes_all
+    assert read_signature(asking("spec", "**_"), HandlerRole.RECONCILE).takes_all
 
 
 @pytest.mark.parametrize(
@@ -80,18 +80,18 @@ def test_kwargs_takes_everything():
 )
 def test_one_other_parameter_receives_the_object(names, receiver):
     """One parameter of another name, without a default, receives the object."""
-    signature = read_signature(asking(*names), Role.RECONCILE)
+    signature = read_signature(asking(*names), HandlerRole.RECONCILE)
     assert (signature.object_argument, signature.problems) == (receiver, ())
 
 
 def test_two_other_parameters_are_a_problem():
     """Only one parameter may receive the object; the problem names both, and the names that are known."""
-    (problem,) = read_signature(asking("webapp", "thing"), Role.RECONCILE).problems
+    (problem,) = read_signature(asking("webapp", "thing"), HandlerRole.RECONCILE).problems
     assert "'webapp' and 'thing'" in problem and "attempt body cluster" in problem
 
 
 @pytest.mark.parametrize("name", ["old", "new", "diff", "type"])
-@pytest.mark.parametrize("role", [Role.RECONCILE, Role.FINALIZER, Role.DELETE])
+@pytest.mark.parametrize("role", [HandlerRole.RECONCILE, HandlerRole.FINALIZER, HandlerRole.DELETE])
 def test_edge_triggered_names_are_refused(role, name):
     """What has changed is not passed to handlers, not even with a default; the problem explains why."""
     for parameter in (name, f"{name}=None"):
@@ -99,14 +99,14 @@ def test_edge_triggered_names_are_refused(role, name):
         assert f"asks for {name!r}" in problem and "level-triggered" in problem
 
 
-@pytest.mark.parametrize("role", [Role.RECONCILE, Role.FINALIZER])
+@pytest.mark.parametrize("role", [HandlerRole.RECONCILE, HandlerRole.FINALIZER])
 def test_reason_is_for_delete_handlers(role):
     """Only a delete handler is told why an object is gone."""
     (problem,) = read_signature(asking("reason"), role).problems
     assert "only delete handlers have" in problem
 
 
-@pytest.mark.parametrize("role", [Role.ACTIVITY, Role.POLL])
+@pytest.mark.parametrize("role", [HandlerRole.ACTIVITY, HandlerRole.POLL])
 def test_no_object_where_there_is_none(role):
     """What belongs to no object can't ask for one."""
     (problem,) = read_signature(asking("settings", "webapp"), role).problems
@@ -115,7 +115,7 @@ def test_no_object_where_there_is_none(role):
 
 def test_positional_only_parameters_are_a_problem():
     """Arguments are passed by name."""
-    (problem,) = read_signature(asking("body", "/"), Role.RECONCILE).problems
+    (problem,) = read_signature(asking("body", "/"), HandlerRole.RECONCILE).problems
     assert "positional-only" in problem
 
 
@@ -134,13 +134,13 @@ def test_positional_only_parameters_are_a_problem():
 )
 def test_other_callables_work_as_functions_do(function):
     """Methods, partials, wrapped functions and callable objects are read by what is left to pass."""
-    signature = read_signature(function, Role.RECONCILE)
+    signature = read_signature(function, HandlerRole.RECONCILE)
     assert (signature.object_argument, signature.arguments, signature.problems) == ("webapp", {"spec"}, ())
 
 
 def test_unbound_method_is_a_problem():
     """A function that takes `self` would get the object as `self`: the problem says what to decorate."""
-    (problem,) = read_signature(Service.method, Role.RECONCILE).problems
+    (problem,) = read_signature(Service.method, HandlerRole.RECONCILE).problems
     assert "takes 'self'" in problem and "instance.method" in problem
 
 
@@ -159,7 +159,7 @@ async def _async_generator(body):
 )
 def test_what_does_not_run_when_called_is_a_problem(function, form):
     """Calling a generator runs nothing: it is no handler."""
-    assert any(f"is {form}" in problem for problem in read_signature(function, Role.RECONCILE).problems)
+    assert any(f"is {form}" in problem for problem in read_signature(function, HandlerRole.RECONCILE).problems)
 
 
 async def _coroutine(body): ...
@@ -184,7 +184,7 @@ def test_async_is_seen_through_wrappers(function, expected):
 
 def test_mapper_must_be_synchronous():
     """The mapper of secondary objects is called for each event."""
-    (problem,) = read_signature(_coroutine, Role.SECONDARY).problems
+    (problem,) = read_signature(_coroutine, HandlerRole.SECONDARY).problems
     assert "must be synchronous" in problem
 
 

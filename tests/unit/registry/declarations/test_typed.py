@@ -7,7 +7,7 @@ import pytest
 import typing_extensions
 
 import opkit
-from opkit._registry.declarations.signature import Role, read_signature
+from opkit._registry.declarations.signature import HandlerRole, read_signature
 
 WEBS = ("example.com", "v1", "webs")
 
@@ -40,7 +40,7 @@ def test_a_typed_dict_may_describe_a_plain_argument(event_injector, annotation):
 def test_a_typed_dict_is_validated_only_with_pydantic(monkeypatch, caplog):
     def handler(spec: Spec): ...
 
-    assert read_signature(handler, Role.RECONCILE).typed[0].type is Spec
+    assert read_signature(handler, HandlerRole.RECONCILE).typed[0].type is Spec
     monkeypatch.setitem(sys.modules, "opkit._core.crd.models", None)
-    assert read_signature(handler, Role.RECONCILE).arguments == {"spec"}
+    assert read_signature(handler, HandlerRole.RECONCILE).arguments == {"spec"}
     assert "install pydantic" in caplog.text

@@ -6,7 +6,7 @@ import uuid
 import pytest
 
 from opkit._apiserver.storage.records import Record
-from opkit._apiserver.storage.shards import Shards
+from opkit._apiserver.storage.shards import ShardSelector
 from opkit._core.sharding import slot_of
 from opkit._runtime.cache.shard_filter import ShardFilter, shard_selector
 
@@ -53,7 +53,7 @@ def test_neighbours_are_one_range(slots, count, ranges):
 def test_a_server_selects_what_is_kept(count):
     """No object more, and none less."""
     slots = set(CHANCE.sample(range(count), 10))
-    shards = Shards.parse(shard_selector(slots, count))
+    shards = ShardSelector.parse(shard_selector(slots, count))
     assert [uid for uid in UIDS if shards.selects(record(uid))] == [uid for uid in UIDS if slot_of(uid, count) in slots]
 
 

@@ -211,7 +211,7 @@ def test_giving_up_is_told_and_so_is_a_nonsense_delay(results, caplog):
         (OSError("a\nb"), "OSError: a"),
         (OSError(), "OSError"),
         (OSError("\n"), "OSError"),
-        (Unprintable(), "Unprintable (its text raised OSError)"),
+        (Unprintable(), "Unprintable (str() raised OSError)"),
     ],
 )
 def test_an_error_is_told_in_one_line(error, text):

@@ -127,7 +127,7 @@ def test_versions_need_controllers_of_different_names():
         async def sync(name): ...
 
     assert registry.compile()
-    with pytest.raises(opkit.RegistrationError, match="another version, too, which a shared queue can't tell apart"):
+    with pytest.raises(opkit.RegistrationError, match="another version, and a shared queue can't distinguish them"):
         registry.compile(settings(queue__strategy=opkit.backlog.memory()))
 
 
