@@ -1,4 +1,4 @@
-"""What the tests of the flow share: a registry of their own, and a loop whose time is virtual."""
+"""Provide a private registry, a virtual-time event loop and an operator factory for the runtime tests."""
 
 import asyncio
 
@@ -10,13 +10,13 @@ from opkit.testing._virtual_time import VirtualLoop
 
 @pytest.fixture
 def registry():
-    """An empty registry: what a test declares is seen by nobody else."""
+    """Return an empty registry private to the test."""
     return opkit.Registry()
 
 
 @pytest.fixture
 def loop():
-    """An event loop in virtual time; what is left in it at the end is cancelled."""
+    """Yield a virtual-time event loop, and cancel its remaining tasks afterwards."""
     loop = VirtualLoop()
     yield loop
     for _ in range(10):
@@ -28,7 +28,7 @@ def loop():
 
 
 async def nothing():
-    """A handler that is content with everything."""
+    """Succeed without doing anything."""
 
 
 WEBAPPS = ("example.com", "v1", "webapps")
@@ -37,9 +37,9 @@ WEBAPPS = ("example.com", "v1", "webapps")
 @pytest.fixture
 def webapps(registry, event_injector):
     """
-    An operator for webapps: `op = webapps(reconcile, delete=..., finalizers=[...], settings=..., **options)`.
+    Return a factory: `op = webapps(reconcile, delete=..., finalizers=[...], settings=..., **options)`.
 
-    The handlers are known by the names that their functions have.
+    Handlers are identified by their function names.
     """
 
     def make(reconcile=nothing, *, delete=None, finalizers=(), settings=None, resource=WEBAPPS, **options):
@@ -57,5 +57,5 @@ def webapps(registry, event_injector):
 
 @pytest.fixture
 def outcomes():
-    """The outcomes of an operator's calls, as plain words."""
+    """Return a function that lists the outcomes of an operator's calls as strings."""
     return lambda op, *args: [str(call.outcome) for call in op.calls(*args)]

@@ -1,4 +1,4 @@
-"""Conflict strategies: what becomes of a change whose object is being run."""
+"""Test the conflict strategies for a change that arrives while its object is being reconciled."""
 
 import pytest
 
@@ -41,8 +41,7 @@ def change_during_a_run(op, web):
 
 
 @pytest.mark.rule("5.4")
-def test_wait_runs_the_last_state_right_after(event_injector, registry, specs):
-    """WAIT keeps the change, and runs it at the end of the run."""
+def test_wait_reconciles_the_latest_state_afterwards(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.WAIT)
     change_during_a_run(op, web)
     op.drain()
@@ -50,8 +49,7 @@ def test_wait_runs_the_last_state_right_after(event_injector, registry, specs):
 
 
 @pytest.mark.rule("5.6")
-def test_requeue_after_delay_runs_it_later(event_injector, registry, specs):
-    """REQUEUE_AFTER_DELAY puts it back for the delay, and keeps its attempt."""
+def test_requeue_after_delay_reconciles_later(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.REQUEUE_AFTER_DELAY)
     change_during_a_run(op, web)
     op.drain()
@@ -63,8 +61,7 @@ def test_requeue_after_delay_runs_it_later(event_injector, registry, specs):
     assert op.calls()[-1].attempt == 1
 
 
-def test_a_change_that_is_put_back_says_until_when(event_injector, registry, specs):
-    """`explain` shows when it is due, not when it came."""
+def test_explain_shows_when_a_requeued_change_is_due(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.REQUEUE_AFTER_DELAY)
     change_during_a_run(op, web)
     op.drain()
@@ -73,8 +70,7 @@ def test_a_change_that_is_put_back_says_until_when(event_injector, registry, spe
 
 
 @pytest.mark.rule("5.5")
-def test_discard_drops_it(event_injector, registry, specs):
-    """DISCARD does not run the change, and counts it."""
+def test_discard_drops_and_counts_the_change(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
     change_during_a_run(op, web)
     op.settle()
@@ -84,8 +80,7 @@ def test_discard_drops_it(event_injector, registry, specs):
 
 
 @pytest.mark.rule("2.15")
-def test_what_was_discarded_comes_back_with_a_later_event(event_injector, registry, specs):
-    """The dropped change stays unseen: even an event that changes no spec brings it back."""
+def test_discarded_change_is_reconciled_on_the_next_event(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
     change_during_a_run(op, web)
     op.settle()
@@ -98,8 +93,7 @@ def test_what_was_discarded_comes_back_with_a_later_event(event_injector, regist
 
 
 @pytest.mark.rule("2.15")
-def test_what_was_discarded_comes_back_with_a_relist(event_injector, registry, specs):
-    """A list that shows the same version again brings it back, too."""
+def test_discarded_change_is_reconciled_on_a_relist(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
     change_during_a_run(op, web)
     op.settle()
@@ -112,8 +106,7 @@ def test_what_was_discarded_comes_back_with_a_relist(event_injector, registry, s
 
 
 @pytest.mark.rule("5.5")
-def test_what_was_discarded_comes_back_with_the_resync(event_injector, registry, specs):
-    """The resync reads the newest body, whatever was dropped."""
+def test_discarded_change_is_reconciled_on_resync(event_injector, registry, specs):
     op, web = start(event_injector, registry, opkit.ConflictStrategy.DISCARD)
     change_during_a_run(op, web)
     op.settle()
@@ -123,8 +116,7 @@ def test_what_was_discarded_comes_back_with_the_resync(event_injector, registry,
 
 @pytest.mark.rule("2.14")
 @pytest.mark.parametrize("comes_back", ["event", "status", "relist"])
-def test_the_echo_of_the_runs_own_write_hides_nothing_that_was_discarded(event_injector, registry, comes_back):
-    """The run that was in the way writes the status; the dropped change is still unseen, and comes back once."""
+def test_own_status_write_does_not_hide_a_discarded_change(event_injector, registry, comes_back):
     seen = []
 
     @opkit.reconcile(*PRIMARY, registry=registry)
@@ -149,8 +141,7 @@ def test_the_echo_of_the_runs_own_write_hides_nothing_that_was_discarded(event_i
 
 
 @pytest.mark.rule("2.15")
-def test_a_discarded_change_meets_an_update_filter_as_if_it_came_only_now(event_injector, registry):
-    """The filter looks for one difference, which the later event does not have by itself."""
+def test_update_filter_sees_a_discarded_change_with_the_next_event(event_injector, registry):
     seen = []
 
     @opkit.reconcile(*PRIMARY, on_update=lambda new, old: new.spec["n"] != old.spec["n"], registry=registry)
@@ -165,8 +156,7 @@ def test_a_discarded_change_meets_an_update_filter_as_if_it_came_only_now(event_
     assert seen == [0, 1, 2]
 
 
-def test_an_object_that_comes_back_during_a_run_is_not_lost(event_injector, registry):
-    """Its addition is dropped by DISCARD: the next event counts as one."""
+def test_discarded_add_is_reconciled_on_the_next_event(event_injector, registry):
     seen = []
 
     @opkit.reconcile(*PRIMARY, label_selector="on=yes", controller="main", registry=registry)
@@ -194,8 +184,7 @@ def test_an_object_that_comes_back_during_a_run_is_not_lost(event_injector, regi
 
 @pytest.mark.rule("6.5")
 @pytest.mark.parametrize("strategy", list(opkit.ConflictStrategy))
-def test_the_start_of_a_deletion_is_never_dropped(event_injector, registry, strategy):
-    """It comes during a run: the cleanup follows that run at once."""
+def test_start_of_a_deletion_is_never_discarded(event_injector, registry, strategy):
 
     @opkit.reconcile(*PRIMARY, registry=registry)
     async def reconcile():

@@ -1,4 +1,4 @@
-"""Definitions that change while they are served: other versions, other subresources, another scope, other names."""
+"""Test CRDs whose versions, subresources, scope or names change while the operator runs."""
 
 import asyncio
 import dataclasses
@@ -31,7 +31,7 @@ def version(name, *, served=True, storage=False, status=True, scale=False):
 
 
 def offer(op, *versions):
-    """Serve the widgets in these versions from now on."""
+    """Replace the versions of the widgets CRD."""
     op.modify(CRD, {"spec": {"versions": [*versions]}})
 
 
@@ -39,7 +39,7 @@ MOVES = pytest.mark.parametrize("old_stays", [True, False], ids=["old-stays", "o
 
 
 def move(op, old_stays, **options):
-    """v2 becomes the preferred version."""
+    """Make v2 the preferred version."""
     offer(op, version("v1", served=old_stays, storage=old_stays), version("v2", storage=not old_stays, **options))
     op.drain()
 
@@ -74,7 +74,7 @@ async def deleted(name):
 
 @pytest.fixture
 def runs():
-    """What ran, as (version of the resource, version of the body, spec.n)."""
+    """Return the list of reconciles as (resource version name, body version name, spec.n)."""
     return []
 
 
@@ -85,7 +85,7 @@ def deleted():
 
 @pytest.fixture
 def widgets(registry, event_injector, runs, deleted):
-    """An operator for widgets of no named version, first served as v1. `act` is what a run does beside being noted."""
+    """Return a factory for an operator with no pinned version of widgets. Each reconcile also calls `act`."""
 
     def make(act=None, *, settings=None, resource=(GROUP, "widgets"), **options):
         busy = set()
@@ -112,8 +112,7 @@ def widgets(registry, event_injector, runs, deleted):
 @pytest.mark.rule("14.1")
 @MOVES
 @pytest.mark.parametrize("strategy", ["by-generation", "by-resource-version"])
-def test_a_new_preferred_version_takes_over(widgets, runs, deleted, old_stays, strategy):
-    """Nothing is told as deleted and nothing runs for the move; what changes next is run once, in the new version."""
+def test_new_preferred_version_is_adopted_without_reconciles_or_deletions(widgets, runs, deleted, old_stays, strategy):
     settings = opkit.Settings()
     settings.reconcile.strategy = strategy
     op = widgets(settings=settings)
@@ -130,8 +129,7 @@ def test_a_new_preferred_version_takes_over(widgets, runs, deleted, old_stays, s
 
 
 @pytest.mark.rule("14.1")
-def test_a_move_is_told_and_nothing_else_is(widgets, caplog):
-    """Another version is; a definition that only has changed is not."""
+def test_only_a_version_change_is_logged(widgets, caplog):
     op = widgets()
     op.settle()
     with caplog.at_level("INFO", "opkit.watches"):
@@ -144,8 +142,7 @@ def test_a_move_is_told_and_nothing_else_is(widgets, caplog):
 
 @pytest.mark.rule("14.2")
 @MOVES
-def test_a_run_under_way_ends_in_its_version(widgets, runs, old_stays):
-    """Its status arrives, nothing runs beside it, and the change that came meanwhile is run in the new version."""
+def test_running_reconcile_finishes_in_its_version(widgets, runs, old_stays):
 
     async def act(spec, patch, **_):
         await asyncio.sleep(10)
@@ -164,8 +161,7 @@ def test_a_run_under_way_ends_in_its_version(widgets, runs, old_stays):
 
 @pytest.mark.rule("14.1")
 @MOVES
-def test_what_waits_survives(widgets, runs, old_stays):
-    """A requeue comes when it was due, in the new version."""
+def test_pending_requeue_survives_a_version_change(widgets, runs, old_stays):
 
     async def act(memo, **_):
         memo.count = getattr(memo, "count", 0) + 1
@@ -185,8 +181,7 @@ def test_what_waits_survives(widgets, runs, old_stays):
 
 @pytest.mark.rule("14.1")
 @MOVES
-def test_a_backoff_survives_with_its_attempts(widgets, old_stays):
-    """The retry comes when it was due, and is counted on."""
+def test_backoff_and_attempts_survive_a_version_change(widgets, old_stays):
     attempts = []
 
     async def act(attempt, **_):
@@ -206,8 +201,7 @@ def test_a_backoff_survives_with_its_attempts(widgets, old_stays):
 
 @pytest.mark.rule("14.8")
 @MOVES
-def test_finalizers_stay_and_clean_up_once(widgets, registry, runs, deleted, old_stays):
-    """The cleanup is run once, in the new version, and the end is told once."""
+def test_finalizer_runs_once_after_a_version_change(widgets, registry, runs, deleted, old_stays):
     cleaned = []
 
     @opkit.finalizer(GROUP, "widgets", name="example.com/clean", registry=registry)
@@ -226,8 +220,7 @@ def test_finalizers_stay_and_clean_up_once(widgets, registry, runs, deleted, old
 
 @pytest.mark.rule("1.2")
 @MOVES
-def test_the_list_after_a_move_is_of_the_newest_state(widgets, monkeypatch, old_stays):
-    """Only the very first one may come from a cache: what a later one lacks counts as deleted."""
+def test_list_after_a_version_change_is_a_consistent_read(widgets, monkeypatch, old_stays):
     lists, watch = [], SimulatedCluster.watch
 
     def noted(self, scope, *, since=None, cached=False, **options):
@@ -245,8 +238,7 @@ def test_the_list_after_a_move_is_of_the_newest_state(widgets, monkeypatch, old_
 
 
 @pytest.mark.rule("14.1")
-def test_there_and_back_again(widgets, runs, deleted):
-    """A version that is taken back leads back to the first one, as often as it happens."""
+def test_version_can_change_back_and_forth(widgets, runs, deleted):
     op = widgets()
     a = op.add("widgets", "a", spec={"n": 0})
     op.settle()
@@ -263,8 +255,7 @@ def test_there_and_back_again(widgets, runs, deleted):
 
 
 @pytest.mark.rule("14.1")
-def test_what_changes_during_the_move_is_run(widgets, runs, deleted):
-    """Also what is added or deleted while no stream is open."""
+def test_changes_during_a_version_change_are_reconciled(widgets, runs, deleted):
     op = widgets()
     a, b = (op.add("widgets", name, spec={"n": 1}) for name in "ab")
     op.settle()
@@ -278,8 +269,7 @@ def test_what_changes_during_the_move_is_run(widgets, runs, deleted):
     assert [name for name, _ in deleted] == ["b"]
 
 
-def test_a_namespace_may_go_with_the_move(registry, event_injector, widgets, runs, deleted):
-    """Objects that are gone are told as gone, whatever else has changed."""
+def test_deletion_during_a_version_change_is_reported(registry, event_injector, widgets, runs, deleted):
     op = widgets()
     b = op.add("widgets", "b", "other", spec={"n": 1})
     op.settle()
@@ -289,8 +279,7 @@ def test_a_namespace_may_go_with_the_move(registry, event_injector, widgets, run
     assert [name for name, _ in deleted] == ["b"] and len(runs) == 1
 
 
-def test_a_finalizer_is_attached_by_hand_in_the_version_that_is_served(registry, event_injector):
-    """The tools of handlers move with the resource."""
+def test_manual_attach_uses_the_served_version(registry, event_injector):
 
     @opkit.reconcile(GROUP, "widgets", registry=registry)
     async def reconcile(cluster):
@@ -313,8 +302,7 @@ def test_a_finalizer_is_attached_by_hand_in_the_version_that_is_served(registry,
 @pytest.mark.rule("14.5")
 @pytest.mark.parametrize("when", ["before", "during", "after-a-change"])
 @pytest.mark.parametrize("gains", [True, False], ids=["gains", "loses"])
-def test_a_status_subresource_that_comes_or_goes(widgets, runs, deleted, gains, when):
-    """The status arrives, whenever the definition has changed; nothing runs and nothing is deleted for it."""
+def test_status_is_written_when_the_subresource_is_added_or_removed(widgets, runs, deleted, gains, when):
 
     async def act(spec, patch, **_):
         await asyncio.sleep(10)
@@ -345,14 +333,13 @@ def test_a_status_subresource_that_comes_or_goes(widgets, runs, deleted, gains, 
 
 
 @pytest.mark.parametrize("gains", [True, False], ids=["gains", "loses"])
-def test_a_status_is_not_lost_on_what_is_not_known_yet(registry, event_injector, gains):
-    """The definition changes, and nobody has told the operator when the status is sent: it arrives all the same."""
+def test_status_is_written_before_the_crd_change_is_observed(registry, event_injector, gains):
     seen = []
 
     @opkit.reconcile(GROUP, "widgets", registry=registry)
     async def reconcile(spec, patch, cluster, name, namespace):
         if spec["n"] == 2:
-            offer(op, version("v1", storage=True, status=gains))  # the watch of definitions has had no turn yet
+            offer(op, version("v1", storage=True, status=gains))  # the CRD watch has not seen this yet
         patch.status["n"] = spec["n"]
         patch.metadata["labels"] = {"n": str(spec["n"])}
         await cluster.patch_status((GROUP, "widgets"), name, namespace, {"direct": spec["n"]})
@@ -372,7 +359,7 @@ DIRECTLY = pytest.mark.parametrize("directly", [False, True], ids=["by-the-run",
 
 
 def write_status(registry, directly):
-    """Declare a handler that copies `spec.n` into the status, by its patch or by a request of its own."""
+    """Declare a handler that copies `spec.n` to the status, through `patch` or `cluster`."""
 
     @opkit.reconcile(GROUP, "widgets", registry=registry)
     async def reconcile(spec, patch, cluster, name, namespace):
@@ -385,8 +372,7 @@ def write_status(registry, directly):
 @pytest.mark.rule("14.5")
 @pytest.mark.parametrize("gains", [True, False], ids=["gains", "loses"])
 @DIRECTLY
-def test_a_status_on_its_way_is_not_lost(registry, event_injector, gains, directly):
-    """The definition changes between the request and its answer: what was dropped is sent again."""
+def test_status_is_resent_when_the_crd_changes_during_the_request(registry, event_injector, gains, directly):
     write_status(registry, directly)
 
     op = event_injector(registry)
@@ -404,14 +390,13 @@ def test_a_status_on_its_way_is_not_lost(registry, event_injector, gains, direct
 
 @pytest.mark.rule("14.5")
 @DIRECTLY
-def test_a_status_that_nobody_takes_for_a_moment_is_written_later(registry, event_injector, directly):
-    """A server that is about to lose the subresource refuses it there already, and still drops it on the object."""
+def test_status_is_retried_after_a_transient_subresource_404(registry, event_injector, directly):
     write_status(registry, directly)
 
     op = event_injector(registry)
     a = op.add("widgets", "a", spec={"n": 1})
     op.settle()
-    # As real servers say it of an object that is gone, too.
+    # A real API server returns the same error for a deleted object.
     absent = opkit.NotFound('widgets.example.com "a" not found', details={"name": "a"})
     op.fail("patch_status", "widgets")._add(Fault(error=absent), 1)
     op.modify(a, {"spec": {"n": 2}})
@@ -426,8 +411,7 @@ ITEM = {"type": "object", "properties": {"text": {"type": "string"}, "state": {"
 @pytest.mark.parametrize("loses", [False, True], ids=["without", "loses-it"])
 @pytest.mark.parametrize("item", [{"text": "a"}, {"text": "a", "junk": 1}], ids=["default", "pruned"])
 @pytest.mark.parametrize("type", ["merge", "json"])
-def test_a_status_that_the_server_changes_is_written_once(registry, event_injector, type, item, loses):
-    """What was taken, and only looks otherwise, is not appended again."""
+def test_defaulted_or_pruned_status_is_written_once(registry, event_injector, type, item, loses):
 
     @opkit.reconcile(GROUP, "widgets", registry=registry)
     async def reconcile(spec, cluster, name, namespace):
@@ -458,15 +442,14 @@ def test_a_status_that_the_server_changes_is_written_once(registry, event_inject
     op.modify_status(a, {"log": []})
     op.settle()
     if loses:
-        offer(op, served)  # the operator hears of it only later
+        offer(op, served)  # the operator observes this only later
     op.modify(a, {"spec": {"n": 1}})
     op.settle()
     assert op.get(a).status == {"log": [{"text": "a", "state": "new"}]}
 
 
 @pytest.mark.parametrize("loses", [False, True], ids=["without", "loses-it"])
-def test_conditions_that_the_server_changes_are_no_failure(registry, event_injector, loses):
-    """They hold for one version of the object only, which has gone on with them."""
+def test_defaulted_or_pruned_conditions_are_not_a_failure(registry, event_injector, loses):
 
     @opkit.reconcile(GROUP, "widgets", registry=registry)
     async def reconcile(spec, conditions):
@@ -496,8 +479,7 @@ def test_conditions_that_the_server_changes_are_no_failure(registry, event_injec
     assert len(taken) == 1, "nothing is left to be sent again"
 
 
-def test_a_status_of_an_object_that_is_gone_is_no_failure(registry, event_injector):
-    """The object itself is asked before it is believed; a deletion during the run is nothing to be told about."""
+def test_status_patch_of_a_deleted_object_is_not_a_failure(registry, event_injector):
 
     @opkit.reconcile(GROUP, "widgets", registry=registry)
     async def reconcile(patch):
@@ -512,8 +494,7 @@ def test_a_status_of_an_object_that_is_gone_is_no_failure(registry, event_inject
     assert [str(call.outcome) for call in op.calls()] == ["success"]
 
 
-def test_a_run_before_the_new_version_was_listed_is_in_the_old_one(widgets, runs):
-    """The body that is known and the resource that the handler is told are always of one version."""
+def test_reconcile_uses_the_old_version_until_the_new_one_is_listed(widgets, runs):
 
     async def act(spec, patch, **_):
         patch.status["n"] = spec["n"]
@@ -533,8 +514,7 @@ def test_a_run_before_the_new_version_was_listed_is_in_the_old_one(widgets, runs
 
 
 @MOVES
-def test_what_leaves_its_selector_after_a_move_is_let_go(registry, event_injector, old_stays):
-    """Its finalizer is taken off, by the version that there is."""
+def test_selector_exit_removes_the_finalizer_after_a_version_change(registry, event_injector, old_stays):
 
     @opkit.reconcile(GROUP, "widgets", label_selector="on=yes", registry=registry)
     async def reconcile():
@@ -563,8 +543,7 @@ def test_what_leaves_its_selector_after_a_move_is_let_go(registry, event_injecto
         pytest.param({"names": {"categories": ["all"]}}, id="categories"),
     ],
 )
-def test_other_ways_to_be_served(widgets, runs, deleted, change):
-    """Nothing is deleted, and nothing runs but what changes."""
+def test_other_crd_changes_cause_no_reconciles_or_deletions(widgets, runs, deleted, change):
     op = widgets()
     a = op.add("widgets", "a", spec={"n": 1})
     op.settle()
@@ -576,8 +555,7 @@ def test_other_ways_to_be_served(widgets, runs, deleted, change):
     assert runs[1:] == [("v1", "v1", 2)]
 
 
-def test_a_name_that_is_taken_away_keeps_those_who_used_it(event_injector, tmp_path):
-    """A name finds a kind once; the objects stay where they are when the definition takes another name."""
+def test_removed_short_name_keeps_its_controllers_running(event_injector, tmp_path):
     (tmp_path / "definition.yaml").write_text(json.dumps(DEFINITION))
     (tmp_path / "handlers.py").write_text(HANDLERS)
     op = event_injector(tmp_path / "handlers.py")
@@ -591,8 +569,7 @@ def test_a_name_that_is_taken_away_keeps_those_who_used_it(event_injector, tmp_p
 
 
 @pytest.mark.rule("14.6")
-def test_another_scope_is_another_resource(widgets, runs, deleted):
-    """A definition that is made anew with another scope: the old objects are gone, and the new ones are served."""
+def test_scope_change_replaces_the_resource(widgets, runs, deleted):
     op = widgets()
     op.add("widgets", "a", spec={"n": 1})
     op.settle()
@@ -608,8 +585,7 @@ def test_another_scope_is_another_resource(widgets, runs, deleted):
 
 
 @pytest.mark.rule("14.6")
-def test_a_run_that_saw_another_scope_writes_nothing(widgets, runs):
-    """Its object is gone, and the one of the same name in the new scope is another."""
+def test_reconcile_from_before_a_scope_change_writes_nothing(widgets, runs):
 
     async def act(spec, patch, **_):
         await asyncio.sleep(10)
@@ -631,8 +607,7 @@ def test_a_run_that_saw_another_scope_writes_nothing(widgets, runs):
 
 @pytest.mark.rule("14.8")
 @MOVES
-def test_secondary_objects_move_as_well(registry, event_injector, old_stays):
-    """Owned objects, and those of a mapper, are still known, and their changes still lead to runs."""
+def test_secondaries_survive_a_version_change(registry, event_injector, old_stays):
     runs = []
 
     @opkit.reconcile(GROUP, "v1", "mains", owns=[(GROUP, "widgets")], registry=registry)
@@ -669,8 +644,7 @@ def test_secondary_objects_move_as_well(registry, event_injector, old_stays):
 
 @pytest.mark.rule("14.8")
 @MOVES
-def test_polls_move_as_well(widgets, registry, runs, old_stays):
-    """A value that changes leads to a run in the new version, and the poll was not begun anew."""
+def test_polls_survive_a_version_change(widgets, registry, runs, old_stays):
     values = {"a": 1}
 
     @opkit.poll(of=(GROUP, "widgets"), interval=10, registry=registry)
@@ -719,7 +693,7 @@ for version, what in (("v1", "first"), ("v2", "second")):
 
 @pytest.fixture
 def two_versions(event_injector, tmp_path, monkeypatch):
-    """An operator with a controller for v1 and one for v2, and what they have done."""
+    """Return an operator with controllers for v1 and v2, and the log of their calls."""
     rows = []
     monkeypatch.setitem(sys.modules, "noted", types.SimpleNamespace(rows=rows))
     spec = {**DEFINITION["spec"], "versions": [version("v1", storage=True), version("v2")]}
@@ -729,8 +703,7 @@ def two_versions(event_injector, tmp_path, monkeypatch):
 
 
 @pytest.mark.rule("14.4")
-def test_two_versions_that_are_named_share_the_lock(two_versions):
-    """Each controller sees its version, one run at a time for each object, and the cleanup is done once."""
+def test_two_pinned_versions_share_the_object_lock(two_versions):
     op, rows = two_versions
     a = op.add("widgets", "a", spec={"n": 1})
     op.settle()
@@ -747,8 +720,7 @@ def test_two_versions_that_are_named_share_the_lock(two_versions):
 
 
 @pytest.mark.rule("8.10")
-def test_a_cleanup_is_done_once_though_the_other_stream_lags(two_versions):
-    """The other version's stream may show the finalizer long after it was taken off."""
+def test_finalizer_runs_once_when_the_other_watch_lags(two_versions):
     op, rows = two_versions
     a = op.add("widgets", "a", spec={"n": 1}, finalizers=["other.com/keeps"])
     op.settle()
@@ -765,8 +737,7 @@ def test_a_cleanup_is_done_once_though_the_other_stream_lags(two_versions):
 
 
 @pytest.mark.rule("14.3")
-def test_a_named_version_that_is_withdrawn_leaves_the_other_alone(two_versions):
-    """For those who named it, its objects are gone; the others go on."""
+def test_withdrawing_one_pinned_version_does_not_affect_the_other(two_versions):
     op, rows = two_versions
     a = op.add("widgets", "a", spec={"n": 1})
     op.settle()
@@ -782,8 +753,7 @@ def test_a_named_version_that_is_withdrawn_leaves_the_other_alone(two_versions):
     assert rows[2:] == [("first", "v1", 2)]
 
 
-def test_a_write_concerns_those_who_are_served_in_its_version(two_versions):
-    """As soon as there are any; before that, those who show the object in another one."""
+def test_write_is_tracked_by_its_own_version_when_served(two_versions):
     op, _ = two_versions
     offer(op, version("v1", storage=True))
     op.settle()
@@ -796,8 +766,7 @@ def test_a_write_concerns_those_who_are_served_in_its_version(two_versions):
 
 
 @pytest.mark.rule("14.3")
-def test_who_names_the_version_stays_when_the_others_move(registry, event_injector):
-    """The same kind as primary by its version, and as secondary by its name alone: each sees what it asked for."""
+def test_pinned_version_stays_when_unpinned_users_move(registry, event_injector):
     rows = []
 
     @opkit.reconcile(GROUP, "v1", "widgets", registry=registry)
@@ -826,8 +795,7 @@ def test_who_names_the_version_stays_when_the_others_move(registry, event_inject
 
 
 @pytest.mark.parametrize("policy", ["detach", "finalize"])
-def test_what_left_while_its_version_was_away_is_let_go_of(event_injector, registry, policy):
-    """Nobody saw it leave, so it is looked for when the version is served again."""
+def test_selector_exit_while_the_version_was_unserved_is_handled(event_injector, registry, policy):
     for name in "ab":
         options = {"controller": name, "label_selector": f"on={name}", "registry": registry}
         opkit.reconcile(GROUP, "v1", "widgets", **options)(lambda: None)

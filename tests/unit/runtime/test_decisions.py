@@ -1,4 +1,4 @@
-"""What a controller decides about its objects, and what is told of that afterwards."""
+"""Test a controller's decisions and how `explain` reports them."""
 
 import asyncio
 
@@ -11,19 +11,18 @@ from opkit._core.reconcile.retry import Retry
 STEADY = Settings(retry=Retry(jitter=0))
 
 
-def told(op, web, what):
+def decisions(op, web, what):
     return [line for line in op.explain(web) if line["what"] == what]
 
 
 @pytest.mark.rule("15.1")
-def test_accepted_and_refused_events_say_by_whom(webapps):
-    """All filters have accepted it, or one has not."""
+def test_event_records_which_filter_decided(webapps):
     op = webapps()
     web = op.add("webapps", "shop", spec={"n": 1})
     op.settle()
     op.modify_status(web, {"n": 1})
     op.settle()
-    accepted, refused = told(op, web, "event")
+    accepted, refused = decisions(op, web, "event")
     assert (accepted["accepted"], accepted["by"]) == (True, "every filter")
     assert refused["accepted"] is False and refused["by"] not in ("", "every filter")
 
@@ -41,7 +40,9 @@ def test_an_update_records_its_generation_change(webapps):
     op.settle()
     op.delete(web)
     op.settle()
-    assert [(one["type"], one["accepted"], one.get("generations", "absent")) for one in told(op, web, "event")] == [
+    assert [
+        (one["type"], one["accepted"], one.get("generations", "absent")) for one in decisions(op, web, "event")
+    ] == [
         ("ADDED", True, "absent"),
         ("UPDATED", True, [1, 2]),
         ("UPDATED", False, [2, 3]),
@@ -50,8 +51,7 @@ def test_an_update_records_its_generation_change(webapps):
     ]
 
 
-def test_an_object_without_a_namespace_is_explained_by_its_name(event_injector, registry):
-    """Whatever namespace is asked for, while it is there and when it is gone."""
+def test_cluster_scoped_object_is_explained_by_name_alone(event_injector, registry):
 
     @opkit.reconcile("v1", "nodes", registry=registry)
     async def reconcile():
@@ -71,8 +71,7 @@ def test_an_object_without_a_namespace_is_explained_by_its_name(event_injector, 
 
 
 @pytest.mark.rule("4.9", "15.1")
-def test_a_request_says_when_it_is_due_and_never_in_the_past(webapps):
-    """Those of events are due at once."""
+def test_request_records_when_it_is_due(webapps):
 
     async def reconcile(requeue, trigger):
         if opkit.Trigger.ADDED in trigger:
@@ -81,14 +80,13 @@ def test_a_request_says_when_it_is_due_and_never_in_the_past(webapps):
     op = webapps(reconcile)
     web = op.add("webapps", "shop")
     op.settle()
-    added, again = told(op, web, "request")[:2]
+    added, again = decisions(op, web, "request")[:2]
     assert (added["due_in"], added["added"], added["trigger"]) == (0, "scheduled", ["ADDED"])
     assert (again["due_in"], again["trigger"]) == (30, ["REQUEUE"])
 
 
 @pytest.mark.rule("15.4")
-def test_a_request_that_a_running_object_drops_is_told_as_discarded(webapps):
-    """With that strategy, nothing waits for the end of the run."""
+def test_discarded_request_is_recorded(webapps):
     settings = Settings()
     settings.parallel.conflict = opkit.ConflictStrategy.DISCARD
 
@@ -100,25 +98,23 @@ def test_a_request_that_a_running_object_drops_is_told_as_discarded(webapps):
     op.advance(1)
     op.modify(web, {"spec": {"n": 2}})
     op.settle()
-    assert [line["added"] for line in told(op, web, "request")] == ["scheduled", "discarded"]
+    assert [line["added"] for line in decisions(op, web, "request")] == ["scheduled", "discarded"]
 
 
 @pytest.mark.rule("15.4")
-def test_a_run_that_had_nothing_to_do_is_told_as_dropped(webapps):
-    """With the reason, and as no run."""
+def test_skipped_reconcile_is_recorded_as_dropped(webapps):
     op = webapps(when=lambda body: body.spec.get("on", True))
     web = op.add("webapps", "shop")
     op.settle()
     op.modify(web, {"spec": {"on": False}})
     op.trigger(web)
     op.settle()
-    assert len(told(op, web, "run")) == len(op.calls()) == 1
-    assert {line["why"].partition(" <")[0] for line in told(op, web, "dropped")} == {"filtered out by"}
+    assert len(decisions(op, web, "run")) == len(op.calls()) == 1
+    assert {line["why"].partition(" <")[0] for line in decisions(op, web, "dropped")} == {"filtered out by"}
 
 
 @pytest.mark.rule("4.9", "11.4")
-def test_nothing_is_accepted_from_outside_without_the_lead(webapps):
-    """Whoever asks is told so."""
+def test_standby_rejects_triggers(webapps):
     op = webapps()
     web = op.add("webapps", "shop")
     op.settle()
@@ -133,8 +129,7 @@ def test_nothing_is_accepted_from_outside_without_the_lead(webapps):
 
 @pytest.mark.rule("2.8")
 @pytest.mark.parametrize("strategy", [None, ReconcileStrategy.BY_RESOURCE_VERSION])
-def test_the_strategy_of_the_settings_holds_where_a_controller_names_none(webapps, strategy):
-    """A change of the status is a reason only by resource version."""
+def test_strategy_defaults_to_the_setting(webapps, strategy):
     settings = Settings()
     if strategy is not None:
         settings.reconcile.strategy = strategy
@@ -147,8 +142,7 @@ def test_the_strategy_of_the_settings_holds_where_a_controller_names_none(webapp
 
 
 @pytest.mark.rule("2.8")
-def test_the_strategy_of_a_controller_precedes_that_of_the_settings(webapps):
-    """As do its other options."""
+def test_controller_strategy_overrides_the_setting(webapps):
     settings = Settings()
     settings.reconcile.strategy = ReconcileStrategy.BY_RESOURCE_VERSION
     op = webapps(settings=settings, strategy=ReconcileStrategy.BY_GENERATION)
@@ -161,8 +155,7 @@ def test_the_strategy_of_a_controller_precedes_that_of_the_settings(webapps):
 
 @pytest.mark.rule("7.12")
 @pytest.mark.parametrize(("pause", "warned"), [(0.9, True), (1.0, False)])
-def test_changes_right_after_runs_look_like_their_doing(webapps, caplog, pause, warned):
-    """Those that come a second later, or more, do not."""
+def test_changes_within_a_second_of_a_reconcile_count_as_a_loop(webapps, caplog, pause, warned):
     op = webapps(strategy=ReconcileStrategy.BY_RESOURCE_VERSION)
     web = op.add("webapps", "shop")
     op.drain()
@@ -173,8 +166,7 @@ def test_changes_right_after_runs_look_like_their_doing(webapps, caplog, pause, 
     assert ("seems to trigger itself" in caplog.text) is warned
 
 
-def test_changes_during_runs_look_like_their_doing_too(webapps, caplog):
-    """However long those take."""
+def test_changes_during_a_reconcile_count_as_a_loop(webapps, caplog):
 
     async def reconcile():
         await asyncio.sleep(5)
@@ -186,11 +178,10 @@ def test_changes_during_runs_look_like_their_doing_too(webapps, caplog):
         op.modify_status(web, {"n": n})
         op.advance(3)
     assert "seems to trigger itself" in caplog.text
-    assert any("status.n" in line["message"] for line in told(op, web, "warning"))
+    assert any("status.n" in line["message"] for line in decisions(op, web, "warning"))
 
 
-def test_a_resync_tries_afresh_what_was_given_up(webapps):
-    """It counts its attempts from one, and is retried as at first."""
+def test_resync_resets_exhausted_retries(webapps):
     settings = Settings(retry=Retry(initial=1, attempts=2, jitter=0))
     settings.reconcile.resync = 1000
 
@@ -203,8 +194,7 @@ def test_a_resync_tries_afresh_what_was_given_up(webapps):
     assert [call.attempt for call in op.calls()][:4] == [1, 2, 1, 2]
 
 
-def test_an_object_that_goes_during_its_last_run_leaves_no_retry(webapps):
-    """Nor the mark of its failure."""
+def test_deletion_during_a_failing_reconcile_leaves_no_retry(webapps):
 
     async def reconcile():
         await asyncio.sleep(5)
@@ -219,8 +209,7 @@ def test_an_object_that_goes_during_its_last_run_leaves_no_retry(webapps):
     assert op._process.operator.statistics().failing == {}
 
 
-def test_what_waits_to_be_said_is_not_said_without_the_lead(webapps):
-    """The other process tells its own delete handlers."""
+def test_pending_delete_handler_is_dropped_on_leadership_loss(webapps):
 
     async def gone():
         pass

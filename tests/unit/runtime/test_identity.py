@@ -1,4 +1,4 @@
-"""Writes reach the very object that they are meant for, and no later one of its name."""
+"""Test that writes never reach a recreated object with the same name."""
 
 import pytest
 
@@ -13,7 +13,7 @@ def registry():
 
 
 def replaced_during_its_run(op, handler="reconcile", **body):
-    """An object that is deleted and made again while its run is under way; the stream tells of that later."""
+    """Delete and recreate an object during its reconcile, while the watch is paused."""
     op.drain()
     with op.hold(handler):
         first = op.add("webs", "a", **body)
@@ -34,8 +34,7 @@ WRITES = {
 
 @pytest.mark.rule("7.9")
 @pytest.mark.parametrize("what", WRITES)
-def test_a_late_patch_does_not_land_on_the_namesake(event_injector, registry, what):
-    """The server refuses it, the run is over with that, and the namesake gets its own."""
+def test_late_patch_does_not_apply_to_a_recreated_object(event_injector, registry, what):
 
     @opkit.reconcile(*PRIMARY, registry=registry)
     async def reconcile(uid, patch):
@@ -64,8 +63,7 @@ CALLS = {
 
 
 @pytest.mark.rule("7.10")
-def test_an_apply_does_not_bring_back_the_object_that_is_run(event_injector, registry):
-    """It was deleted meanwhile: what its handler applies to it is refused, and makes no new one."""
+def test_apply_does_not_recreate_the_deleted_reconciled_object(event_injector, registry):
 
     @opkit.reconcile(*PRIMARY, registry=registry)
     async def reconcile(uid, cluster):
@@ -84,8 +82,7 @@ def test_an_apply_does_not_bring_back_the_object_that_is_run(event_injector, reg
 @pytest.mark.rule("7.10")
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "sync"])
 @pytest.mark.parametrize("call", CALLS)
-def test_a_handler_that_writes_its_own_object_by_name_means_that_very_one(event_injector, registry, call, is_async):
-    """What `cluster` is asked to do to it is refused for a namesake, in words."""
+def test_cluster_writes_by_name_do_not_reach_a_recreated_object(event_injector, registry, call, is_async):
     refused = []
 
     async def asynchronous(uid, cluster):
@@ -108,8 +105,7 @@ def test_a_handler_that_writes_its_own_object_by_name_means_that_very_one(event_
 
 
 @pytest.mark.rule("7.9")
-def test_a_status_patch_on_a_busy_object_arrives(event_injector, registry):
-    """Somebody else has written meanwhile: the version in the patch is old, and it is sent again for the new one."""
+def test_status_patch_is_resent_after_a_concurrent_write(event_injector, registry):
 
     @opkit.reconcile(*PRIMARY, registry=registry)
     async def reconcile(spec, patch):
@@ -131,8 +127,7 @@ def test_a_status_patch_on_a_busy_object_arrives(event_injector, registry):
     assert len(op.calls()) == 1
 
 
-def test_a_patch_that_the_server_refuses_for_itself_is_sent_once(event_injector, registry):
-    """A refusal that is not about the version is the patch's own fault."""
+def test_invalid_patch_is_not_resent(event_injector, registry):
 
     @opkit.reconcile(*PRIMARY, retry=opkit.Retry(attempts=1), registry=registry)
     async def reconcile(patch):
@@ -145,8 +140,7 @@ def test_a_patch_that_the_server_refuses_for_itself_is_sent_once(event_injector,
     assert [str(call.outcome) for call in op.calls()] == ["failure"] and op.get(web).status == {}
 
 
-def test_a_status_is_written_by_those_who_may_not_look(event_injector, registry):
-    """Without the right to get the object, a refused version is a conflict, which is tried again with the next body."""
+def test_status_conflict_without_get_permission_retries_the_reconcile(event_injector, registry):
 
     @opkit.reconcile(*PRIMARY, registry=registry)
     async def reconcile(spec, patch):
@@ -167,8 +161,7 @@ def test_a_status_is_written_by_those_who_may_not_look(event_injector, registry)
     assert op.get(web).status == {"n": 1, "by": "somebody"}
 
 
-def test_the_cleanup_of_the_former_takes_no_finalizer_off_the_namesake(event_injector, registry):
-    """Also where the namesake is being deleted already."""
+def test_finalizer_removal_does_not_affect_a_recreated_object(event_injector, registry):
     cleaned = []
 
     @opkit.reconcile(*PRIMARY, registry=registry)
@@ -198,8 +191,7 @@ def test_the_cleanup_of_the_former_takes_no_finalizer_off_the_namesake(event_inj
 
 
 @pytest.mark.rule("7.11")
-def test_writes_carry_the_name_of_the_controller(event_injector, registry):
-    """Patches, finalizers, and all that `cluster` does: the operator's name and the controller's."""
+def test_field_manager_names_the_operator_and_controller(event_injector, registry):
 
     @opkit.startup(registry=registry)
     def configure(settings):
@@ -232,7 +224,6 @@ def test_writes_carry_the_name_of_the_controller(event_injector, registry):
 
 @pytest.mark.rule("7.11")
 def test_two_controllers_keep_their_applied_fields(event_injector, registry):
-    """Each applies in a name of its own, so neither takes the other's fields away."""
     for controller in ("one", "two"):
 
         @opkit.reconcile(*PRIMARY, controller=controller, registry=registry)
@@ -250,8 +241,7 @@ def test_two_controllers_keep_their_applied_fields(event_injector, registry):
 
 @pytest.mark.rule("7.10")
 @pytest.mark.parametrize("subresource", [True, False], ids=["status", "object"])
-def test_the_authors_own_version_is_held_against_the_object(event_injector, registry, subresource):
-    """A patch of the handled object with an old version in it is a conflict, and not sent again for the new one."""
+def test_conflict_on_a_user_supplied_resource_version_is_not_retried(event_injector, registry, subresource):
     answers = []
 
     @opkit.reconcile(*PRIMARY, registry=registry)

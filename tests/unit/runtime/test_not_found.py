@@ -1,4 +1,4 @@
-"""404: an object that is gone is no failure; a path that the server does not know (yet) is one."""
+"""Test that a 404 for an unknown path is retried, unlike a 404 for a deleted object."""
 
 import pytest
 
@@ -23,8 +23,8 @@ def registry():
 
 
 @pytest.mark.parametrize("subresource", [None, "status"], ids=["attaching-a-finalizer", "writing-status"])
-def test_a_path_that_is_not_known_yet_is_a_failure(event_injector, registry, subresource):
-    """A server that starts answers 404 for what it will serve: the write is tried again, not forgotten."""
+def test_path_404_on_a_write_is_retried(event_injector, registry, subresource):
+    """An API server that is starting may not serve the path yet."""
     op = event_injector(registry)
     op.fail("patch", "webs", subresource).once(status=404)
     web = op.add("webs", "a", spec={"n": 1})
@@ -33,8 +33,7 @@ def test_a_path_that_is_not_known_yet_is_a_failure(event_injector, registry, sub
     assert op.get(web).metadata["finalizers"] == ["example.com/clean"]
 
 
-def test_a_finalizer_stays_until_the_server_has_taken_it_off(event_injector, registry):
-    """404 about no object is no proof that the object is gone, so its finalizer is removed again."""
+def test_path_404_on_finalizer_removal_is_retried(event_injector, registry):
     op = event_injector(registry)
     web = op.add("webs", "a", spec={"n": 1})
     op.settle()

@@ -1,4 +1,4 @@
-"""Selectors, and several controllers over one resource, in the whole runtime."""
+"""Test selectors, and several controllers for one resource, in a running operator."""
 
 import pytest
 
@@ -26,7 +26,7 @@ def settings_for(strategy, **options):
 
 @pytest.fixture
 def seen(registry):
-    """Two controllers with overlapping selectors; what each of them was called for, in order."""
+    """Declare two controllers with overlapping selectors, and return the log of their calls."""
     calls = []
 
     @opkit.reconcile(*WIDGETS, label_selector="managed=true", registry=registry)
@@ -46,8 +46,7 @@ def seen(registry):
 
 @pytest.mark.rule("3.7")
 @BOTH
-def test_each_controller_sees_what_its_selector_matches(event_injector, registry, seen, strategy):
-    """An object that matches both selectors is reconciled by both, one that matches none by nobody."""
+def test_each_controller_reconciles_only_objects_matching_its_selector(event_injector, registry, seen, strategy):
     op = event_injector(registry, settings_for(strategy))
     op.add("widgets", "both", labels={"managed": "true", "config": "yes"})
     op.add("widgets", "one", labels={"config": "yes"})
@@ -58,8 +57,7 @@ def test_each_controller_sees_what_its_selector_matches(event_injector, registry
 
 @pytest.mark.rule("3.5")
 @BOTH
-def test_entering_a_selector_is_an_addition(event_injector, registry, seen, strategy):
-    """A label that makes an object match leads to a run, though its generation has not changed."""
+def test_entering_a_selector_is_an_add_event(event_injector, registry, seen, strategy):
     op = event_injector(registry, settings_for(strategy))
     web = op.add("widgets", "a")
     op.drain()
@@ -71,8 +69,7 @@ def test_entering_a_selector_is_an_addition(event_injector, registry, seen, stra
 
 @pytest.mark.rule("3.5", "9.1")
 @BOTH
-def test_leaving_a_selector_is_a_deletion_with_its_reason(event_injector, registry, seen, strategy):
-    """The delete handler is told that the object left the selector, and lives on."""
+def test_leaving_a_selector_calls_the_delete_handler_with_left_selector(event_injector, registry, seen, strategy):
     op = event_injector(registry, settings_for(strategy))
     web = op.add("widgets", "a", labels={"managed": "true"})
     op.drain()
@@ -83,8 +80,7 @@ def test_leaving_a_selector_is_a_deletion_with_its_reason(event_injector, regist
 
 
 @BOTH
-def test_a_real_deletion_is_told_as_one(event_injector, registry, seen, strategy):
-    """With a selector, too, an object that is gone is DELETED for the delete handler."""
+def test_deletion_of_a_selected_object_has_reason_deleted(event_injector, registry, seen, strategy):
     op = event_injector(registry, settings_for(strategy))
     web = op.add("widgets", "a", labels={"managed": "true"})
     op.drain()
@@ -95,8 +91,7 @@ def test_a_real_deletion_is_told_as_one(event_injector, registry, seen, strategy
 
 @pytest.mark.rule("3.5")
 @BOTH
-def test_transitions_across_a_relist(event_injector, registry, seen, strategy):
-    """What entered and left while the stream was down is seen by the next list."""
+def test_selector_changes_are_detected_by_a_relist(event_injector, registry, seen, strategy):
     op = event_injector(registry, settings_for(strategy))
     left = op.add("widgets", "left", labels={"managed": "true"})
     entered = op.add("widgets", "entered")
@@ -112,8 +107,7 @@ def test_transitions_across_a_relist(event_injector, registry, seen, strategy):
 
 @pytest.mark.rule("3.6")
 @BOTH
-def test_what_left_while_it_waited_is_dropped(event_injector, registry, strategy):
-    """After waiting in the queue the selector is checked again."""
+def test_queued_request_is_dropped_when_the_object_leaves_the_selector(event_injector, registry, strategy):
     calls = []
 
     @opkit.reconcile(*WIDGETS, label_selector="managed", registry=registry)
@@ -136,7 +130,6 @@ def test_what_left_while_it_waited_is_dropped(event_injector, registry, strategy
 
 @pytest.mark.rule("3.1", "3.2")
 def test_shared_uses_one_watch_and_per_controller_one_for_each_selector(event_injector, registry, seen):
-    """Two label selectors need two connections under PER_CONTROLLER, and one under SHARED."""
     counts = {}
     for strategy in WatchStrategy:
         op = event_injector(registry, settings_for(strategy))
@@ -157,10 +150,9 @@ def test_shared_uses_one_watch_and_per_controller_one_for_each_selector(event_in
         (WatchStrategy.SHARED, 2, OnLeave.DETACH, True, False),
     ],
 )
-def test_the_server_narrows_a_watch_unless_others_or_the_finalizers_need_more(
+def test_selector_is_server_side_unless_sharing_or_finalizers_prevent_it(
     event_injector, registry, strategy, controllers, policy, cleans, narrowed
 ):
-    """One that is shared by several, or that has to see what has left with its finalizer on it, shows everything."""
     for number in range(controllers):
 
         @opkit.reconcile(*WIDGETS, label_selector=f"a{number}", controller=f"c{number}", registry=registry)
@@ -181,7 +173,6 @@ def test_the_server_narrows_a_watch_unless_others_or_the_finalizers_need_more(
 
 @pytest.mark.rule("3.1")
 def test_equal_selectors_share_a_watch(event_injector, registry):
-    """Controllers whose selectors mean the same share one watch."""
 
     @opkit.reconcile(*WIDGETS, label_selector="a=1,b=2", registry=registry)
     async def one(name):
@@ -199,8 +190,7 @@ def test_equal_selectors_share_a_watch(event_injector, registry):
 
 
 @pytest.mark.rule("3.3")
-def test_a_field_selector_keeps_a_watch_of_its_own_under_shared(event_injector, registry, seen):
-    """The server applies field selectors, under SHARED too."""
+def test_field_selector_has_its_own_watch_in_shared_mode(event_injector, registry, seen):
 
     @opkit.reconcile(*WIDGETS, field_selector="metadata.name=special", registry=registry)
     async def special(name):
@@ -216,8 +206,7 @@ def test_a_field_selector_keeps_a_watch_of_its_own_under_shared(event_injector, 
 
 @pytest.mark.rule("3.8", "5.2")
 @BOTH
-def test_controllers_never_run_one_object_at_once(event_injector, registry, strategy):
-    """One lock per object for all controllers of its resource."""
+def test_controllers_never_reconcile_one_object_concurrently(event_injector, registry, strategy):
     running = []
     most = []
 
@@ -240,8 +229,7 @@ def test_controllers_never_run_one_object_at_once(event_injector, registry, stra
 
 @pytest.mark.rule("3.7")
 @BOTH
-def test_a_failure_of_one_controller_does_not_touch_the_other(event_injector, registry, strategy):
-    """Each controller has its own attempts."""
+def test_controllers_retry_independently(event_injector, registry, strategy):
 
     @opkit.reconcile(*WIDGETS, label_selector="a", registry=registry)
     async def bad(name):
@@ -260,8 +248,7 @@ def test_a_failure_of_one_controller_does_not_touch_the_other(event_injector, re
 
 @pytest.mark.rule("7.7")
 @BOTH
-def test_one_controllers_write_is_an_event_for_the_other(event_injector, registry, strategy):
-    """Controllers never suppress each other's events; only the writer's own echo is none."""
+def test_write_by_one_controller_triggers_the_other(event_injector, registry, strategy):
 
     @opkit.reconcile(*WIDGETS, label_selector="a", strategy="by-resource-version", registry=registry)
     async def writer(spec, patch):
@@ -275,7 +262,7 @@ def test_one_controllers_write_is_an_event_for_the_other(event_injector, registr
     op = event_injector(registry, settings_for(strategy))
     web = op.add("widgets", "x", labels={"a": "", "b": ""}, spec={})
     op.settle()
-    with op.hold("writer"):  # so that the reader is done with the change itself before the writer writes
+    with op.hold("writer"):  # let the reader process the change before the writer writes
         op.modify(web, {"spec": {"write": True}})
         op.drain()
     op.settle()
@@ -308,8 +295,9 @@ def cleaning(registry, calls):
         pytest.param("keep", ["reconcile"], True, id="keep"),
     ],
 )
-def test_finalizers_of_what_left_the_last_selector(event_injector, registry, strategy, policy, expected_calls, is_held):
-    """An object that leaves the last selector must not become undeletable."""
+def test_on_leave_policy_applies_when_the_last_selector_stops_matching(
+    event_injector, registry, strategy, policy, expected_calls, is_held
+):
     calls = []
     cleaning(registry, calls)
     op = event_injector(registry, settings_for(strategy, finalizers__on_leave=OnLeave(policy)))
@@ -330,8 +318,7 @@ def test_finalizers_of_what_left_the_last_selector(event_injector, registry, str
 @BOTH
 @pytest.mark.parametrize("policy", ["detach", "finalize"])
 @pytest.mark.parametrize("conflict", ["wait", "discard", "requeue-after-delay"])
-def test_what_leaves_during_its_run_is_let_go(event_injector, registry, strategy, policy, conflict):
-    """That it has left is no change of what is being run: no conflict strategy drops it, and it stays deletable."""
+def test_selector_exit_during_a_reconcile_removes_the_finalizer(event_injector, registry, strategy, policy, conflict):
     calls = []
 
     @opkit.reconcile(*WIDGETS, label_selector="on=yes", registry=registry)
@@ -358,8 +345,7 @@ def test_what_leaves_during_its_run_is_let_go(event_injector, registry, strategy
 
 @BOTH
 @pytest.mark.parametrize("policy", list(OnLeave), ids=str)
-def test_the_end_of_what_no_selector_has_matched_is_told_to_nobody(event_injector, registry, seen, strategy, policy):
-    """Also if it is a long one, for which somebody else's finalizer has to go."""
+def test_deletion_of_a_never_selected_object_calls_no_handler(event_injector, registry, seen, strategy, policy):
 
     @opkit.finalizer(*WIDGETS, name="example.com/clean", registry=registry)
     async def clean():
@@ -377,10 +363,7 @@ def test_the_end_of_what_no_selector_has_matched_is_told_to_nobody(event_injecto
 
 
 @BOTH
-def test_what_has_left_is_not_cleaned_up_by_a_deletion_that_comes_before_it_is_let_go(
-    event_injector, registry, strategy
-):
-    """The policy for what has left says what becomes of it, and nothing runs for that."""
+def test_deletion_during_a_pending_detach_does_not_run_the_finalizer(event_injector, registry, strategy):
     calls = []
     cleaning(registry, calls)
     op = event_injector(registry, settings_for(strategy, finalizers__on_leave=OnLeave.DETACH))
@@ -395,8 +378,7 @@ def test_what_has_left_is_not_cleaned_up_by_a_deletion_that_comes_before_it_is_l
 
 
 @BOTH
-def test_nobody_asks_about_what_a_selector_still_matches(event_injector, registry, strategy, caplog):
-    """One of them is enough: its changes say that it has not left."""
+def test_selected_object_needs_no_selector_exit_check(event_injector, registry, strategy, caplog):
     cleaning(registry, [])
     op = event_injector(registry, settings_for(strategy))
     web = op.add("widgets", "a", labels={"managed": ""})
@@ -411,7 +393,6 @@ def test_nobody_asks_about_what_a_selector_still_matches(event_injector, registr
 @pytest.mark.rule("8.11")
 @BOTH
 def test_finalizers_stay_while_another_selector_matches(event_injector, registry, strategy):
-    """Leaving one of two selectors takes no finalizer off."""
     calls = []
     cleaning(registry, calls)
     op = event_injector(registry, settings_for(strategy))
@@ -428,8 +409,7 @@ def test_finalizers_stay_while_another_selector_matches(event_injector, registry
 
 @pytest.mark.rule("8.12")
 @BOTH
-def test_finalizers_of_what_left_while_the_operator_was_down(event_injector, registry, strategy):
-    """A start looks once for objects that carry our finalizers and match no selector."""
+def test_selector_exit_during_downtime_is_handled_at_startup(event_injector, registry, strategy):
     calls = []
     cleaning(registry, calls)
     op = event_injector(registry, settings_for(strategy))
@@ -445,8 +425,9 @@ def test_finalizers_of_what_left_while_the_operator_was_down(event_injector, reg
 @pytest.mark.rule("8.12")
 @BOTH
 @pytest.mark.parametrize("narrowed", [True, False])
-def test_what_has_left_is_looked_for_once(event_injector, registry, strategy, narrowed, monkeypatch):
-    """And never where a controller is for every object. A list that is made again later shows what has left since."""
+def test_selector_exit_sweep_runs_once_and_only_with_selectors(
+    event_injector, registry, strategy, narrowed, monkeypatch
+):
     lists = []
     original = SimulatedCluster.list
 
@@ -471,8 +452,7 @@ def test_what_has_left_is_looked_for_once(event_injector, registry, strategy, na
 
 @pytest.mark.rule("3.8", "8.10")
 @BOTH
-def test_with_several_controllers_a_finalizer_runs_once(event_injector, registry, strategy):
-    """Finalizers belong to the object, not to a controller."""
+def test_finalizer_runs_once_with_several_controllers(event_injector, registry, strategy):
     calls = []
     cleaning(registry, calls)
     op = event_injector(registry, settings_for(strategy))
@@ -486,7 +466,7 @@ def test_with_several_controllers_a_finalizer_runs_once(event_injector, registry
 
 @pytest.fixture
 def lagging(event_injector, registry):
-    """Two controllers with a stream each, `plain` and `selected`; and how to hold back the stream of one of them."""
+    """Return an operator with two controllers on separate watches, and a function that pauses one watch."""
 
     @opkit.reconcile(*WIDGETS, registry=registry)
     async def plain(spec, patch):
@@ -509,8 +489,8 @@ def lagging(event_injector, registry):
 
 
 @pytest.fixture(params=[0, 1])
-def namesake(lagging, request):
-    """One stream still shows an object that is gone, the other its namesake: injector, namesake, late stream."""
+def recreated(lagging, request):
+    """Return the operator, a recreated object, and the paused watch that still caches its predecessor."""
     op, hold = lagging
     old = op.add("widgets", "w", spec={"n": 1}, labels={"managed": "true"})
     late = hold(request.param)
@@ -520,22 +500,20 @@ def namesake(lagging, request):
     return op, new, late
 
 
-def test_streams_that_disagree_on_who_has_a_name_lose_no_patch(namesake):
-    """The patch for the namesake is sent, and later that of the other controller too."""
-    op, new, late = namesake
+def test_patches_are_not_lost_when_watches_disagree_on_the_uid(recreated):
+    op, new, late = recreated
     assert list(op.get(new).status.values()) == [2]
     late.release()
     op.drain()
     assert op.get(new).status == {"plain": 2, "selected": 2}
 
 
-def test_a_patch_of_a_run_from_a_late_stream_is_not_for_the_namesake(namesake):
-    """The run is for an object that is gone: what it wants is not written to the one that has its name now."""
-    op, new, late = namesake
+def test_patch_from_a_stale_watch_does_not_reach_the_recreated_object(recreated):
+    op, new, late = recreated
     before = len(op.calls())
     op.trigger(new)
     op.drain()
-    assert len(op.calls()) == before + 2  # both ran, the late one for the dead
+    assert len(op.calls()) == before + 2  # both ran, one of them for the deleted object
     assert 1 not in op.get(new).status.values()
     late.release()
     op.drain()
@@ -544,8 +522,7 @@ def test_a_patch_of_a_run_from_a_late_stream_is_not_for_the_namesake(namesake):
 
 @pytest.mark.rule("7.4")
 @pytest.mark.parametrize("position", [0, 1])
-def test_a_late_stream_makes_no_patch_superfluous(lagging, position):
-    """It shows the status as it was before somebody changed it; by the other stream, it has to be written again."""
+def test_stale_watch_does_not_cause_a_needed_patch_to_be_skipped(lagging, position):
     op, hold = lagging
     web = op.add("widgets", "w", spec={"n": 1}, labels={"managed": "true"})
     late = hold(position)
@@ -559,9 +536,8 @@ def test_a_late_stream_makes_no_patch_superfluous(lagging, position):
     assert op.get(web).status == {"plain": 1, "selected": 1}
 
 
-def test_leaving_a_field_selector_is_no_deletion(event_injector, registry):
-    """The server shows it as one: the delete handler is told what it is."""
-    told = []
+def test_leaving_a_field_selector_has_reason_left_selector(event_injector, registry):
+    handled = []
 
     @opkit.reconcile("v1", "pods", field_selector="status.phase=Running", registry=registry)
     async def reconcile():
@@ -569,7 +545,7 @@ def test_leaving_a_field_selector_is_no_deletion(event_injector, registry):
 
     @opkit.delete("v1", "pods", registry=registry)
     async def gone(reason):
-        told.append(str(reason))
+        handled.append(str(reason))
 
     op = event_injector(registry)
     pod = op.add("pods", "a", spec={"containers": [{"name": "c", "image": "i"}]}, status={"phase": "Running"})
@@ -577,14 +553,13 @@ def test_leaving_a_field_selector_is_no_deletion(event_injector, registry):
     assert len(op.calls("reconcile")) == 1
     op.modify_status(pod, {"phase": "Succeeded"})
     op.settle()
-    assert told == [str(opkit.DeleteReason.LEFT_SELECTOR)]
+    assert handled == [str(opkit.DeleteReason.LEFT_SELECTOR)]
 
 
 @pytest.mark.rule("8.11")
 @BOTH
 @pytest.mark.parametrize("other", [None, "no", "yes"], ids=["alone", "no other matches", "another matches"])
-def test_finalizers_of_what_left_a_field_selector(event_injector, registry, strategy, other):
-    """They are taken off, unless another controller is for the object."""
+def test_leaving_a_field_selector_removes_finalizers_unless_still_selected(event_injector, registry, strategy, other):
 
     @opkit.reconcile("v1", "pods", field_selector="status.phase=Running", registry=registry)
     async def running():
@@ -611,8 +586,7 @@ def test_finalizers_of_what_left_a_field_selector(event_injector, registry, stra
 
 
 @BOTH
-def test_finalizers_of_what_has_left_are_taken_off_with_a_growing_backoff(event_injector, registry, strategy):
-    """A cleanup that fails for good is not called at one and the same pace for ever."""
+def test_failing_finalizer_of_an_unselected_object_backs_off(event_injector, registry, strategy):
 
     @opkit.reconcile(*WIDGETS, label_selector="managed", registry=registry)
     async def managed():
@@ -633,8 +607,7 @@ def test_finalizers_of_what_has_left_are_taken_off_with_a_growing_backoff(event_
     assert [call.at - start for call in op.calls("clean")] == [0, 1, 3, 7, 15]
 
 
-def test_what_leaves_one_watch_and_stays_in_another_is_not_forgotten(event_injector, registry):
-    """A cleanup that is done is not done again, and the author's values stay."""
+def test_state_is_kept_while_another_watch_still_has_the_object(event_injector, registry):
     memos = []
 
     @opkit.reconcile(*WIDGETS, label_selector="managed", registry=registry)
@@ -680,8 +653,7 @@ def test_what_leaves_one_watch_and_stays_in_another_is_not_forgotten(event_injec
 
 @pytest.mark.rule("3.6", "12.7")
 @BOTH
-def test_what_no_selector_matches_is_not_triggered(event_injector, registry, seen, strategy):
-    """Whoever asks for its run is told that there is nothing to run."""
+def test_unselected_object_cannot_be_triggered(event_injector, registry, seen, strategy):
     op = event_injector(registry, settings_for(strategy))
     op.add("widgets", "none")
     op.add("widgets", "one", labels={"managed": "true"})
@@ -690,13 +662,12 @@ def test_what_no_selector_matches_is_not_triggered(event_injector, registry, see
 
 
 @BOTH
-def test_who_never_selected_an_object_is_not_told_of_its_end(event_injector, registry, strategy):
-    """Though all controllers see it while it is being deleted, for the sake of its finalizers."""
-    told = []
+def test_delete_handler_is_called_only_for_controllers_that_selected_the_object(event_injector, registry, strategy):
+    handled = []
     for name in "ab":
 
         def gone(name=name):
-            told.append(name)
+            handled.append(name)
 
         opkit.reconcile(*WIDGETS, controller=name, label_selector=f"on={name}", registry=registry)(lambda: None)
         opkit.delete(*WIDGETS, controller=name, registry=registry)(gone)
@@ -710,16 +681,15 @@ def test_who_never_selected_an_object_is_not_told_of_its_end(event_injector, reg
     op.settle()
     op.delete(web)
     op.settle()
-    assert told == ["a"]
+    assert handled == ["a"]
 
 
 @BOTH
-def test_a_field_selector_that_does_not_match_selects_nothing(event_injector, registry, strategy):
-    """What nobody selects any more is told to whoever keeps it, whatever other controllers there are."""
-    told = []
+def test_unrelated_field_selector_does_not_affect_delete_handlers(event_injector, registry, strategy):
+    handled = []
 
     def gone(reason):
-        told.append(str(reason))
+        handled.append(str(reason))
 
     opkit.reconcile(*WIDGETS, controller="labels", label_selector="on=a", registry=registry)(lambda: None)
     opkit.delete(*WIDGETS, controller="labels", registry=registry)(gone)
@@ -736,4 +706,4 @@ def test_a_field_selector_that_does_not_match_selects_nothing(event_injector, re
     op.settle()
     op.delete(web)
     op.settle()
-    assert told == ["LEFT_SELECTOR", "DELETED"]
+    assert handled == ["LEFT_SELECTOR", "DELETED"]

@@ -1,4 +1,4 @@
-"""`when=`: a condition on the object that is asked before every run."""
+"""Test `when=`, a condition on the object that is checked before every reconcile."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def registry():
 
 @pytest.fixture
 def calls(registry):
-    """What the reconcile handler of a controller with `when=~is_paused` saw: the value of `n` each time."""
+    """Declare a controller with `when=~is_paused`, and return the values of `spec.n` that it reconciles."""
     seen = []
 
     @opkit.reconcile(*PRIMARY, when=~is_paused, owns=[("v1", "configmaps")], resync=1000, registry=registry)
@@ -51,8 +51,7 @@ REASONS = {
 
 @pytest.mark.rule("2.17", "2.18")
 @pytest.mark.parametrize("reason", REASONS)
-def test_while_it_is_false_nothing_runs_whatever_the_reason(op, calls, reason):
-    """An event, a child, a person, a wish of the run before, the resync: refused by the condition's name."""
+def test_false_condition_blocks_every_trigger(op, calls, reason):
     web = op.add("webs", "a", spec={"n": 1, **({"again": 50} if reason == "requeue" else {})})
     op.drain()
     op.modify(web, {"spec": {"paused": True, "again": None}})
@@ -66,8 +65,7 @@ def test_while_it_is_false_nothing_runs_whatever_the_reason(op, calls, reason):
 
 
 @pytest.mark.rule("2.17")
-def test_a_retry_is_a_reason_like_any_other(event_injector, registry):
-    """An object that fails and is paused is not tried again until it is not paused any more."""
+def test_false_condition_blocks_retries(event_injector, registry):
 
     @opkit.reconcile(*PRIMARY, when=~is_paused, registry=registry)
     async def reconcile():
@@ -93,8 +91,7 @@ def test_a_retry_is_a_reason_like_any_other(event_injector, registry):
     ],
     ids=["spec", "label"],
 )
-def test_a_change_that_makes_it_true_passes_the_default_filters(event_injector, registry, pause, resume):
-    """Also one of a label, which is no reason to run by itself; what changed meanwhile is seen."""
+def test_change_that_makes_the_condition_true_passes_the_default_filters(event_injector, registry, pause, resume):
     seen = []
 
     @opkit.filter.generic
@@ -119,8 +116,7 @@ def test_a_change_that_makes_it_true_passes_the_default_filters(event_injector, 
 
 
 @pytest.mark.rule("2.17")
-def test_one_that_is_new_and_paused_waits(op, calls):
-    """Its first run comes with the change that lets it go."""
+def test_object_created_paused_is_reconciled_on_unpause(op, calls):
     web = op.add("webs", "a", spec={"n": 1, "paused": True})
     op.settle()
     assert calls == []
@@ -130,8 +126,7 @@ def test_one_that_is_new_and_paused_waits(op, calls):
 
 
 @pytest.mark.rule("2.17")
-def test_finalizers_are_excepted(event_injector, registry, calls):
-    """A paused object can be deleted like any other; a finalizer is not put on while nothing runs."""
+def test_condition_does_not_block_finalizers(event_injector, registry, calls):
     cleaned = []
 
     @opkit.finalizer(*PRIMARY, registry=registry)
@@ -151,8 +146,8 @@ def test_finalizers_are_excepted(event_injector, registry, calls):
 
 
 @pytest.mark.rule("2.17")
-def test_one_that_raises_lets_the_object_run(event_injector, registry, caplog):
-    """As with filters: a spare run is cheap, a lost one is not."""
+def test_raising_condition_allows_the_reconcile(event_injector, registry, caplog):
+    """An extra reconcile is cheaper than a missed one."""
 
     @opkit.reconcile(*PRIMARY, when=lambda body: body["nothing"], registry=registry)
     async def reconcile():
@@ -164,8 +159,7 @@ def test_one_that_raises_lets_the_object_run(event_injector, registry, caplog):
     assert len(op.calls()) == 1 and "raised an exception for default/a" in caplog.text
 
 
-def test_it_must_be_a_filter_of_the_body(registry):
-    """A mistake is told with all others."""
+def test_condition_must_be_a_generic_filter(registry):
 
     @opkit.reconcile(*PRIMARY, when=opkit.filter.update(lambda new, old: True), registry=registry)
     async def reconcile():
@@ -175,16 +169,14 @@ def test_it_must_be_a_filter_of_the_body(registry):
         registry.compile()
 
 
-def test_the_plan_shows_it(registry, calls):
-    """`opkit check` says what is asked before every run."""
+def test_plan_shows_the_condition(registry, calls):
     plan = registry.compile()
     assert "when       ~is_paused" in str(plan)
     assert plan.as_dict()["resources"][0]["controllers"][0]["when"] == "~is_paused"
 
 
 @pytest.mark.rule("2.17")
-def test_what_the_condition_refuses_is_resynced(event_injector, registry):
-    """A condition that looks at more than the object is asked again at each resync."""
+def test_condition_is_checked_again_on_resync(event_injector, registry):
     state = {"open": False}
     is_open = opkit.filter.generic(lambda body: state["open"])
 
@@ -203,8 +195,7 @@ def test_what_the_condition_refuses_is_resynced(event_injector, registry):
 @pytest.mark.rule("2.9")
 @pytest.mark.parametrize("paused", [False, True])
 @pytest.mark.parametrize("change", ["status", "label"])
-def test_a_condition_that_stays_as_it_is_makes_no_reason_of_what_is_none(op, calls, change, paused):
-    """Only the change that turns it from false to true passes the default filters."""
+def test_unchanged_condition_does_not_bypass_the_default_filters(op, calls, change, paused):
     web = op.add("webs", "a", spec={"n": 1, "paused": paused})
     op.settle()
     if change == "status":
@@ -216,8 +207,7 @@ def test_a_condition_that_stays_as_it_is_makes_no_reason_of_what_is_none(op, cal
 
 
 @pytest.mark.rule("2.17")
-def test_a_refusal_says_what_the_run_was_to_be_for(op, calls):
-    """The event, if there was one; and what ran was refused by nobody."""
+def test_filtered_out_request_records_its_trigger(op, calls):
     web = op.add("webs", "a", spec={"n": 1})
     op.drain()
     op.trigger(web)
@@ -233,8 +223,7 @@ def test_a_refusal_says_what_the_run_was_to_be_for(op, calls):
     assert [one.type for one in op.refused()] == ["MODIFIED", "MANUAL", "MODIFIED", "ADDED"]
 
 
-def test_what_was_not_run_leaves_nothing_to_poll_for(event_injector, registry, calls):
-    """A poll looks at what a run has left."""
+def test_skipped_reconcile_causes_no_extra_poll(event_injector, registry, calls):
     polled = []
 
     @opkit.poll(of=PRIMARY, interval=1000, registry=registry)

@@ -1,4 +1,4 @@
-"""Forks: how a child ends that a function of the author has forked."""
+"""Test how a child process forked by a handler exits."""
 
 import os
 import subprocess
@@ -30,7 +30,7 @@ print("status", status)
 
 
 @pytest.mark.parametrize(
-    ("ending", "status", "told"),
+    ("ending", "status", "stderr"),
     [
         ("pass", 0, ""),
         ("sys.exit()", 0, ""),
@@ -42,20 +42,17 @@ print("status", status)
         ("raise KeyboardInterrupt", 1, "KeyboardInterrupt"),
     ],
 )
-def test_a_child_ends_as_a_program_does_that_ends_so(ending, status, told):
-    """With its exit status, what it has printed, and its last words; its parent goes on."""
+def test_forked_child_exits_like_a_normal_program(ending, status, stderr):
     done = subprocess.run([sys.executable, "-c", PROGRAM.format(ending=ending)], capture_output=True, text=True)
     assert done.stdout == f"half a line of the child\nstatus {status}\n"
-    assert told in done.stderr and bool(done.stderr) == bool(told)
+    assert stderr in done.stderr and bool(done.stderr) == bool(stderr)
 
 
-def test_the_process_itself_goes_on():
-    """Nothing has been forked."""
+def test_end_child_of_is_a_no_op_in_the_parent():
     end_child_of(os.getpid())
 
 
-def test_an_operator_that_a_test_carries_into_a_child_works_there(webapps):
-    """Only what a function of the author forks ends with it."""
+def test_operator_keeps_working_in_a_child_forked_outside_a_handler(webapps):
     seen = []
 
     async def reconcile(spec):

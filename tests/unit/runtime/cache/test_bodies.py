@@ -1,4 +1,4 @@
-"""The bodies of a store: packed or not, nobody sees a difference but the memory."""
+"""Test that serializing cached bodies changes only their memory use."""
 
 import gc
 import tracemalloc
@@ -22,16 +22,16 @@ def is_packed(kept, uid):
 
 
 @pytest.fixture
-def roomy(monkeypatch, unchanged_bodies):
-    """Two bodies stay decoded, as more do in an operator."""
+def cache(monkeypatch, unchanged_bodies):
+    """Return a body cache that keeps two bodies decoded."""
     monkeypatch.undo()
     monkeypatch.setattr(store, "OPEN", 2)
     return Bodies()
 
 
 @given(raw=st.dictionaries(st.text(), JSON, max_size=4))
-def test_a_body_comes_back_as_it_was(raw):
-    """Order, large numbers and all of Unicode included."""
+def test_body_round_trips_unchanged(raw):
+    """Includes key order, large numbers and all of Unicode."""
     kept = Bodies()
     kept.add("u", raw)
     assert is_packed(kept, "u")
@@ -40,42 +40,38 @@ def test_a_body_comes_back_as_it_was(raw):
     assert kept.pop("u") == {} and not len(kept)
 
 
-def test_what_was_in_use_last_stays_decoded(roomy):
-    """The others are packed, and unpacked when they are asked for."""
+def test_most_recently_used_bodies_stay_decoded(cache):
     for number in range(4):
-        roomy.add(f"u{number}", {"n": number})
-    assert [is_packed(roomy, uid) for uid in roomy] == [True, True, False, False]
-    assert roomy.get("u0") == {"n": 0}
-    assert [is_packed(roomy, uid) for uid in roomy] == [False, True, True, False]
+        cache.add(f"u{number}", {"n": number})
+    assert [is_packed(cache, uid) for uid in cache] == [True, True, False, False]
+    assert cache.get("u0") == {"n": 0}
+    assert [is_packed(cache, uid) for uid in cache] == [False, True, True, False]
 
 
-def test_what_was_replaced_or_has_gone_is_not_kept(roomy):
-    """Else a large object that changes often would be in memory a thousand times."""
+def test_replaced_and_removed_bodies_are_released(cache):
 
     class Body(dict):
-        """One that can be watched."""
+        """A dict that supports weak references."""
 
     made = [Body(n=number) for number in range(10)]
     seen = [weakref.ref(one) for one in made]
-    roomy.add("u", made[0])
+    cache.add("u", made[0])
     for one in made[1:]:
-        roomy.replace("u", one)
+        cache.replace("u", one)
     del one, made
     assert [one() is not None for one in seen] == [False] * 9 + [True]
-    roomy.pop("u")
+    cache.pop("u")
     assert seen[-1]() is None
 
 
-def test_what_cannot_be_packed_is_kept_as_it_is():
-    """A cluster that is not a server may give more than plain JSON."""
+def test_unserializable_body_is_stored_as_is():
     odd = {"n": object()}
     kept = Bodies()
     kept.add("u", odd)
     assert kept.get("u") is odd
 
 
-def test_a_body_takes_less_than_its_json_and_a_half(roomy):
-    """Though no two are alike."""
+def test_cached_body_takes_less_than_one_and_a_half_times_its_json_size(cache):
 
     def body(number):
         return {
@@ -88,7 +84,7 @@ def test_a_body_takes_less_than_its_json_and_a_half(roomy):
     tracemalloc.start()
     try:
         for number in range(1000, 3000):
-            roomy.add(str(number), body(number))
+            cache.add(str(number), body(number))
         size = tracemalloc.get_traced_memory()[0] / 2000
     finally:
         tracemalloc.stop()

@@ -1,4 +1,4 @@
-"""Which events become a run: the default filters, the author's, and their order."""
+"""Test which events trigger a reconcile: default filters, user filters and their order."""
 
 import itertools
 import logging
@@ -36,8 +36,7 @@ CHANGES = {
         (BY_VERSION, "status", 1),
     ],
 )
-def test_what_the_strategies_accept(webapps, strategy, change, runs):
-    """By generation only the spec counts; by resource version every real change does, once."""
+def test_strategy_determines_which_changes_trigger_a_reconcile(webapps, strategy, change, runs):
     op = webapps(strategy=strategy)
     web = op.add("webapps", "shop", spec={"n": 1})
     op.settle()
@@ -48,8 +47,7 @@ def test_what_the_strategies_accept(webapps, strategy, change, runs):
 
 
 @pytest.mark.parametrize("strategy", [BY_GENERATION, BY_VERSION])
-def test_a_write_that_changes_nothing_is_no_event(webapps, strategy):
-    """The server keeps the version, so nothing comes of it."""
+def test_no_op_write_causes_no_event(webapps, strategy):
     op = webapps(strategy=strategy)
     web = op.add("webapps", "shop", spec={"n": 1})
     op.settle()
@@ -59,8 +57,7 @@ def test_a_write_that_changes_nothing_is_no_event(webapps, strategy):
 
 
 @pytest.mark.rule("2.5")
-def test_kinds_without_generation_are_run_for_every_update(webapps):
-    """Where there is no generation there is no telling spec from the rest."""
+def test_kinds_without_generation_reconcile_on_every_update(webapps):
     op = webapps(resource=("v1", "configmaps"))
     config = op.add("configmaps", "shop", data={"a": "1"})
     op.settle()
@@ -70,8 +67,8 @@ def test_kinds_without_generation_are_run_for_every_update(webapps):
 
 
 @pytest.mark.rule("2.5")
-def test_a_generation_that_went_back_is_accepted(webapps):
-    """A restored database counts on from a lower generation, with another spec than the one that was seen."""
+def test_decreased_generation_is_accepted(webapps):
+    """This happens after etcd is restored from a backup."""
     op = webapps()
     web = op.add("webapps", "shop", spec={"n": 1})
     op.settle()
@@ -84,8 +81,7 @@ def test_a_generation_that_went_back_is_accepted(webapps):
 
 
 @pytest.mark.rule("2.6")
-def test_our_missing_finalizer_is_a_reason(webapps):
-    """Somebody has taken it off: it is put back."""
+def test_removal_of_our_finalizer_triggers_a_reconcile(webapps):
 
     async def cleanup():
         pass
@@ -101,8 +97,7 @@ def test_our_missing_finalizer_is_a_reason(webapps):
 
 @pytest.mark.rule("2.7")
 @pytest.mark.parametrize("raises_generation", [True, False])
-def test_the_mark_of_deletion_always_passes(webapps, raises_generation):
-    """Whether the server raises the generation with it or not: the finalizer runs exactly once."""
+def test_deletion_timestamp_always_passes_the_filters(webapps, raises_generation):
 
     async def cleanup():
         pass
@@ -111,7 +106,7 @@ def test_the_mark_of_deletion_always_passes(webapps, raises_generation):
     web = op.add("webapps", "shop", finalizers=["other.io/keep"])
     op.settle()
     if not raises_generation:
-        op.watch("webapps").silence()  # the real event is replaced by that of another server
+        op.watch("webapps").silence()  # simulate a server that does not increment the generation
     op.delete(web)
     if not raises_generation:
         marked = op.get(web)
@@ -122,8 +117,8 @@ def test_the_mark_of_deletion_always_passes(webapps, raises_generation):
 
 
 @pytest.mark.rule("2.7")
-def test_status_writes_on_a_marked_object_are_refused(webapps):
-    """Only what moves the deletion on is a reason: else each status write of a finalizer would run it again."""
+def test_status_writes_on_a_terminating_object_are_filtered_out(webapps):
+    """Otherwise each status write of a finalizer would run it again."""
 
     async def cleanup():
         return opkit.failure("not yet", requeue_after=100)
@@ -140,8 +135,7 @@ def test_status_writes_on_a_marked_object_are_refused(webapps):
 
 @pytest.mark.rule("2.7")
 @pytest.mark.parametrize("change", [{"metadata": {"finalizers": ["example.com/cleanup"]}}, {"spec": {"force": True}}])
-def test_what_moves_a_deletion_on_is_accepted(webapps, change):
-    """Another's finalizer that went, or a changed spec: the finalizer looks again."""
+def test_finalizer_or_spec_change_on_a_terminating_object_is_accepted(webapps, change):
 
     async def cleanup():
         return opkit.failure("not yet", requeue_after=100)
@@ -157,7 +151,7 @@ def test_what_moves_a_deletion_on_is_accepted(webapps, change):
 
 
 def all_filters(**answers):
-    """Filters that write down that they were asked, and answer what they are told."""
+    """Return a call log and filters that append to it and return the given results."""
     asked = []
 
     def make(kind):
@@ -177,8 +171,7 @@ def all_filters(**answers):
 
 
 @pytest.mark.rule("2.2")
-def test_an_addition_meets_generic_and_add_only(webapps):
-    """Never the default filters."""
+def test_add_event_uses_only_generic_and_add_filters(webapps):
     asked, options = all_filters()
     op = webapps(**options)
     op.add("webapps", "shop")
@@ -187,8 +180,7 @@ def test_an_addition_meets_generic_and_add_only(webapps):
 
 
 @pytest.mark.rule("2.1")
-def test_an_update_meets_default_generic_and_update_in_this_order(webapps):
-    """And the first refusal ends it."""
+def test_update_event_uses_default_generic_and_update_filters_in_order(webapps):
     asked, options = all_filters()
     op = webapps(**options)
     web = op.add("webapps", "shop", spec={"n": 1})
@@ -203,13 +195,12 @@ def test_an_update_meets_default_generic_and_update_in_this_order(webapps):
 
 
 @pytest.mark.rule("2.3")
-def test_a_deletion_meets_generic_and_delete_only(webapps):
-    """With the same generation as before: no update filter can hide the only sign of a hard deletion."""
+def test_delete_event_uses_only_generic_and_delete_filters(webapps):
     asked, options = all_filters()
-    told = []
+    handled = []
 
     async def gone(name):
-        told.append(name)
+        handled.append(name)
 
     op = webapps(delete=gone, **options)
     web = op.add("webapps", "shop")
@@ -217,13 +208,12 @@ def test_a_deletion_meets_generic_and_delete_only(webapps):
     asked.clear()
     op.delete(web)
     op.settle()
-    assert [kind for kind, _ in asked] == ["generic", "delete"] and told == ["shop"]
+    assert [kind for kind, _ in asked] == ["generic", "delete"] and handled == ["shop"]
 
 
 @pytest.mark.rule("2.1")
 @pytest.mark.parametrize("refusing, asked_then", [("generic", ["generic"]), ("update", ["generic", "update"])])
-def test_the_first_refusal_ends_it(webapps, refusing, asked_then):
-    """What comes after it is not asked, and the refusal names who decided."""
+def test_first_rejecting_filter_ends_evaluation(webapps, refusing, asked_then):
     asked, options = all_filters(**{refusing: False})
     op = webapps(**{**options, "on_add": None})
     web = op.add("webapps", "shop", spec={"n": 1})
@@ -240,15 +230,14 @@ def test_the_first_refusal_ends_it(webapps, refusing, asked_then):
     "event, generic, specific",
     list(itertools.product(["ADDED", "MODIFIED", "DELETED"], [None, True, False], [None, True, False])),
 )
-def test_a_missing_filter_accepts(webapps, event, generic, specific):
-    """Specific AND generic, each of them optional, for each kind of event."""
-    told = []
+def test_missing_filter_accepts_the_event(webapps, event, generic, specific):
+    handled = []
 
     async def reconcile(trigger):
-        told.append("ADDED" if opkit.Trigger.ADDED in trigger else "MODIFIED")
+        handled.append("ADDED" if opkit.Trigger.ADDED in trigger else "MODIFIED")
 
     async def gone():
-        told.append("DELETED")
+        handled.append("DELETED")
 
     kind = {"ADDED": "add", "MODIFIED": "update", "DELETED": "delete"}[event]
     armed = []
@@ -266,19 +255,18 @@ def test_a_missing_filter_accepts(webapps, event, generic, specific):
         web = op.add("webapps", "shop", spec={"n": 1})
         op.settle()
     armed.append(True)
-    told.clear()
+    handled.clear()
     {
         "ADDED": lambda: op.add("webapps", "shop"),
         "MODIFIED": lambda: op.modify(web, {"spec": {"n": 2}}),
         "DELETED": lambda: op.delete(web),
     }[event]()
     op.settle()
-    assert told == ([event] if generic is not False and specific is not False else [])
+    assert handled == ([event] if generic is not False and specific is not False else [])
 
 
 @pytest.mark.rule("2.10")
-def test_without_default_filters_and_without_own_every_update_is_accepted(webapps):
-    """The author's filters alone are in charge, and there are none."""
+def test_every_update_is_accepted_without_any_filters(webapps):
     op = webapps(default_filters=False)
     web = op.add("webapps", "shop")
     op.settle()
@@ -288,8 +276,7 @@ def test_without_default_filters_and_without_own_every_update_is_accepted(webapp
 
 
 @pytest.mark.rule("2.10")
-def test_without_default_filters_the_own_filter_alone_decides(webapps):
-    """Also against what the default ones would accept."""
+def test_user_filter_alone_decides_without_default_filters(webapps):
     op = webapps(default_filters=False, on_update=opkit.filter.update(lambda new, old: new.status != old.status))
     web = op.add("webapps", "shop", spec={"n": 1})
     op.settle()
@@ -302,8 +289,7 @@ def test_without_default_filters_the_own_filter_alone_decides(webapps):
 
 
 @pytest.mark.rule("2.10")
-def test_own_filters_only_narrow(webapps):
-    """Nothing forces an event past the default filters."""
+def test_user_filters_cannot_override_default_filters(webapps):
     op = webapps(on_update=opkit.filter.update(lambda new, old: True), generic=opkit.filter.generic(lambda body: True))
     web = op.add("webapps", "shop")
     op.settle()
@@ -313,8 +299,7 @@ def test_own_filters_only_narrow(webapps):
 
 
 @pytest.mark.rule("2.12")
-def test_a_declared_filter_holds_for_the_controllers_of_its_resource(webapps, registry):
-    """In addition to those that the controller names itself."""
+def test_resource_level_filter_applies_to_its_controllers(webapps, registry):
 
     @opkit.filter.generic("example.com", "v1", "webapps", registry=registry)
     def public(body):
@@ -329,8 +314,8 @@ def test_a_declared_filter_holds_for_the_controllers_of_its_resource(webapps, re
 
 
 @pytest.mark.rule("2.11")
-def test_a_filter_that_raises_accepts_and_is_logged_once_a_minute(webapps, caplog):
-    """A spare reconciliation is cheap, a lost one is not."""
+def test_raising_filter_accepts_and_is_logged_once_a_minute(webapps, caplog):
+    """An extra reconcile is cheaper than a missed one."""
     op = webapps(
         resource=("v1", "configmaps"),
         on_update=opkit.filter.update(lambda new, old: new["data"]["k"] != old["data"]["k"]),
@@ -350,8 +335,7 @@ def test_a_filter_that_raises_accepts_and_is_logged_once_a_minute(webapps, caplo
 
 
 @pytest.mark.rule("1.12")
-def test_a_filter_that_raises_does_not_stop_the_stream(webapps):
-    """The event after it is judged as ever."""
+def test_raising_filter_does_not_stop_the_watch(webapps):
     op = webapps(on_add=opkit.filter.add(lambda body: body.spec["size"] > 1))
     for name, spec in (("a", {}), ("b", {"size": 5}), ("c", {"size": 1})):
         op.add("webapps", name, spec=spec)
@@ -360,8 +344,7 @@ def test_a_filter_that_raises_does_not_stop_the_stream(webapps):
 
 
 @pytest.mark.rule("2.4")
-def test_filters_may_change_what_they_are_given(webapps):
-    """Nobody else sees that: neither the handler nor the next filter."""
+def test_filters_get_a_private_copy_of_the_body(webapps):
     seen = []
 
     def spoil(new, old):
@@ -381,8 +364,7 @@ def test_filters_may_change_what_they_are_given(webapps):
 
 
 @pytest.mark.rule("2.4")
-def test_the_delete_filter_may_ask_whether_the_final_state_is_known(webapps):
-    """True for an object that was missing in a list."""
+def test_delete_filter_receives_final_state_unknown(webapps):
     asked = []
 
     def ask(body, final_state_unknown):
@@ -403,8 +385,7 @@ def test_the_delete_filter_may_ask_whether_the_final_state_is_known(webapps):
 
 
 @pytest.mark.rule("2.4")
-def test_filters_compare_across_a_relist(webapps):
-    """Old is the last body that was seen, also when the update happened while nobody was watching."""
+def test_update_filter_compares_across_a_relist(webapps):
     compared = []
 
     def compare(new, old):
@@ -422,8 +403,7 @@ def test_filters_compare_across_a_relist(webapps):
 
 
 @pytest.mark.rule("1.4", "2.2", "10.3")
-def test_the_first_sight_after_a_restart_is_an_addition(webapps):
-    """There is no old body, so no update filter is asked, and the default ones neither."""
+def test_first_event_after_a_restart_is_an_add(webapps):
     asked, options = all_filters()
     op = webapps(**options)
     web = op.add("webapps", "shop", spec={"n": 1})
@@ -436,8 +416,7 @@ def test_the_first_sight_after_a_restart_is_an_addition(webapps):
 
 
 @pytest.mark.rule("2.4")
-def test_intermediate_states_are_judged_one_by_one(webapps):
-    """Coalescing comes after the filters: each event is judged from the one before it."""
+def test_filters_see_each_intermediate_state_before_coalescing(webapps):
     compared = []
 
     def compare(new, old):
@@ -455,11 +434,11 @@ def test_intermediate_states_are_judged_one_by_one(webapps):
     assert len(op.calls()) == 2
 
 
-# What was accepted last.
+# Comparison with the last accepted body.
 
 
 def recorded(answers):
-    """An update filter that writes down what it was asked, as (new, old) values of `n`, and what it answered."""
+    """Return a log of the (new, old) values of `n` and an update filter that appends to it."""
     asked = []
 
     @opkit.filter.update
@@ -471,8 +450,7 @@ def recorded(answers):
 
 
 @pytest.mark.rule("2.13")
-def test_what_a_label_had_paused_counts_again_when_the_label_goes(webapps):
-    """The generation has changed while the filter refused: that is compared with what was accepted last."""
+def test_change_made_while_paused_is_reconciled_on_unpause(webapps):
     op = webapps(generic=lambda body: "paused" not in body.labels)
     web = op.add("webapps", "shop", spec={"n": 1})
     op.settle()
@@ -489,8 +467,7 @@ def test_what_a_label_had_paused_counts_again_when_the_label_goes(webapps):
 
 
 @pytest.mark.rule("2.13")
-def test_what_was_new_and_paused_by_a_label_is_run_when_the_label_goes(webapps):
-    """None of it was ever accepted, so the first event that passes is as good as its addition."""
+def test_object_created_paused_is_reconciled_on_unpause(webapps):
     op = webapps(generic=lambda body: "paused" not in body.labels)
     web = op.add("webapps", "shop", spec={"n": 1}, labels={"paused": "yes"})
     op.settle()
@@ -500,8 +477,7 @@ def test_what_was_new_and_paused_by_a_label_is_run_when_the_label_goes(webapps):
 
 
 @pytest.mark.rule("2.13")
-def test_what_an_update_filter_has_refused_is_not_run_by_the_next_change_of_a_label(webapps):
-    """The filter is asked about the whole difference since what was accepted last, and refuses it again."""
+def test_label_change_does_not_reconcile_a_filtered_out_update(webapps):
     asked, checks_existence = recorded(lambda new, old: new.spec["n"] - old.spec["n"] > 10)
     op = webapps(on_update=checks_existence)
     web = op.add("webapps", "shop", spec={"n": 1})
@@ -513,8 +489,7 @@ def test_what_an_update_filter_has_refused_is_not_run_by_the_next_change_of_a_la
 
 
 @pytest.mark.rule("2.14")
-def test_a_run_for_whatever_reason_has_seen_it_all(webapps):
-    """After it, a label is no reason any more."""
+def test_any_reconcile_resets_the_last_accepted_body(webapps):
     op = webapps(on_update=lambda new, old: "now" in new.labels)
     web = op.add("webapps", "shop", spec={"n": 1})
     op.settle()
@@ -528,8 +503,7 @@ def test_a_run_for_whatever_reason_has_seen_it_all(webapps):
     assert len(op.calls()) == 2
 
 
-def test_an_addition_that_its_filter_refused_stays_refused(webapps):
-    """A label is no reason to run what the author does not want to be run when it is new."""
+def test_filtered_out_add_is_not_reconciled_on_metadata_changes(webapps):
     op = webapps(on_add=lambda body: False)
     web = op.add("webapps", "shop", spec={"n": 1})
     op.modify(web, {"metadata": {"labels": {"a": "b"}}})
@@ -556,8 +530,7 @@ REFUSING = {
 @pytest.mark.rule("2.16")
 @pytest.mark.parametrize("restart", [False, True], ids=["seen-living", "found-at-the-start"])
 @pytest.mark.parametrize("options", REFUSING)
-def test_a_deletion_reaches_its_finalizer_whatever_the_filters_say(webapps, options, restart):
-    """Also after a restart, when it is the first that is seen of the object."""
+def test_deletion_reaches_the_finalizer_regardless_of_filters(webapps, options, restart):
     cleaned = []
 
     async def cleanup(name):
@@ -578,8 +551,7 @@ def test_a_deletion_reaches_its_finalizer_whatever_the_filters_say(webapps, opti
 
 
 @pytest.mark.rule("2.16")
-def test_a_deletion_without_a_finalizer_of_ours_meets_the_filters(webapps):
-    """There is nothing to reach: the object of others is theirs."""
+def test_deletion_without_our_finalizer_is_filtered_normally(webapps):
     op = webapps(on_update=lambda new, old: False)
     web = op.add("webapps", "shop", finalizers=["other.io/keep"])
     op.settle()
@@ -589,8 +561,7 @@ def test_a_deletion_without_a_finalizer_of_ours_meets_the_filters(webapps):
 
 
 @pytest.mark.rule("2.16")
-def test_a_status_write_during_a_deletion_still_meets_the_filters(webapps):
-    """What does not move the deletion on is an update like any other, where every version counts."""
+def test_status_write_during_deletion_is_filtered_normally(webapps):
 
     async def cleanup():
         return opkit.failure("not yet", requeue_after=100)
@@ -605,7 +576,7 @@ def test_a_status_write_during_a_deletion_still_meets_the_filters(webapps):
     assert len(op.calls("cleanup")) == 1
 
 
-# What has led to no run is compared with what was accepted last.
+# Changes that caused no reconcile are compared with the last accepted body.
 
 
 def moved_by_ten(new, old):
@@ -614,7 +585,7 @@ def moved_by_ten(new, old):
 
 @pytest.fixture
 def predicates():
-    """A sieve that accepts steps of ten, and a way to show it one body after the other."""
+    """Return a predicate chain that accepts steps of ten, and a function that builds successive changes."""
     predicates = PredicateChain(
         controller="c", filters=Filters(update=opkit.filter.update(moved_by_ten)), strategy=BY_GENERATION, now=float
     )
@@ -630,15 +601,13 @@ def predicates():
 
 
 @pytest.mark.rule("2.13")
-def test_several_refused_steps_are_measured_from_the_body_that_was_accepted_last(predicates):
-    """Not from the last refused one: the next change, which is nothing by itself, brings what they add up to."""
+def test_filtered_out_changes_accumulate_from_the_last_accepted_body(predicates):
     one, show = predicates
-    verdicts = [one.evaluate(change).accepted for change in show((0, 1), (6, 2), (12, 3), (12, 3))]
-    assert verdicts == [False, False, True]
+    results = [one.evaluate(change).accepted for change in show((0, 1), (6, 2), (12, 3), (12, 3))]
+    assert results == [False, False, True]
 
 
-def test_what_no_queue_took_is_measured_from_the_body_that_was_accepted_last(predicates):
-    """Also where a refused change came before it."""
+def test_dropped_change_is_compared_with_the_last_accepted_body(predicates):
     one, show = predicates
     refused, accepted, later = show((0, 1), (6, 2), (16, 3), (14, 4))
     assert [one.evaluate(refused).accepted, one.evaluate(accepted).accepted] == [False, True]
@@ -660,23 +629,21 @@ def test_what_no_queue_took_is_measured_from_the_body_that_was_accepted_last(pre
         (("other", "other"), False),
     ],
 )
-def test_only_what_the_run_of_this_object_wrote_is_an_echo(origin, is_echo):
-    """Of the same controller and the same object; or of opkit itself, which is nobody's business (semantics: 7.6)."""
+def test_only_own_write_to_the_same_object_is_filtered_as_an_echo(origin, is_echo):
+    """Writes by opkit itself are filtered out for every controller."""
     predicates = PredicateChain(controller="c", filters=Filters(), strategy=BY_GENERATION, now=float)
     change = Change(ChangeType.UPDATED, "u", body_of(2), body_of(1), origin=origin)
-    verdict = predicates.evaluate(change)
-    assert (verdict.accepted, verdict.by) == ((False, "write-echo") if is_echo else (True, ""))
+    result = predicates.evaluate(change)
+    assert (result.accepted, result.by) == ((False, "write-echo") if is_echo else (True, ""))
 
 
 def body_of(generation, **labels):
-    """A body of this generation."""
     return {"metadata": {"name": "a", "uid": "u", "generation": generation, "labels": labels}}
 
 
 @pytest.mark.rule("2.6")
 @pytest.mark.parametrize("wanted", [True, False])
-def test_a_conditional_finalizer_counts_as_missing_only_where_it_is_wanted(registry, event_injector, wanted):
-    """An update that changes nothing else is a reason only to put on what belongs on the object."""
+def test_conditional_finalizer_is_missing_only_when_its_condition_holds(registry, event_injector, wanted):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(name): ...
@@ -701,7 +668,6 @@ def test_a_conditional_finalizer_counts_as_missing_only_where_it_is_wanted(regis
 
 
 def refuses_all(*bodies):
-    """An author's filter that wants nothing."""
     return False
 
 
@@ -715,8 +681,8 @@ def refuses_all(*bodies):
         pytest.param(Filters(update=opkit.filter.update(refuses_all)), False, (1, 2), 0, id="secondary"),
     ],
 )
-def test_only_what_the_author_refused_of_a_primary_is_kept_in_mind(filters, default_filters, generations, kept):
-    """A body is kept for each object that is, so nothing else may be (semantics: 2.14)."""
+def test_last_accepted_body_is_retained_only_for_user_filtered_primaries(filters, default_filters, generations, kept):
+    """Each retained body costs memory (guarantee 2.14)."""
     predicates = PredicateChain(
         controller="c", filters=filters, strategy=BY_GENERATION, default_filters=default_filters, now=float
     )
@@ -727,16 +693,14 @@ def test_only_what_the_author_refused_of_a_primary_is_kept_in_mind(filters, defa
     assert not predicates.behind
 
 
-def test_a_status_change_after_an_accepted_one_is_still_nothing():
-    """It waits to be reconciled already; what comes meanwhile is judged by itself."""
+def test_status_change_after_an_accepted_change_is_filtered_out():
     predicates = PredicateChain(controller="c", filters=Filters(), strategy=BY_GENERATION, now=float)
     assert predicates.evaluate(Change(ChangeType.UPDATED, "u", body_of(2), body_of(1))).accepted
     assert predicates.evaluate(Change(ChangeType.UPDATED, "u", body_of(2, a="b"), body_of(2))).by == "default"
 
 
 @pytest.mark.rule("2.6")
-def test_a_conditional_finalizer_is_not_missed_on_what_is_being_deleted(registry, event_injector):
-    """None is put on any more, so a status change is no reason to try."""
+def test_conditional_finalizer_is_not_missing_on_a_terminating_object(registry, event_injector):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(name): ...

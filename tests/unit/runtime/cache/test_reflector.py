@@ -1,4 +1,4 @@
-"""The stream: kept alive whatever ends it, on a cluster that follows a script, in virtual time."""
+"""Test the reflector's list, watch and reconnect logic against a scripted cluster in virtual time."""
 
 import asyncio
 import dataclasses
@@ -21,13 +21,13 @@ SCOPE = WatchScope(Resource("example.com", "v1", "webapps", kind="WebApp"))
 
 @dataclasses.dataclass
 class Lasts:
-    """The connection stays open for so long."""
+    """Keep the connection open for this many seconds."""
 
     seconds: float
 
 
 def listing(version="100", *names):
-    """A complete list, as a watch without a version begins."""
+    """Return the steps of a complete initial list."""
     items = [("LISTED", {"metadata": {"name": name, "uid": name, "resourceVersion": "7"}}) for name in names]
     return [Mark.BEGIN_LIST, items, Mark.END_LIST, [("BOOKMARK", {"metadata": {"resourceVersion": version}})]]
 
@@ -37,7 +37,7 @@ def happening(type_, version):
 
 
 class ScriptedCluster:
-    """Each connection plays one part: batches, pauses and an error. The last part is played for ever."""
+    """Play one script of batches, delays and errors per connection. The last script repeats."""
 
     def __init__(self, loop, *parts):
         self.loop = loop
@@ -70,7 +70,7 @@ REFUSED = ApiError.of(0, message="connection refused")
 
 @pytest.fixture
 def play(loop):
-    """Play a script for so many seconds; the cluster, the stream and what came out of it."""
+    """Return a function that runs a reflector against a script and returns the cluster."""
 
     def run(*parts, until=10_000.0, seed=1, sink=None, settings=None):
         cluster = ScriptedCluster(loop, *parts)
@@ -95,8 +95,7 @@ def play(loop):
 
 
 @pytest.mark.rule("1.1")
-def test_it_lists_and_goes_on_from_the_version_of_the_list(play):
-    """A clean end is followed by a watch from the last version, at once and without a list."""
+def test_watch_resumes_from_the_resource_version_of_the_list(play):
     cluster = play([*listing("900", "a"), Lasts(60)], [FOR_EVER])
     assert cluster.connections == [(0, None), (60, "900")]
 
@@ -112,20 +111,18 @@ def test_it_lists_and_goes_on_from_the_version_of_the_list(play):
         pytest.param([[*listing("9", "a")[:3], Lasts(60)], [FOR_EVER]], [True, False], id="no-version"),
     ],
 )
-def test_only_a_list_before_anything_was_seen_may_lag_behind(play, parts, cached):
-    """Later, what an older list does not name yet would count as gone. One that is refused is not asked for again."""
+def test_only_the_first_list_may_be_served_from_the_watch_cache(play, parts, cached):
+    """Objects missing from a later, stale list would count as deleted."""
     assert play(*parts).cached == cached
 
 
 @pytest.mark.rule("1.2")
-def test_a_first_list_of_the_newest_state_can_be_asked_for(play):
-    """By a setting."""
+def test_cached_first_list_can_be_disabled(play):
     assert play([*listing("9", "a"), FOR_EVER], settings=WatchSettings(cached_first_list=False)).cached == [False]
 
 
 @pytest.mark.rule("1.1")
-def test_the_version_to_go_on_from_is_that_of_the_last_event(play):
-    """Of events and bookmarks, in the order in which they came: never a maximum."""
+def test_watch_resumes_from_the_last_event_not_the_highest_version(play):
     cluster = play(
         [*listing("900", "a"), happening("MODIFIED", "905"), happening("BOOKMARK", "17"), Lasts(60)], [FOR_EVER]
     )
@@ -133,22 +130,19 @@ def test_the_version_to_go_on_from_is_that_of_the_last_event(play):
 
 
 @pytest.mark.parametrize("raw", ["nonsense", None, {}, {"metadata": None}, {"metadata": {}}], ids=str)
-def test_an_event_without_a_version_leaves_the_one_that_is_known(play, raw):
-    """It goes to the sink as any other, and the stream goes on."""
+def test_event_without_a_version_keeps_the_known_version(play, raw):
     cluster = play([*listing("900", "a"), [("MODIFIED", raw)], Lasts(60)], [FOR_EVER])
     assert cluster.connections == [(0, None), (60, "900")] and [("MODIFIED", raw)] in cluster.taken
 
 
 @pytest.mark.rule("1.9")
-def test_a_version_that_is_too_old_leads_to_a_list_at_once(play):
-    """410, in whatever shape it came."""
+def test_expired_resource_version_causes_an_immediate_relist(play):
     cluster = play([*listing("1"), Lasts(60), ApiError.of(410)], [*listing("2"), FOR_EVER])
     assert cluster.connections == [(0, None), (60, None)]
 
 
 @pytest.mark.rule("1.9")
-def test_versions_that_are_always_too_old_do_not_spin(play):
-    """A server that refuses each version: lists with a backoff, a bounded number in a time."""
+def test_repeatedly_expired_versions_relist_with_backoff(play):
     cluster = play([*listing("1"), ApiError.of(410)], until=300)
     assert 8 <= len(cluster.connections) <= 25
     assert set(cluster.versions()) == {None}
@@ -156,22 +150,19 @@ def test_versions_that_are_always_too_old_do_not_spin(play):
 
 @pytest.mark.rule("1.8")
 @pytest.mark.parametrize("status", [0, 401, 403, 404, 429, 500, 504])
-def test_any_failure_is_tried_again(play, status):
-    """Nothing ends a stream; the first time from the last version."""
+def test_any_api_error_is_retried(play, status):
     cluster = play([*listing("5"), Lasts(100), ApiError.of(status)], [FOR_EVER], until=200)
     assert cluster.versions() == [None, "5"] and 100.4 < cluster.times()[1] <= 102
     assert not cluster.task.done()
 
 
-def test_an_error_that_opkit_does_not_know_is_tried_again(play, caplog):
-    """Whatever it is, and it is told."""
+def test_unexpected_exception_is_logged_and_retried(play, caplog):
     cluster = play([*listing("5"), ZeroDivisionError("oh")], [FOR_EVER])
     assert cluster.times() == pytest.approx([0, 0.75], abs=0.26) and "ZeroDivisionError" in caplog.text
 
 
 @pytest.mark.rule("1.12")
-def test_a_sink_that_fails_does_not_end_the_stream(play, caplog):
-    """Nothing that a filter or a handler does can end it."""
+def test_failing_sink_does_not_stop_the_reflector(play, caplog):
     calls = []
 
     def broken(batch):
@@ -184,15 +175,13 @@ def test_a_sink_that_fails_does_not_end_the_stream(play, caplog):
 
 
 @pytest.mark.rule("1.9")
-def test_repeated_failures_lead_to_a_list(play):
-    """The version may be what is wrong."""
+def test_repeated_failures_cause_a_relist(play):
     cluster = play([*listing("5"), Lasts(100)], [REFUSED], [REFUSED], [*listing("9"), FOR_EVER])
     assert cluster.versions() == [None, "5", "5", None]
 
 
 @pytest.mark.rule("1.8")
-def test_the_backoff_grows_to_its_cap_and_never_gives_up(play):
-    """1 to 32 s, with jitter, however often it fails."""
+def test_backoff_grows_to_its_cap_and_retries_forever(play):
     cluster = play([REFUSED], until=3600)
     gaps = [later - earlier for earlier, later in itertools.pairwise(cluster.times())]
     assert all(0.5 <= gap <= 32 for gap in gaps) and len(gaps) > 100
@@ -202,77 +191,67 @@ def test_the_backoff_grows_to_its_cap_and_never_gives_up(play):
 
 
 def test_the_backoff_does_not_overflow():
-    """After ten thousand failures it is still the cap."""
     assert backoff(10_000, 1.0, 1.0) == 32 and backoff(0, 1.0, 0.0) == 0.5
 
 
 @pytest.mark.rule("1.8")
-def test_two_streams_that_fail_together_do_not_come_back_together(play):
-    """That is what the jitter is for."""
+def test_jitter_spreads_reconnects_of_reflectors_that_fail_together(play):
     assert play([REFUSED], until=100, seed=1).times() != play([REFUSED], until=100, seed=2).times()
 
 
 @pytest.mark.rule("1.8")
 def test_a_healthy_period_resets_the_backoff(play):
-    """A mere connection does not."""
     healthy = [*listing("5"), Lasts(31), REFUSED]
     cluster = play([REFUSED], [REFUSED], [REFUSED], [REFUSED], [REFUSED], healthy, [FOR_EVER])
     assert cluster.times()[-1] - cluster.times()[-2] <= 31 + 1
 
 
-def test_a_mere_connection_does_not_reset_the_backoff(play):
-    """A list that is answered and a watch that is cut at once: that is no health."""
+def test_short_lived_connection_does_not_reset_the_backoff(play):
     cluster = play([*listing("5"), REFUSED], until=600)
     gaps = [later - earlier for earlier, later in itertools.pairwise(cluster.times())]
     assert all(gap >= 16 for gap in gaps[7:])
 
 
 @pytest.mark.rule("1.8")
-def test_a_server_that_asks_to_wait_is_given_its_time(play):
-    """Retry-After is the least."""
+def test_retry_after_is_respected(play):
     cluster = play([ApiError.of(429, retry_after=77)], [*listing(), FOR_EVER])
     assert cluster.times()[1] >= 77
 
 
 @pytest.mark.rule("1.9")
-def test_short_empty_watches_are_suspicious(play):
-    """Some servers say by them that the version is too old: back off, then list."""
+def test_short_empty_watches_cause_backoff_and_a_relist(play):
+    """Some servers signal an expired version this way."""
     cluster = play([*listing("5"), Lasts(60)], [], [], [], [*listing("9"), FOR_EVER])
     assert cluster.versions() == [None, "5", "5", "5", None]
     assert cluster.times()[-1] >= 60.5
 
 
 @pytest.mark.parametrize("part", [[happening("MODIFIED", "5"), []], [Lasts(1.0)]], ids=["shows", "lasts"])
-def test_watches_that_are_short_or_empty_but_not_both_are_not_suspicious(play, part):
-    """However many there are in a row: they go on from their version."""
+def test_watches_that_are_only_short_or_only_empty_resume_normally(play, part):
     cluster = play([*listing("5"), Lasts(60)], part, part, part, part, [FOR_EVER])
     assert cluster.versions() == [None, *["5"] * 5]
 
 
-def test_an_endless_row_of_short_empty_watches_does_not_spin(play):
-    """Neither does a server that does it for ever."""
+def test_endless_short_empty_watches_do_not_busy_loop(play):
     cluster = play([*listing("5")], until=60)
     assert 5 <= len(cluster.connections) < 60
 
 
 @pytest.mark.rule("1.9")
-def test_a_clean_end_after_a_normal_life_is_just_a_reconnection(play):
-    """Servers end watches every few minutes; nothing is listed for that."""
+def test_watch_timeout_reconnects_without_a_relist(play):
     cluster = play([*listing("5"), Lasts(300)], [Lasts(300)], until=2999)
     assert cluster.versions() == [None] + ["5"] * 9
     assert cluster.times() == [300 * number for number in range(10)]
 
 
-def test_the_first_list_is_tried_for_as_long_as_it_fails(play):
-    """Refused, timed out, 500, 503, then there: and it counts as listed only then."""
+def test_first_list_is_retried_until_it_succeeds(play):
     cluster = play([REFUSED], [ApiError.of(500)], [Mark.BEGIN_LIST, ApiError.of(503)], [*listing("5"), FOR_EVER])
     assert cluster.versions() == [None] * 4
     assert cluster.stream.statistics().listed
     assert cluster.taken.count(Mark.END_LIST) == 1
 
 
-def test_a_list_that_is_cut_starts_over(play):
-    """There is no version to go on from, although one was known before."""
+def test_interrupted_list_starts_over(play):
     cluster = play(
         [*listing("5"), ApiError.of(410)],
         [Mark.BEGIN_LIST, listing("6", "a")[1], REFUSED],
@@ -281,14 +260,12 @@ def test_a_list_that_is_cut_starts_over(play):
     assert cluster.versions() == [None, None, None]
 
 
-def test_a_list_that_a_watch_begins_and_that_is_cut_starts_over(play):
-    """What it was to go on from is not what is known any more."""
+def test_interrupted_list_during_a_resumed_watch_starts_over(play):
     cluster = play([*listing("5"), Lasts(60)], [*listing("6", "a")[:2], REFUSED], [FOR_EVER])
     assert cluster.versions() == [None, "5", None]
 
 
-def test_a_list_counts_when_it_is_complete(play):
-    """Before that nothing is known, but that the stream has just begun."""
+def test_list_counts_only_when_complete(play):
     cluster = play([*listing("5", "a")[:2], FOR_EVER], until=10)
     statistics = cluster.stream.statistics()
     assert not statistics.listed and statistics.last_sign == 0
@@ -296,48 +273,43 @@ def test_a_list_counts_when_it_is_complete(play):
 
 
 @pytest.mark.rule("1.1")
-def test_items_of_a_list_are_no_place_to_go_on_from(play):
-    """A list is sorted by name: its last item can be much older than the list."""
+def test_watch_does_not_resume_from_the_version_of_a_list_item(play):
+    """Lists are sorted by name, so the last item can be much older than the list."""
     cluster = play([*listing("900", "a")[:3], REFUSED], [*listing("901"), FOR_EVER])
     assert cluster.versions() == [None, None]
 
 
 @pytest.mark.rule("1.10")
 @pytest.mark.parametrize("status, advice", [(401, "credentials"), (403, "permission"), (404, "CustomResource")])
-def test_what_needs_somebody_is_reported_once_with_what_to_do(play, caplog, status, advice):
-    """And it is tried for as long as it lasts."""
+def test_persistent_error_is_logged_once_with_advice(play, caplog, status, advice):
     with caplog.at_level(logging.INFO, "opkit.stream"):
         cluster = play([ApiError.of(status)], until=3600)
     assert len(cluster.connections) > 50
     assert [record.levelname for record in caplog.records] == ["WARNING"] and advice in caplog.text
 
 
-def test_another_trouble_is_reported_anew(play, caplog):
-    """Once each."""
+def test_different_error_is_logged_again(play, caplog):
     with caplog.at_level(logging.INFO, "opkit.stream"):
         play([ApiError.of(403)], [ApiError.of(403)], [ApiError.of(404)], until=600)
     assert len(caplog.records) == 2
 
 
 @pytest.mark.rule("1.10")
-def test_that_it_works_again_is_told(play, caplog):
-    """Once, when the watch has shown that it lives; and the same trouble is told anew then."""
+def test_recovery_is_logged(play, caplog):
     lives = [*listing("5"), happening("MODIFIED", "6"), happening("MODIFIED", "7")]
     with caplog.at_level(logging.INFO, "opkit.stream"):
         play([ApiError.of(403)], [*lives, ApiError.of(403)], [*lives, FOR_EVER])
     assert ["has recovered" in message.split(": ")[0] for message in caplog.messages] == [False, True] * 2
 
 
-def test_a_list_alone_is_no_sign_that_it_works_again(play, caplog):
-    """Nor is the version that comes with it: the watch has not been asked for by then."""
+def test_successful_list_alone_is_not_logged_as_recovery(play, caplog):
     with caplog.at_level(logging.INFO, "opkit.stream"):
         play([ApiError.of(403)], [*listing("5", "a"), FOR_EVER])
     assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
 @pytest.mark.rule("1.10")
-def test_a_single_interruption_is_not_worth_a_word(play, caplog):
-    """Connections are cut every day."""
+def test_single_interruption_is_not_logged(play, caplog):
     with caplog.at_level(logging.INFO, "opkit.stream"):
         play([*listing("5"), Lasts(100), REFUSED], [FOR_EVER])
     assert not caplog.records
@@ -352,34 +324,29 @@ def test_a_single_interruption_is_not_worth_a_word(play, caplog):
         pytest.param([ApiError.of(403)], 1, id="not-without-somebody"),
     ],
 )
-def test_what_does_not_pass_by_itself_is_told_though_it_had_worked(play, caplog, troubles, warnings):
-    """An interruption that lasts, or one that somebody has to do something about."""
+def test_repeated_or_persistent_errors_are_logged_after_a_healthy_watch(play, caplog, troubles, warnings):
     with caplog.at_level(logging.INFO, "opkit.stream"):
         play([*listing("5"), Lasts(100), troubles[0]], *[[trouble] for trouble in troubles[1:]], [FOR_EVER])
     assert [record.levelname for record in caplog.records] == ["WARNING"] * warnings
 
 
-def test_what_has_never_worked_is_told_at_once(play, caplog):
-    """With what the server says of it."""
+def test_failure_of_the_first_connection_is_logged_immediately(play, caplog):
     with caplog.at_level(logging.INFO, "opkit.stream"):
         play([REFUSED], [FOR_EVER])
     assert ": 0 Unreachable: connection refused. Retrying." in caplog.text
 
 
-def test_every_sign_of_life_is_noted(play):
-    """Events, bookmarks, and empty batches."""
+def test_events_bookmarks_and_empty_batches_count_as_activity(play):
     cluster = play([*listing("5"), Lasts(10), [], Lasts(10), happening("BOOKMARK", "6"), FOR_EVER], until=100)
     assert cluster.stream.statistics().last_sign == 20
 
 
 def test_statistics_count_lists_and_watches(play):
-    """For the probes and the metrics."""
     statistics = play([*listing("5"), Lasts(60)], [Lasts(60)], [FOR_EVER], until=500).stream.statistics()
     assert (statistics.lists, statistics.watches, statistics.failures) == (1, 2, 0)
 
 
-def test_statistics_tell_whether_it_is_connected_or_waits(play):
-    """From its own point of view."""
+def test_statistics_report_whether_the_reflector_is_backing_off(play):
     cluster = play([*listing("5"), Lasts(60), REFUSED], [FOR_EVER], until=59)
     assert not cluster.stream.statistics().pausing
     cluster.loop.run_until(60.1)
@@ -401,8 +368,7 @@ def test_statistics_tell_whether_it_is_connected_or_waits(play):
     ],
 )
 @pytest.mark.parametrize("lists", [False, True])
-def test_a_watch_that_ends_at_once_is_asked_for_with_growing_pauses(play, part, lists):
-    """Whatever it shows before its end: at most ten requests in three seconds, and a pause of up to half a minute."""
+def test_watch_that_ends_immediately_reconnects_with_growing_backoff(play, part, lists):
     steps = [part] if isinstance(part, (list, BaseException)) and part else []
     cluster = play([*listing("5"), Lasts(60)], [*(listing("6") if lists else []), *steps], until=600)
     early = [since for at, since in cluster.connections[1:] if at <= 63]
@@ -411,14 +377,13 @@ def test_a_watch_that_ends_at_once_is_asked_for_with_growing_pauses(play, part, 
     assert max(gaps[:3]) < 5 and all(gap >= 16 for gap in gaps[9:])
 
 
-def test_a_watch_that_is_healthy_again_is_reconnected_at_once(play):
-    """What was wrong before its normal life does not count any more."""
+def test_healthy_watch_reconnects_immediately_after_earlier_failures(play):
     cluster = play([*listing("5"), Lasts(60)], *[[]] * 6, [*listing("6"), Lasts(60)], [Lasts(60)], [FOR_EVER])
     assert cluster.times()[-1] - cluster.times()[-2] == 60 and cluster.stream.statistics().failures == 0
 
 
-def test_a_version_that_the_server_has_not_come_to_leads_to_a_list(play):
-    """It was set back to an older state: that version would be waited for for ever."""
+def test_too_large_resource_version_causes_a_relist(play):
+    """After a restore from backup, the server might never reach that version."""
     too_large = ApiError.of(504, "Timeout", "Too large resource version: 5000, current: 100")
     cluster = play([*listing("5000"), Lasts(60)], [too_large], [*listing("100"), FOR_EVER])
     assert cluster.versions() == [None, "5000", None]

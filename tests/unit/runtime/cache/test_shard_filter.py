@@ -1,4 +1,4 @@
-"""Portions: what is kept, and what a server is asked for."""
+"""Test which objects a shard filter keeps and which shard selector it sends."""
 
 import random
 import uuid
@@ -21,8 +21,8 @@ def record(uid):
     return Record("", "x", uid, 1, None, b"")
 
 
-def test_ranges_are_of_the_published_hash():
-    """Servers divide by it."""
+def test_shard_hash_matches_published_fnv1a_values():
+    """The API server shards by the same hash."""
     assert {text: slot_of(text, 1 << 64) for text in PUBLISHED} == PUBLISHED
 
 
@@ -43,22 +43,20 @@ def test_ranges_are_of_the_published_hash():
         ),
     ],
 )
-def test_neighbours_are_one_range(slots, count, ranges):
-    """The first value is in it, the last one is not."""
+def test_adjacent_shards_merge_into_one_range(slots, count, ranges):
     wanted = " || ".join(f"shardRange(object.metadata.uid, '{start}', '{end}')" for start, end in ranges)
     assert shard_selector(slots, count) == wanted
 
 
 @pytest.mark.parametrize("count", [16, 128, 1024])
-def test_a_server_selects_what_is_kept(count):
-    """No object more, and none less."""
+def test_shard_selector_matches_exactly_the_wanted_shards(count):
     slots = set(CHANCE.sample(range(count), 10))
     shards = ShardSelector.parse(shard_selector(slots, count))
     assert [uid for uid in UIDS if shards.selects(record(uid))] == [uid for uid in UIDS if slot_of(uid, count) in slots]
 
 
-def test_what_proxies_would_refuse_is_not_asked():
-    """Then everything comes, and is looked through here. Nor is there a selector for nothing."""
+def test_no_selector_for_too_many_ranges_or_no_shards():
+    """Proxies reject long URLs, so the objects are filtered locally instead."""
     assert shard_selector(range(0, 1024, 4), 1024) is None
     assert len(shard_selector(range(0, 60, 2), 128)) < 4096
     assert shard_selector([], 128) is None
@@ -73,8 +71,7 @@ def shard_filter(**options):
     return found
 
 
-def test_only_a_part_of_primary_objects_can_be_asked_for():
-    """Servers don't look at owners, and know no other key than the UID."""
+def test_selector_is_used_only_for_primaries_sharded_by_uid():
     wanted = frozenset({3})
     assert shard_filter(wanted=wanted, has_primaries=True).selector is not None
     assert shard_filter(wanted=wanted, has_primaries=True, has_owners=True).selector is None
@@ -83,13 +80,12 @@ def test_only_a_part_of_primary_objects_can_be_asked_for():
     assert shard_filter(wanted=frozenset(range(16)), has_primaries=True).selector is None
 
 
-def test_other_keys_than_uids():
-    """What the author's function says of an object."""
+def test_custom_shard_key_filters_objects():
     found = shard_filter(wanted=frozenset({3}), has_primaries=True, by_uid=False)
     assert found.keeps({"metadata": {"name": "three"}}) and not found.keeps({"metadata": {"name": "four"}})
 
 
 @pytest.mark.parametrize("raw", [None, "text", {"metadata": 7}, {"metadata": {"ownerReferences": [7]}}], ids=repr)
-def test_what_is_no_object_is_left_to_the_store(raw):
-    """It says what is wrong."""
+def test_malformed_object_is_passed_on_to_the_store(raw):
+    """The store reports the problem."""
     assert shard_filter(has_primaries=True, has_owners=True).keeps(raw)

@@ -1,4 +1,4 @@
-"""The partial stream: listed anew when there is more to keep, on a cluster that follows a script."""
+"""Test that the sharded reflector relists when it gains shards."""
 
 import random
 
@@ -15,7 +15,7 @@ from tests.unit.runtime.cache.test_reflector import FOR_EVER, SCOPE, Lasts, Scri
 
 
 class Cluster(ScriptedCluster):
-    """It remembers what was asked for."""
+    """Record the scope of each watch."""
 
     def watch(self, scope, **options):
         self.scopes = [*getattr(self, "scopes", ()), scope]
@@ -24,7 +24,7 @@ class Cluster(ScriptedCluster):
 
 @pytest.fixture
 def start(loop):
-    """Start a stream of slots that are named by their objects: `web-3` is in slot 3."""
+    """Return a function that starts a reflector whose shards follow object names: `web-3` is in shard 3."""
 
     def run(*parts, wanted=()):
         cluster, store = Cluster(loop, *parts), Store()
@@ -59,15 +59,14 @@ def want(loop, stream, *slots):
 ALL = listing("9", "web-1", "web-2", "web-3")
 
 
-def test_who_wants_nothing_asks_for_one_object_at_most(start):
-    """By that it is known whether the others could be listed."""
+def test_replica_without_shards_lists_at_most_one_object(start):
+    """The request checks that listing is permitted."""
     cluster, stream, store = start([*listing("9"), FOR_EVER])
     assert [scope.field_selector for scope in cluster.scopes] == ["metadata.name=nobody"]
     assert stream.statistics().listed and not stream.known and not len(store)
 
 
-def test_more_is_listed_at_once_and_less_is_not(start, loop):
-    """The first time from the server's cache: then there is nothing yet that an older list could take back."""
+def test_gaining_shards_relists_but_losing_shards_does_not(start, loop):
     cluster, stream, store = start([*listing("9"), FOR_EVER], [*ALL, FOR_EVER])
     want(loop, stream, 1, 2)
     loop.run_until(2)
@@ -81,8 +80,7 @@ def test_more_is_listed_at_once_and_less_is_not(start, loop):
     assert cluster.cached == [True, True, False]
 
 
-def test_a_list_under_way_is_not_cut_off(start, loop):
-    """Another one follows it: so each comes to its end, however often the portion changes."""
+def test_shard_change_does_not_interrupt_a_list_in_progress(start, loop):
     cluster, stream, store = start([Mark.BEGIN_LIST, Lasts(10), *ALL[1:], FOR_EVER], [*ALL, FOR_EVER], wanted=[1])
     for slot in (2, 3):
         want(loop, stream, 1, slot)
@@ -93,8 +91,7 @@ def test_a_list_under_way_is_not_cut_off(start, loop):
     assert stream.known == {1, 3} and {"web-1", "web-3"} <= set(store)
 
 
-def test_what_comes_back_during_a_list_is_listed_again(start, loop):
-    """It may have been refused in the meantime."""
+def test_shard_regained_during_a_list_is_listed_again(start, loop):
     cluster, stream, _ = start([Mark.BEGIN_LIST, Lasts(10), *ALL[1:], FOR_EVER], [*ALL, FOR_EVER], wanted=[1, 2])
     want(loop, stream, 1)
     want(loop, stream, 1, 2)
@@ -102,16 +99,14 @@ def test_what_comes_back_during_a_list_is_listed_again(start, loop):
     assert cluster.connections == [(0, None), (10, None)] and stream.known == {1, 2}
 
 
-def test_what_cant_be_listed_holds_nobody_up(start, loop):
-    """But one failure may be chance."""
+def test_repeated_list_failures_do_not_block_the_shard(start, loop):
     cluster, stream, _ = start([ApiError.of(403)], [Lasts(10), ApiError.of(403)], wanted=[1])
     assert len(cluster.connections) == 2 and not stream.known
     loop.run_until(20)
     assert stream.known == {1}
 
 
-def test_a_connection_that_breaks_goes_on_from_its_version(start, loop):
-    """As always: nothing has to be listed for that."""
+def test_broken_connection_resumes_without_a_relist(start, loop):
     cluster, _, _ = start([*ALL, Lasts(60)], [FOR_EVER], wanted=[1])
     loop.run_until(100)
     assert cluster.connections == [(0, None), (60, "9")]

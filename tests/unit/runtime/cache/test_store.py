@@ -1,6 +1,4 @@
-"""
-The store, against a server that keeps a log: whatever is cut, relisted or overtaken, both end up the same.
-"""
+"""Test that the store converges to the server's state under any order of events, writes and relists."""
 
 import copy
 import dataclasses
@@ -24,17 +22,17 @@ def body(name="a", uid="u1", version="1", namespace="default", **fields):
 
 @dataclasses.dataclass
 class Entry:
-    """One line of the server's log."""
+    """One entry of the server's change log."""
 
     number: int
     type: str
     raw: dict
     by: str | None
-    """The controller whose write it was; `None` for somebody else's."""
+    """The controller that made the write, or `None` for an external write."""
 
 
 class Server:
-    """Objects of one namespace, by name, and the log of all that happened to them."""
+    """Hold the objects of one namespace and a log of their changes."""
 
     def __init__(self):
         self.objects = {}
@@ -42,7 +40,7 @@ class Server:
         self.uids = 0
 
     def _note(self, type_, raw, by):
-        # Versions are opaque: these don't even sort.
+        # Resource versions are opaque, so these are deliberately unordered.
         raw["metadata"]["resourceVersion"] = f"v{(len(self.log) * 7919) % 10007}"
         self.log.append(Entry(len(self.log), type_, copy.deepcopy(raw), by))
         return self.log[-1]
@@ -63,7 +61,7 @@ class Server:
 
 @dataclasses.dataclass
 class Write:
-    """An own write: what the server made of it once it was carried out."""
+    """One of our own writes and the server's response."""
 
     name: str
     answer: dict | None = None
@@ -72,7 +70,7 @@ class Write:
 
 
 class StoreMachine(RuleBasedStateMachine):
-    """Foreign writes, own writes, deliveries of events and relists, in any order that a network allows."""
+    """Interleave external writes, our own writes, watch events and relists in any possible order."""
 
     relists = True
 
@@ -80,30 +78,30 @@ class StoreMachine(RuleBasedStateMachine):
         super().__init__()
         self.server = Server()
         self.store = Store()
-        self.position = 0  # in the log: what comes next in the stream
-        self.listing = None  # what is still to come of a list that is under way
+        self.position = 0  # index of the next log entry to deliver
+        self.listing = None  # remaining items of the list in progress
         self.writes = []
         self.changes = []
-        self.bodies = {}  # by UID: what the changes told so far
-        self.unknowable = set()  # versions of own writes of objects that the stream had not shown yet
+        self.bodies = {}  # by UID: the state according to the reported changes
+        self.unknowable = set()  # versions of our own writes to objects not yet cached
 
     @initialize()
     def first_list(self):
         self._begin_list()
         self._end_list()
 
-    # The world outside.
+    # External changes.
 
     @rule(name=NAMES)
-    def somebody_writes(self, name):
+    def external_write(self, name):
         self.server.modify(name) if name in self.server.objects else self.server.create(name)
 
     @precondition(lambda self: self.server.objects)
     @rule(data=st.data())
-    def somebody_deletes(self, data):
+    def external_delete(self, data):
         self.server.delete(data.draw(st.sampled_from(sorted(self.server.objects))))
 
-    # Own writes, in three steps that anything can come between.
+    # Our own writes, in three steps that other rules can interleave with.
 
     @precondition(lambda self: len(self.writes) < 3)
     @rule(name=NAMES)
@@ -120,7 +118,7 @@ class StoreMachine(RuleBasedStateMachine):
         if kind == "failure":
             return
         if kind == "nothing":
-            # Only what is known here is given back: the door for writes tells such answers from others.
+            # Return only a cached body: the write path detects other no-op responses itself.
             known = self.store.find(write.name, "default")
             write.answer = copy.deepcopy(known) if known == self.server.objects.get(write.name) else None
             return
@@ -139,7 +137,7 @@ class StoreMachine(RuleBasedStateMachine):
             self.unknowable.add(write.answer["metadata"]["resourceVersion"])
         self._note(self.store.end_write(write.name, "default", write.answer, origin="me", created=write.created))
 
-    # The stream.
+    # The watch.
 
     @precondition(lambda self: self.listing is None and self.position < len(self.server.log))
     @rule(count=st.integers(1, 4))
@@ -151,7 +149,7 @@ class StoreMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.relists)
     @rule()
     def a_list_begins(self):
-        """Perhaps in the place of one that has broken off: that tells nothing about deletions."""
+        """Begin a list, possibly replacing an interrupted one."""
         self._begin_list()
 
     @precondition(lambda self: self.listing)
@@ -165,7 +163,7 @@ class StoreMachine(RuleBasedStateMachine):
         self._end_list()
 
     def _begin_list(self):
-        """It shows what is there now. What happens from now on comes with the watch after it."""
+        """Snapshot the server; later changes arrive through the watch."""
         self._note(self.store.apply("default", Mark.BEGIN_LIST))
         self.listing = [copy.deepcopy(raw) for _, raw in sorted(self.server.objects.items())]
         self.position = len(self.server.log)
@@ -176,10 +174,10 @@ class StoreMachine(RuleBasedStateMachine):
         self._note(self.store.apply("default", Mark.END_LIST))
         self.listing = None
 
-    # What must hold.
+    # Invariants.
 
     def _note(self, changes):
-        """Each object is added once, updated from the body that was told before, deleted once."""
+        """Check that each object is added once, updated from its previous body, and deleted once."""
         for change in changes:
             self.changes.append(change)
             if change.type is ChangeType.ADDED:
@@ -195,7 +193,7 @@ class StoreMachine(RuleBasedStateMachine):
                 del self.bodies[change.uid]
 
     def teardown(self):
-        """When everything has arrived, the store is what the server is."""
+        """Deliver everything pending and check that the store matches the server."""
         for write in list(self.writes):
             self._end(write)
         if self.listing is not None:
@@ -219,14 +217,14 @@ class StoreMachine(RuleBasedStateMachine):
 
 
 class StreamedStoreMachine(StoreMachine):
-    """Without relists every write has its event, so each is told exactly, own and foreign ones apart."""
+    """Check the exact origin of every change, which is possible without relists."""
 
     relists = False
 
     def check_echoes(self, statistics):
         assert statistics.expected_echoes == 0
-        # Events of one name come in order; those of another may pass while they are held back.
-        told = [
+        # Events are ordered per name; other names may overtake them while they are buffered.
+        reported = [
             (change.body["metadata"]["resourceVersion"], change.origin)
             for name in "abc"
             for change in self.changes
@@ -238,8 +236,8 @@ class StreamedStoreMachine(StoreMachine):
             for entry in self.server.log
             if entry.raw["metadata"]["name"] == name
         ]
-        assert [version for version, _ in told] == [version for version, _ in happened]
-        for (version, origin), (_, by) in zip(told, happened, strict=True):
+        assert [version for version, _ in reported] == [version for version, _ in happened]
+        for (version, origin), (_, by) in zip(reported, happened, strict=True):
             assert origin == by or version in self.unknowable
 
 
@@ -255,7 +253,7 @@ def store():
 
 
 def listed(store, *raws, scope=None):
-    """Give the store a complete list; the changes."""
+    """Apply a complete list and return the changes."""
     changes = store.apply(scope, Mark.BEGIN_LIST)
     changes += store.apply(scope, [("LISTED", raw) for raw in raws])
     return changes + store.apply(scope, Mark.END_LIST)
@@ -266,8 +264,7 @@ def kinds(changes):
 
 
 @pytest.mark.rule("1.4")
-def test_what_is_missing_in_a_complete_list_is_deleted_with_unknown_final_state(store):
-    """Known but not listed: the last known body is what the deletion shows."""
+def test_object_missing_from_a_relist_is_deleted_with_unknown_final_state(store):
     listed(store, body("a", "u1"), body("b", "u2", spec={"last": True}))
     (change,) = listed(store, body("a", "u1"))
     assert (change.type, change.uid, change.final_state_unknown) == (ChangeType.DELETED, "u2", True)
@@ -275,16 +272,14 @@ def test_what_is_missing_in_a_complete_list_is_deleted_with_unknown_final_state(
 
 
 @pytest.mark.rule("1.5")
-def test_a_list_that_is_not_complete_tells_nothing_about_deletions(store):
-    """Without the mark of its end, nothing of it counts as missing."""
+def test_incomplete_list_deletes_nothing(store):
     listed(store, body("a", "u1"), body("b", "u2"))
     assert not store.apply(None, Mark.BEGIN_LIST)
     assert not store.apply(None, [("LISTED", body("a", "u1"))])
     assert len(store) == 2
 
 
-def test_a_list_that_begins_again_is_a_new_one(store):
-    """What the one that was cut had shown may be gone by now."""
+def test_restarted_list_discards_the_items_of_the_interrupted_one(store):
     listed(store, body())
     store.apply(None, Mark.BEGIN_LIST)
     store.apply(None, [("LISTED", body())])
@@ -292,15 +287,13 @@ def test_a_list_that_begins_again_is_a_new_one(store):
 
 
 @pytest.mark.rule("1.4")
-def test_the_same_version_listed_again_is_nothing(store):
-    """A relist without news is silent."""
+def test_relisting_the_same_version_causes_no_change(store):
     listed(store, body())
     assert not listed(store, body())
 
 
 @pytest.mark.rule("1.3", "1.4")
-def test_another_version_listed_is_an_update_from_the_stored_body(store):
-    """Across a relist as in the stream: old is the last body that was seen."""
+def test_relisting_a_new_version_is_an_update_from_the_cached_body(store):
     listed(store, body(version="1", spec={"n": 1}))
     (change,) = listed(store, body(version="7", spec={"n": 2}))
     assert change.type is ChangeType.UPDATED
@@ -308,8 +301,8 @@ def test_another_version_listed_is_an_update_from_the_stored_body(store):
 
 
 @pytest.mark.rule("1.7")
-def test_an_older_body_listed_again_is_an_update_like_any_other(store):
-    """Versions are opaque: a lagging server's body is taken, and the newer one that follows too."""
+def test_relisting_an_older_version_is_a_normal_update(store):
+    """Resource versions are opaque, so the store does not order them."""
     listed(store, body(version="120"))
     assert kinds(listed(store, body(version="100"))) == [("UPDATED", "u1")]
     assert kinds(store.apply(None, [("MODIFIED", body(version="120"))])) == [("UPDATED", "u1")]
@@ -317,8 +310,7 @@ def test_an_older_body_listed_again_is_an_update_like_any_other(store):
 
 @pytest.mark.rule("1.6")
 @pytest.mark.parametrize("by_list", [True, False], ids=["relist", "stream"])
-def test_a_namesake_with_another_uid_is_a_deletion_and_then_an_addition(store, by_list):
-    """In that order, however it is noticed."""
+def test_recreated_object_is_a_delete_followed_by_an_add(store, by_list):
     listed(store, body("a", "u1"))
     new = body("a", "u2")
     changes = listed(store, new) if by_list else store.apply(None, [("ADDED", new)])
@@ -328,30 +320,26 @@ def test_a_namesake_with_another_uid_is_a_deletion_and_then_an_addition(store, b
 
 
 @pytest.mark.rule("1.6")
-def test_a_late_deletion_of_the_former_does_not_touch_the_namesake(store):
-    """Identity is the UID."""
+def test_late_delete_event_does_not_affect_the_recreated_object(store):
     listed(store, body("a", "u1"))
     store.apply(None, [("ADDED", body("a", "u2"))])
     assert not store.apply(None, [("DELETED", body("a", "u1"))])
     assert store.find("a", "default")["metadata"]["uid"] == "u2"
 
 
-def test_a_deletion_of_the_unknown_is_nothing(store):
-    """Nobody is told of the end of what was never there."""
+def test_delete_event_for_an_unknown_object_is_ignored(store):
     assert not store.apply(None, [("DELETED", body())])
 
 
 @pytest.mark.rule("1.1")
-def test_bookmarks_touch_nothing(store, caplog):
-    """They only move the resume point, which is the stream's; nobody misses their names."""
+def test_bookmarks_do_not_change_the_store(store, caplog):
     listed(store, body())
     assert not store.apply(None, [("BOOKMARK", {"metadata": {"resourceVersion": "99"}})])
     assert store.get("u1")["metadata"]["resourceVersion"] == "1" and not caplog.records
 
 
 @pytest.mark.rule("1.3")
-def test_objects_without_uid_are_told_apart_by_their_creation(store):
-    """(kind, namespace, name, creationTimestamp) stands in for the UID."""
+def test_objects_without_uid_are_identified_by_creation_timestamp(store):
 
     def made(when, version):
         raw = body(version=version, metadata={"creationTimestamp": when})
@@ -368,8 +356,7 @@ def test_objects_without_uid_are_told_apart_by_their_creation(store):
 
 @pytest.mark.rule("1.14")
 @pytest.mark.parametrize("keep", [True, False])
-def test_managed_fields_are_dropped_unless_they_are_wanted(keep):
-    """They are often half of an object, and of use to few."""
+def test_managed_fields_are_dropped_unless_enabled(keep):
     store = Store(keep_managed_fields=keep)
     listed(store, body(metadata={"managedFields": [{"manager": "x"}]}))
     assert ("managedFields" in store.get("u1")["metadata"]) is keep
@@ -395,23 +382,20 @@ def test_managed_fields_are_dropped_unless_they_are_wanted(keep):
     ],
     ids=repr,
 )
-def test_one_object_that_cannot_be_used_is_skipped(store, caplog, broken):
-    """It is reported, without its content, and the next one is taken."""
+def test_malformed_object_is_logged_and_skipped(store, caplog, broken):
     with caplog.at_level(logging.WARNING, "opkit.store"):
         changes = store.apply(None, [("ADDED", broken), ("ADDED", body("b", "u2"))])
     assert kinds(changes) == [("ADDED", "u2")]
     assert len(caplog.records) == 1
 
 
-def test_an_unusable_object_is_reported_with_its_kind_and_name_as_far_as_there_is_one(store, caplog):
-    """Never with its content, which may be secret."""
+def test_malformed_object_is_logged_without_its_content(store, caplog):
     with caplog.at_level(logging.WARNING, "opkit.store"):
         store.apply(None, [("ADDED", {"kind": "Secret", "data": {"password": "hunter2"}})])
     assert "Secret" in caplog.text and "hunter2" not in caplog.text
 
 
-def test_a_scope_that_is_dropped_counts_as_deleted(store):
-    """A namespace that is not served any more; the others stay."""
+def test_dropping_a_scope_deletes_its_objects(store):
     listed(store, body("a", "u1", namespace="n1"), scope="n1")
     listed(store, body("a", "u2", namespace="n2"), scope="n2")
     store.apply("n1", Mark.BEGIN_LIST)
@@ -420,15 +404,13 @@ def test_a_scope_that_is_dropped_counts_as_deleted(store):
     assert list(store) == ["u2"] and store.statistics().members == 1
 
 
-def test_a_relist_of_one_scope_says_nothing_about_another(store):
-    """Only what this scope knew can be missing in its list."""
+def test_relist_of_one_scope_does_not_affect_another(store):
     listed(store, body("a", "u1", namespace="n1"), scope="n1")
     listed(store, body("a", "u2", namespace="n2"), scope="n2")
     assert kinds(listed(store, scope="n1")) == [("DELETED", "u1")]
 
 
-def test_nothing_is_left_of_what_is_gone(store):
-    """All numbers are back at zero."""
+def test_deleted_objects_leave_no_state(store):
     listed(store, *(body(f"o{n}", f"u{n}") for n in range(10)))
     store.begin_write("o1", "default")
     store.end_write("o1", "default", body("o1", "u1", "2"))
@@ -437,8 +419,8 @@ def test_nothing_is_left_of_what_is_gone(store):
 
 
 @pytest.mark.rule("7.5")
-def test_the_answer_to_an_own_write_is_the_newest_body_at_once(store):
-    """What handlers get, while filters still compare with what the stream has shown."""
+def test_write_response_is_readable_immediately(store):
+    """Filters still compare with the last body from the watch."""
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     assert not store.end_write("a", "default", body(version="2", status={"ok": True}))
@@ -448,8 +430,7 @@ def test_the_answer_to_an_own_write_is_the_newest_body_at_once(store):
 
 
 @pytest.mark.rule("7.6")
-def test_an_event_that_overtakes_the_answer_is_still_known_for_an_echo(store):
-    """It is held back until the answer tells whose it is."""
+def test_event_that_arrives_before_the_write_response_is_recognized_as_ours(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     assert not store.apply(None, [("MODIFIED", body(version="2"))])
@@ -457,8 +438,7 @@ def test_an_event_that_overtakes_the_answer_is_still_known_for_an_echo(store):
     assert echo.origin == "me"
 
 
-def test_someone_elses_write_in_between_is_no_echo(store):
-    """Before or after ours: it has another version."""
+def test_interleaved_external_write_is_not_attributed_to_us(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     store.end_write("a", "default", body(version="3"), origin="me")
@@ -466,8 +446,7 @@ def test_someone_elses_write_in_between_is_no_echo(store):
     assert [change.origin for change in changes] == [None, "me", None]
 
 
-def test_own_writes_whose_answers_come_in_another_order_are_all_known(store):
-    """Two writes at once: the server's order is that of the events, not that of the answers."""
+def test_own_writes_with_reordered_responses_are_all_recognized(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     store.begin_write("a", "default")
@@ -480,8 +459,7 @@ def test_own_writes_whose_answers_come_in_another_order_are_all_known(store):
 
 
 @pytest.mark.parametrize("answers", ["23", "32"], ids=["in order", "out of order"])
-def test_a_list_that_shows_the_last_own_write_ends_the_wait_for_those_before_it(store, answers):
-    """Their events will not come any more: nothing is held against what follows."""
+def test_list_containing_the_last_own_write_clears_expected_events(store, answers):
     listed(store, body(version="1"))
     for version in answers:
         store.begin_write("a", "default")
@@ -492,8 +470,8 @@ def test_a_list_that_shows_the_last_own_write_ends_the_wait_for_those_before_it(
     assert store.get("u1")["metadata"]["resourceVersion"] == "4"
 
 
-def test_a_version_that_is_answered_twice_is_expected_once(store):
-    """A write that changes nothing is answered with the version of the one before."""
+def test_version_returned_twice_is_expected_once(store):
+    """A no-op write returns the previous write's version."""
     listed(store, body(version="1"))
     for version in ("3", "2", "3"):
         store.begin_write("a", "default")
@@ -502,8 +480,7 @@ def test_a_version_that_is_answered_twice_is_expected_once(store):
     assert store.get("u1")["metadata"]["resourceVersion"] == "4"
 
 
-def test_a_failed_write_leaves_no_expectation(store):
-    """What was held back is told as anybody's."""
+def test_failed_write_expects_no_event(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     store.apply(None, [("MODIFIED", body(version="2"))])
@@ -511,8 +488,7 @@ def test_a_failed_write_leaves_no_expectation(store):
     assert change.origin is None and store.statistics().expected_echoes == 0
 
 
-def test_a_write_that_changed_nothing_expects_no_event(store):
-    """The server answers with the version that is known already."""
+def test_no_op_write_expects_no_event(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     store.end_write("a", "default", body(version="1"))
@@ -520,8 +496,7 @@ def test_a_write_that_changed_nothing_expects_no_event(store):
 
 
 @pytest.mark.rule("7.5")
-def test_a_late_answer_does_not_revive_a_deleted_object(store):
-    """The deletion came first: there is no ghost, and the namesake is untouched."""
+def test_late_write_response_does_not_restore_a_deleted_object(store):
     listed(store, body("a", "u1", "1"))
     store.begin_write("a", "default")
     store.apply(None, [("DELETED", body("a", "u1", "3")), ("ADDED", body("a", "u2", "4"))])
@@ -531,8 +506,7 @@ def test_a_late_answer_does_not_revive_a_deleted_object(store):
     assert store.statistics().expected_echoes == 0
 
 
-def test_the_addition_of_what_was_created_here_is_an_echo(store):
-    """Of exactly that version; a change of it afterwards is not."""
+def test_add_event_of_an_object_we_created_is_attributed_to_us(store):
     store.begin_write("a", "default")
     store.end_write("a", "default", body(version="5"), origin="me", created=True)
     assert store.get("u1") is None
@@ -540,16 +514,15 @@ def test_the_addition_of_what_was_created_here_is_an_echo(store):
     assert [change.origin for change in changes] == ["me", None]
 
 
-def test_what_was_created_here_and_changed_before_it_was_shown_is_no_echo(store):
-    """The addition shows a version that somebody else has made of it."""
+def test_add_event_with_a_later_version_is_not_attributed_to_us(store):
     store.begin_write("a", "default")
     store.end_write("a", "default", body(version="5"), origin="me", created=True)
     (added,) = store.apply(None, [("ADDED", body(version="6"))])
     assert added.origin is None and store.statistics().expected_echoes == 0
 
 
-def test_objects_that_are_created_here_and_never_shown_are_not_remembered_for_ever(store):
-    """A selector may not show them: the last ten thousand are known, the others' additions are anybody's."""
+def test_expected_add_events_are_bounded(store):
+    """A selector may hide created objects, so their events never arrive."""
     for n in range(10_001):
         store.begin_write(f"o{n}", "default")
         store.end_write(f"o{n}", "default", body(f"o{n}", f"u{n}"), origin="me", created=True)
@@ -558,15 +531,13 @@ def test_objects_that_are_created_here_and_never_shown_are_not_remembered_for_ev
     assert [change.origin for change in changes] == [None, "me"]
 
 
-def test_objects_without_a_version_are_compared_with_nothing(store):
-    """Two that have none need not be the same: each event of them is an update."""
+def test_every_event_of_an_object_without_a_version_is_an_update(store):
     listed(store, body(version=None, spec={"n": 1}))
     changes = store.apply(None, [("MODIFIED", body(version=None, spec={"n": 2}))])
     assert kinds(changes) == [("UPDATED", "u1")] and store.get("u1")["spec"] == {"n": 2}
 
 
-def test_what_vanishes_is_told_with_its_newest_body(store):
-    """An own write whose event has not come is a part of what is known of it."""
+def test_vanished_object_is_reported_with_its_latest_written_body(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     store.end_write("a", "default", body(version="2", status={"ok": True}), origin="me")
@@ -575,8 +546,7 @@ def test_what_vanishes_is_told_with_its_newest_body(store):
     assert gone.old["metadata"]["resourceVersion"] == "1"
 
 
-def test_what_was_held_back_in_a_scope_that_is_dropped_is_over(store):
-    """The end of a write revives nothing there; what another scope held back still comes."""
+def test_dropping_a_scope_discards_its_buffered_events(store):
     listed(store, body("a", "u1", namespace="n1"), scope="n1")
     store.begin_write("a", "n1")
     store.begin_write("a", "n2")
@@ -588,8 +558,7 @@ def test_what_was_held_back_in_a_scope_that_is_dropped_is_over(store):
     assert list(store) == ["u2"]
 
 
-def test_what_was_held_back_before_a_list_revives_nothing_that_is_not_in_it(store):
-    """What the list shows, and what another scope held back, still comes."""
+def test_buffered_event_does_not_restore_an_object_missing_from_a_relist(store):
     for name in "abc":
         store.begin_write(name, "n1" if name != "c" else "n2")
     store.apply("n1", [("ADDED", body(name, f"u-{name}", namespace="n1")) for name in "ab"])
@@ -600,8 +569,7 @@ def test_what_was_held_back_before_a_list_revives_nothing_that_is_not_in_it(stor
     assert kinds(store.end_write("c", "n2", None)) == [("ADDED", "u-c")]
 
 
-def test_what_was_held_back_and_comes_during_a_list_is_not_a_part_of_it(store):
-    """It is older than the list, which tells whether the object is still there."""
+def test_buffered_event_released_during_a_list_is_not_a_list_item(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     store.apply(None, [("MODIFIED", body(version="2"))])
@@ -612,8 +580,7 @@ def test_what_was_held_back_and_comes_during_a_list_is_not_a_part_of_it(store):
 
 @pytest.mark.rule("1.4")
 @pytest.mark.parametrize("is_known", [True, False])
-def test_what_a_list_showed_during_a_write_is_no_part_of_the_next_one(store, is_known):
-    """The first list broke off, or another watch began: only the second one tells whether the object is still there."""
+def test_item_listed_during_a_write_does_not_count_for_the_next_list(store, is_known):
     if is_known:
         listed(store, body(version="1"))
     store.begin_write("a", "default")
@@ -624,16 +591,14 @@ def test_what_a_list_showed_during_a_write_is_no_part_of_the_next_one(store, is_
     assert kinds(store.apply(None, Mark.END_LIST)) == [("DELETED", "u1")]
 
 
-def test_a_list_is_over_though_a_write_goes_on(store):
-    """What comes later is no part of it, and counts as news."""
+def test_list_completes_while_a_write_is_in_flight(store):
     store.begin_write("a", "default")
     listed(store, body())
     store.end_write("a", "default", None)
     assert not store.is_listing and store.statistics().members == 1
 
 
-def test_what_is_listed_during_a_write_and_gone_before_its_end_was_never_there(store):
-    """Neither its addition nor its deletion is told."""
+def test_object_listed_and_removed_during_a_write_is_never_reported(store):
     store.begin_write("a", "default")
     assert not listed(store, body())
     assert not listed(store)
@@ -641,8 +606,7 @@ def test_what_is_listed_during_a_write_and_gone_before_its_end_was_never_there(s
     assert not listed(store)
 
 
-def test_a_list_that_shows_a_later_change_ends_the_wait_for_own_writes(store):
-    """They are told first, as the writer's; the change on top of them is anybody's."""
+def test_list_with_a_later_version_reports_own_writes_first(store):
     listed(store, body(version="1"))
     for version in "23":
         store.begin_write("a", "default")
@@ -656,8 +620,8 @@ def test_a_list_that_shows_a_later_change_ends_the_wait_for_own_writes(store):
     assert store.get("u1")["metadata"]["resourceVersion"] == "4" and store.statistics().expected_echoes == 0
 
 
-def test_own_writes_of_several_that_a_list_has_skipped_are_nobodys(store):
-    """Each of the writers has to see what the other one wrote."""
+def test_skipped_writes_of_several_controllers_have_no_origin(store):
+    """Each controller must see the other's write."""
     listed(store, body(version="1"))
     for version, origin in ("2", "me"), ("3", "you"):
         store.begin_write("a", "default")
@@ -665,16 +629,14 @@ def test_own_writes_of_several_that_a_list_has_skipped_are_nobodys(store):
     assert [change.origin for change in listed(store, body(version="4"))] == [None, None]
 
 
-def test_what_was_created_here_and_is_gone_before_it_was_shown_is_not_expected(store):
-    """Its deletion is nothing to anybody, and the end of the wait."""
+def test_deleting_a_created_object_clears_its_expected_add_event(store):
     store.begin_write("a", "default")
     store.end_write("a", "default", body(version="5"), origin="me", created=True)
     assert not store.apply(None, [("DELETED", body(version="6"))])
     assert store.statistics().expected_echoes == 0
 
 
-def test_a_change_of_what_no_stream_shows_is_no_birth(store):
-    """If it is shown later on, it is new to everybody."""
+def test_update_of_an_uncached_object_expects_no_event(store):
     store.begin_write("a", "default")
     store.end_write("a", "default", body(version="5"), origin="me")
     assert store.statistics().expected_echoes == 0
@@ -682,16 +644,14 @@ def test_a_change_of_what_no_stream_shows_is_no_birth(store):
     assert added.origin is None
 
 
-def test_an_answer_without_a_version_is_no_news(store):
-    """No event could be told for its echo."""
+def test_write_response_without_a_version_is_ignored(store):
     listed(store, body(version="1", spec={"n": 1}))
     store.begin_write("a", "default")
     store.end_write("a", "default", body(version=None, spec={"n": 2}), origin="me")
     assert store.get("u1")["spec"] == {"n": 1} and store.statistics().expected_echoes == 0
 
 
-def test_a_late_answer_that_shows_what_was_known_before_is_no_news(store):
-    """Of two writes at once, the one that changed nothing is answered last."""
+def test_late_response_with_an_old_version_is_ignored(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     store.begin_write("a", "default")
@@ -702,8 +662,7 @@ def test_a_late_answer_that_shows_what_was_known_before_is_no_news(store):
     assert echo.origin == "me" and store.statistics().expected_echoes == 0
 
 
-def test_a_write_is_over_when_all_that_were_begun_are(store):
-    """What is held back may be the echo of any of them."""
+def test_events_stay_buffered_until_all_writes_finish(store):
     listed(store, body(version="1"))
     store.begin_write("a", "default")
     store.begin_write("a", "default")
@@ -724,14 +683,12 @@ def test_a_write_is_over_when_all_that_were_begun_are(store):
         (None, "a NoneType instead of an object"),
     ],
 )
-def test_what_is_no_object_is_described_without_its_content(raw, words):
-    """Which may be secret."""
+def test_malformed_object_is_described_without_its_content(raw, words):
     assert describe(raw) == words
 
 
 @pytest.mark.parametrize("keep", [True, False])
-def test_answers_are_kept_as_events_are(keep):
-    """With managed fields, or without."""
+def test_managed_fields_setting_applies_to_write_responses(keep):
     store = Store(keep_managed_fields=keep)
     listed(store, body(version="1"))
     answer = body(version="2")
@@ -741,8 +698,7 @@ def test_answers_are_kept_as_events_are(keep):
     assert ("managedFields" in store.get("u1")["metadata"]) is keep
 
 
-def test_what_is_deleted_during_a_list_is_not_known_by_its_end(store):
-    """Nor is its end told once more by the next list."""
+def test_object_deleted_during_a_list_is_reported_once(store):
     listed(store, body("a", "u1"))
     store.apply(None, Mark.BEGIN_LIST)
     store.apply(None, [("LISTED", body("a", "u1"))])

@@ -1,4 +1,4 @@
-"""The view: what one controller sees of a store that shows more than its selector."""
+"""Test one controller's selector-filtered view of a shared store."""
 
 import pytest
 
@@ -24,7 +24,7 @@ IN, OUT = body(True), body(False)
 
 @pytest.fixture
 def view():
-    """One over a store that shows everything; objects with our finalizer are kept to their end."""
+    """Return a view of an unfiltered store that keeps objects with our finalizer until they are deleted."""
     return View(ON, by_server=False, keeps=lambda raw: "finalizers" in raw["metadata"])
 
 
@@ -40,12 +40,11 @@ def view():
         (DELETED, IN, IN, DELETED),
         (DELETED, OUT, OUT, None),
         (DELETED, IN, OUT, DELETED),
-        (DELETED, OUT, IN, None),  # the last labels came with the deletion itself
+        (DELETED, OUT, IN, None),  # the labels changed in the delete event itself
         (DELETED, None, IN, None),
     ],
 )
-def test_entering_is_an_addition_and_leaving_a_deletion(view, type_, old, new, seen):
-    """Only what was seen before can be deleted, and nothing else is seen at all."""
+def test_entering_the_selector_is_an_add_and_leaving_is_a_delete(view, type_, old, new, seen):
     given = Change(type_, "u1", new, old, origin=("me", "u1"))
     change = view.of(given)
     assert (change.type if change is not None else None) == seen
@@ -56,8 +55,7 @@ def test_entering_is_an_addition_and_leaving_a_deletion(view, type_, old, new, s
 
 
 @pytest.mark.rule("3.5")
-def test_who_enters_or_leaves_by_a_controllers_own_write_is_seen_by_it(view):
-    """It is the echo of that write to nobody: what follows from it is still to be done."""
+def test_own_write_that_enters_or_leaves_the_selector_is_not_filtered_out(view):
     for old, new in (IN, OUT), (OUT, IN):
         assert view.of(Change(UPDATED, "u1", new, old, origin=("me", "u1"))).origin is None
     assert view.of(Change(UPDATED, "u1", IN, IN, origin=("me", "u1"))).origin == ("me", "u1")
@@ -73,8 +71,7 @@ def test_who_enters_or_leaves_by_a_controllers_own_write_is_seen_by_it(view):
         (False, False, False),
     ],
 )
-def test_what_has_left_is_seen_again_for_a_deletion_that_waits_for_us(view, ours, deleting, matches):
-    """And for nothing else."""
+def test_unselected_object_reappears_when_our_finalizer_blocks_its_deletion(view, ours, deleting, matches):
     raw = body(False, ours=ours, deleting=deleting)
     assert view.matches(raw) is matches
     entered = view.of(Change(UPDATED, "u1", raw, body(False, ours=ours)))
@@ -82,8 +79,7 @@ def test_what_has_left_is_seen_again_for_a_deletion_that_waits_for_us(view, ours
 
 
 @pytest.mark.parametrize("selector, by_server", [(None, False), (ON, True)], ids=["everything", "by the server"])
-def test_a_view_of_all_that_the_store_shows_takes_every_change_as_it_is(selector, by_server):
-    """Nothing is asked again that the server has looked at."""
+def test_view_of_the_whole_store_passes_changes_through(selector, by_server):
     view = View(selector, by_server=by_server)
     assert view.matches(OUT) is (selector is None)
     for change in Change(ADDED, "u1", OUT), Change(UPDATED, "u1", OUT, IN), Change(DELETED, "u1", OUT, OUT):
@@ -101,6 +97,5 @@ def test_a_view_of_all_that_the_store_shows_takes_every_change_as_it_is(selector
         (None, False, False, False),
     ],
 )
-def test_only_a_watch_that_the_server_narrows_shows_a_leaving_as_a_deletion(selector, by_server, fields, may):
-    """By labels, or by fields; a watch of everything does not."""
+def test_only_server_side_selectors_report_leaving_as_a_deletion(selector, by_server, fields, may):
     assert View(selector, by_server=by_server, fields=fields).may_leave_unseen is may

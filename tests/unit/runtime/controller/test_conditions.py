@@ -1,4 +1,4 @@
-"""Conditions on their way to the server: with the patch of their run, and never over those of somebody else."""
+"""Test that conditions are sent with the status patch and never overwrite another writer's conditions."""
 
 import pytest
 
@@ -17,14 +17,13 @@ def said(op, name="shop", kind="webapps"):
 
 
 def sent(op):
-    """The status patches that were sent."""
+    """Return the patches that were sent."""
     return [write.body for write in op.writes() if write.verb == "patch"]
 
 
 @pytest.mark.rule("17.7")
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
-def test_they_are_sent_with_the_status(webapps, is_async):
-    """In one request, which holds for this version of the object alone; from threads too."""
+def test_conditions_are_sent_with_the_status_in_one_guarded_patch(webapps, is_async):
 
     def say(spec, patch, conditions):
         conditions.set("Ready", False, "Starting")
@@ -59,8 +58,7 @@ def test_they_are_sent_with_the_status(webapps, is_async):
     op.check_idempotent(web)
 
 
-def test_a_kind_that_keeps_none_is_told_of_once(webapps, caplog):
-    """The server takes them without a word, and nobody would ever see them."""
+def test_kind_without_status_logs_one_warning(webapps, caplog):
 
     async def reconcile(conditions):
         conditions.set("Ready", True, "Up")
@@ -69,12 +67,11 @@ def test_a_kind_that_keeps_none_is_told_of_once(webapps, caplog):
     for name in "ab":
         op.add("configmaps", name)
     op.settle()
-    told = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
-    assert told == ["The API server drops status from writes to configmaps, because the kind has no such field."]
+    logged = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
+    assert logged == ["The API server drops status from writes to configmaps, because the kind has no such field."]
 
 
-def test_the_time_is_that_of_the_last_change_of_the_status(webapps):
-    """A new reason is a write, and moves no time."""
+def test_last_transition_time_changes_only_with_the_status(webapps):
 
     async def reconcile(spec, conditions):
         conditions.set("Ready", spec["ready"], spec["why"])
@@ -92,8 +89,7 @@ def test_the_time_is_that_of_the_last_change_of_the_status(webapps):
 
 
 @pytest.mark.rule("17.7")
-def test_the_generation_is_the_one_that_was_reconciled(webapps):
-    """Not one that has come during the run: nobody has looked at that yet."""
+def test_observed_generation_is_the_reconciled_generation(webapps):
 
     async def reconcile(conditions):
         conditions.set("Ready", True, "Up")
@@ -114,7 +110,7 @@ def test_the_generation_is_the_one_that_was_reconciled(webapps):
 
 
 def without_subresource(op, kind):
-    """Take the status subresource from a kind's definition."""
+    """Remove the status subresource from a kind's CRD."""
     definition = op.get("customresourcedefinitions", f"{kind}.example.com")
     versions = [{**version, "subresources": None} for version in definition.spec["versions"]]
     op.modify(("customresourcedefinitions", f"{kind}.example.com"), {"spec": {"versions": versions}})
@@ -122,8 +118,8 @@ def without_subresource(op, kind):
 
 
 @pytest.mark.rule("17.7")
-def test_where_the_status_has_a_generation_conditions_have_none(event_injector, registry):
-    """Each write would make them old, for `kubectl wait` too; and two controllers would run each other for ever."""
+def test_observed_generation_is_omitted_without_a_status_subresource(event_injector, registry):
+    """Each status write increments the generation, so two controllers would trigger each other forever."""
 
     @opkit.reconcile("example.com", "v1", "plains", registry=registry)
     async def one(conditions):
@@ -145,8 +141,7 @@ def test_where_the_status_has_a_generation_conditions_have_none(event_injector, 
     op.check_idempotent(web)
 
 
-def test_kinds_without_a_status_subresource_have_conditions_too(event_injector, registry, tmp_path):
-    """Their status is a part of the object like any other."""
+def test_conditions_work_without_a_status_subresource(event_injector, registry, tmp_path):
 
     @opkit.reconcile("example.com", "v1", "plains", registry=registry)
     async def reconcile(patch, conditions):
@@ -163,8 +158,7 @@ def test_kinds_without_a_status_subresource_have_conditions_too(event_injector, 
 
 
 @pytest.mark.rule("17.8")
-def test_finalizers_and_failed_runs_have_a_say(webapps):
-    """Why an object is stuck is what people want to read in it."""
+def test_finalizers_and_failed_reconciles_can_set_conditions(webapps):
 
     async def reconcile(conditions):
         conditions.set("Ready", False, "Broken")
@@ -184,8 +178,7 @@ def test_finalizers_and_failed_runs_have_a_say(webapps):
 
 
 @pytest.mark.rule("17.9")
-def test_a_list_that_is_set_in_two_ways_is_an_error(webapps):
-    """One of them would be lost."""
+def test_setting_conditions_through_both_patch_and_argument_is_an_error(webapps):
 
     async def reconcile(spec, patch, conditions):
         conditions.set("Ready", True, "Up")
@@ -200,8 +193,7 @@ def test_a_list_that_is_set_in_two_ways_is_an_error(webapps):
     assert sent(op) == []
 
 
-def test_reading_them_sends_nothing(webapps):
-    """Then an author may also go on writing the list by hand."""
+def test_reading_conditions_sends_nothing(webapps):
 
     async def reconcile(patch, conditions):
         patch.status["conditions"] = [{"type": "Ready", "status": "True"}]
@@ -214,8 +206,7 @@ def test_reading_them_sends_nothing(webapps):
 
 
 @pytest.mark.rule("17.9")
-def test_what_is_no_list_of_conditions_is_replaced(webapps, caplog):
-    """And that is told."""
+def test_invalid_conditions_are_replaced_with_a_warning(webapps, caplog):
 
     async def reconcile(conditions):
         conditions.set("Ready", True, "Up")
@@ -232,8 +223,7 @@ def test_what_is_no_list_of_conditions_is_replaced(webapps, caplog):
 
 @pytest.mark.rule("17.8")
 @pytest.mark.parametrize("conflicts, runs", [(3, ["success"]), (4, ["failure", "success"])])
-def test_a_writer_in_between_costs_no_run(webapps, outcomes, conflicts, runs):
-    """The changes are applied to the newer version, three times; only then the run has failed, and is tried again."""
+def test_conflict_is_retried_three_times_within_the_reconcile(webapps, outcomes, conflicts, runs):
 
     async def reconcile(conditions):
         conditions.set("Ready", True, "Up")
@@ -247,8 +237,7 @@ def test_a_writer_in_between_costs_no_run(webapps, outcomes, conflicts, runs):
     assert op.calls()[-1].attempt == 1 and len(op.list("events")) == 0
 
 
-def test_who_may_not_read_takes_the_conflict_as_it_is(webapps):
-    """It is tried again like any other."""
+def test_conflict_fails_the_reconcile_without_get_permission(webapps):
 
     async def reconcile(conditions):
         conditions.set("Ready", True, "Up")
@@ -263,8 +252,7 @@ def test_who_may_not_read_takes_the_conflict_as_it_is(webapps):
 
 
 @pytest.mark.rule("17.8")
-def test_two_operators_never_lose_a_condition_of_each_other(webapps):
-    """Both write theirs at the same moment, each time: one of them has to read again."""
+def test_two_operators_never_overwrite_each_others_conditions(webapps):
 
     def say(type):
         async def reconcile(spec, conditions):

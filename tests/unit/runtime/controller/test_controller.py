@@ -1,4 +1,4 @@
-"""One controller at work: what runs when, requeues, goodbyes, and what is left of an object that is gone."""
+"""Test one controller: scheduling, requeues, delete handlers and the release of per-object state."""
 
 import asyncio
 import threading
@@ -11,8 +11,7 @@ from opkit._core.reconcile.retry import Retry
 
 
 @pytest.mark.rule("4.4")
-def test_a_thousand_events_during_a_run_make_one_more_run(webapps):
-    """Which sees the last change."""
+def test_many_events_during_a_reconcile_cause_one_more_reconcile(webapps):
     seen = []
 
     async def reconcile(spec):
@@ -30,8 +29,7 @@ def test_a_thousand_events_during_a_run_make_one_more_run(webapps):
 
 
 @pytest.mark.rule("4.1")
-def test_a_burst_of_events_is_one_run(webapps):
-    """Equal keys collapse while they wait."""
+def test_burst_of_events_causes_one_reconcile(webapps):
     op = webapps()
     web = op.add("webapps", "shop", spec={"n": 0})
     op.settle()
@@ -43,8 +41,7 @@ def test_a_burst_of_events_is_one_run(webapps):
 
 
 @pytest.mark.rule("7.6")
-def test_a_refused_event_does_not_clear_the_mark_of_an_accepted_one(webapps):
-    """The echo of the own status write comes between the change and its run."""
+def test_filtered_out_event_does_not_cancel_a_pending_reconcile(webapps):
     seen = []
 
     async def reconcile(spec, patch):
@@ -64,8 +61,7 @@ def test_a_refused_event_does_not_clear_the_mark_of_an_accepted_one(webapps):
 
 
 @pytest.mark.rule("7.1")
-def test_a_run_gets_the_newest_body_not_the_queued_one(webapps):
-    """And no GET is sent for it."""
+def test_reconcile_gets_the_latest_cached_body_without_a_get(webapps):
     seen = []
 
     async def reconcile(spec):
@@ -87,8 +83,7 @@ def test_a_run_gets_the_newest_body_not_the_queued_one(webapps):
 
 
 @pytest.mark.rule("4.6")
-def test_an_object_that_is_created_again_is_another_one(webapps):
-    """The generation is the same, the UID is not: two runs, the new one with attempts of its own."""
+def test_recreated_object_is_reconciled_as_a_new_object(webapps):
     op = webapps()
     first = op.add("webapps", "shop")
     op.settle()
@@ -99,8 +94,7 @@ def test_an_object_that_is_created_again_is_another_one(webapps):
 
 
 @pytest.mark.rule("4.6")
-def test_what_waits_is_cancelled_with_the_object(webapps):
-    """Nothing runs at its time, for a namesake neither."""
+def test_deletion_cancels_pending_requests(webapps):
 
     async def reconcile(spec):
         return opkit.success(requeue_after=spec["after"]) if "after" in spec else None
@@ -115,8 +109,7 @@ def test_what_waits_is_cancelled_with_the_object(webapps):
 
 
 @pytest.mark.rule("4.6")
-def test_the_requeue_of_a_run_whose_object_went_meanwhile_is_dropped(webapps):
-    """The late result of the former is nothing to the namesake."""
+def test_requeue_is_dropped_if_the_object_was_deleted_during_the_reconcile(webapps):
 
     async def reconcile(spec):
         await asyncio.sleep(1)
@@ -134,8 +127,7 @@ def test_the_requeue_of_a_run_whose_object_went_meanwhile_is_dropped(webapps):
 
 
 @pytest.mark.rule("9.7")
-def test_nothing_is_left_of_an_object_that_is_gone(webapps):
-    """Requests, attempts, memos, decisions, own writes: all numbers are zero."""
+def test_deleted_object_leaves_no_state(webapps):
     refuse = []
 
     async def reconcile(memo, name, requeue, patch):
@@ -170,8 +162,7 @@ def test_nothing_is_left_of_an_object_that_is_gone(webapps):
     assert left == dict.fromkeys(left, 0)
 
 
-def test_an_object_that_goes_is_forgotten_at_once(webapps):
-    """Not only when its retry would be due."""
+def test_deletion_clears_a_pending_retry_immediately(webapps):
 
     async def reconcile():
         raise RuntimeError
@@ -186,8 +177,7 @@ def test_an_object_that_goes_is_forgotten_at_once(webapps):
     assert not op.scheduled() and not served.failing() and not served.controllers[0].results.last_run
 
 
-def test_what_was_noted_of_changes_goes_with_the_object(webapps):
-    """That one was dropped, and that they came during its run."""
+def test_deletion_clears_dropped_change_and_loop_tracking(webapps):
     settings = Settings()
     settings.parallel.conflict = opkit.ConflictStrategy.DISCARD
     op = webapps(settings=settings)
@@ -209,8 +199,7 @@ def test_what_was_noted_of_changes_goes_with_the_object(webapps):
 # Requeue.
 
 
-def test_requeue_schedules_the_object_itself(webapps):
-    """After so many seconds, with its own trigger."""
+def test_requeue_schedules_the_current_object(webapps):
     triggers = []
 
     async def reconcile(requeue, trigger):
@@ -225,8 +214,7 @@ def test_requeue_schedules_the_object_itself(webapps):
 
 
 @pytest.mark.rule("4.5")
-def test_requeue_and_a_results_requeue_after_go_through_the_same_door(webapps):
-    """The earlier of both wins, and there is one run."""
+def test_earlier_of_requeue_and_requeue_after_wins(webapps):
 
     async def reconcile(requeue, trigger):
         if Trigger.ADDED in trigger:
@@ -250,7 +238,6 @@ def test_requeue_and_a_results_requeue_after_go_through_the_same_door(webapps):
     ],
 )
 def test_requeue_can_name_another_object(webapps, name, namespace, accepted):
-    """In the same namespace, or in a given one; `False` where there is no such object."""
     answers = []
 
     async def reconcile(requeue, trigger):
@@ -264,8 +251,7 @@ def test_requeue_can_name_another_object(webapps, name, namespace, accepted):
     assert answers == [accepted]
 
 
-def test_a_namespace_means_nothing_where_there_are_none(webapps):
-    """An object of such a kind is known by its name alone."""
+def test_requeue_ignores_the_namespace_for_cluster_scoped_kinds(webapps):
     answers = []
 
     async def reconcile(requeue, name):
@@ -279,8 +265,7 @@ def test_a_namespace_means_nothing_where_there_are_none(webapps):
     assert answers == [True] and len(op.calls()) == 3
 
 
-def test_an_object_that_has_gone_during_its_run_is_not_requeued(webapps, outcomes):
-    """The handler is told so."""
+def test_requeue_returns_false_for_a_deleted_object(webapps, outcomes):
     answers = []
 
     async def reconcile(requeue):
@@ -297,8 +282,7 @@ def test_an_object_that_has_gone_during_its_run_is_not_requeued(webapps, outcome
 
 @pytest.mark.rule("6.13")
 @pytest.mark.parametrize("after", [-1, float("nan"), float("inf"), "5", True], ids=repr)
-def test_a_nonsense_delay_is_an_error_of_that_run_only(webapps, after):
-    """Other timers go on."""
+def test_invalid_delay_fails_only_that_reconcile(webapps, after):
 
     async def reconcile(requeue, name):
         if name == "bad":
@@ -315,8 +299,7 @@ def test_a_nonsense_delay_is_an_error_of_that_run_only(webapps, after):
 
 @pytest.mark.rule("6.13")
 @pytest.mark.parametrize("after", [3 * 365 * 86400, 1e12, 1e300])
-def test_an_absurdly_long_delay_is_kept_at_a_sane_one(webapps, after):
-    """It overflows nothing."""
+def test_huge_delay_is_capped(webapps, after):
     op = webapps(lambda requeue: requeue(after=after) and None)
     op.add("webapps", "shop")
     op.drain()
@@ -324,8 +307,7 @@ def test_an_absurdly_long_delay_is_kept_at_a_sane_one(webapps, after):
     assert 0 < waiting.due_in <= 10 * 365 * 86400
 
 
-def test_requeue_works_from_the_thread_of_a_plain_function(webapps):
-    """It goes through the loop, and is answered."""
+def test_requeue_works_from_a_sync_handler(webapps):
     answers = []
 
     def reconcile(requeue, trigger):
@@ -339,7 +321,6 @@ def test_requeue_works_from_the_thread_of_a_plain_function(webapps):
 
 
 def test_objects_without_uid_can_be_requeued_and_triggered(webapps):
-    """They have an identity of their own."""
     answers = []
 
     async def reconcile(requeue, trigger):
@@ -356,8 +337,7 @@ def test_objects_without_uid_can_be_requeued_and_triggered(webapps):
     assert len(op.calls()) == 3
 
 
-def test_a_cleanup_is_told_that_a_deletion_is_its_reason(webapps):
-    """Beside the event that showed it; before that, no run is."""
+def test_finalizer_call_has_the_finalizer_trigger(webapps):
 
     async def clean():
         pass
@@ -373,16 +353,15 @@ def test_a_cleanup_is_told_that_a_deletion_is_its_reason(webapps):
     assert triggers == [{Trigger.ADDED}, {Trigger.MODIFIED}, {Trigger.MODIFIED, Trigger.FINALIZER}]
 
 
-# DeleteLane.
+# Delete handlers.
 
 
 @pytest.mark.rule("9.1")
-def test_the_delete_handler_gets_the_last_known_body_and_why(webapps):
-    """Once; reported by the server."""
-    told = []
+def test_delete_handler_gets_the_last_known_body_and_the_reason(webapps):
+    deleted = []
 
     async def gone(body, reason, name):
-        told.append((name, body.spec, str(reason)))
+        deleted.append((name, body.spec, str(reason)))
 
     op = webapps(delete=gone)
     web = op.add("webapps", "shop", spec={"n": 1})
@@ -390,16 +369,15 @@ def test_the_delete_handler_gets_the_last_known_body_and_why(webapps):
     op.modify(web, {"spec": {"n": 2}})
     op.delete(web)
     op.settle()
-    assert told == [("shop", {"n": 2}, "DELETED")]
+    assert deleted == [("shop", {"n": 2}, "DELETED")]
 
 
 @pytest.mark.rule("9.1")
-def test_a_deletion_that_nobody_saw_is_told_as_unknown(webapps):
-    """From the comparison with a complete list."""
-    told = []
+def test_deletion_found_by_a_relist_has_reason_unknown(webapps):
+    deleted = []
 
     async def gone(name, reason):
-        told.append((name, str(reason)))
+        deleted.append((name, str(reason)))
 
     op = webapps(delete=gone)
     for name in "ab":
@@ -409,12 +387,11 @@ def test_a_deletion_that_nobody_saw_is_told_as_unknown(webapps):
     op.delete(("webapps", "a"))
     stream.expire()
     op.settle()
-    assert told == [("a", "UNKNOWN")]
+    assert deleted == [("a", "UNKNOWN")]
 
 
 @pytest.mark.rule("9.6")
-def test_nobody_is_told_of_what_went_while_the_operator_was_down(webapps):
-    """The delete handler has no guarantee."""
+def test_delete_handler_is_not_called_for_deletions_during_downtime(webapps):
 
     async def gone():
         pass
@@ -429,8 +406,7 @@ def test_nobody_is_told_of_what_went_while_the_operator_was_down(webapps):
 
 
 @pytest.mark.rule("9.3")
-def test_the_delete_handler_waits_for_a_run_under_way(webapps):
-    """They share the object's lock."""
+def test_delete_handler_waits_for_a_running_reconcile(webapps):
     order = []
 
     async def reconcile():
@@ -450,7 +426,6 @@ def test_the_delete_handler_waits_for_a_run_under_way(webapps):
 
 @pytest.mark.rule("9.2")
 def test_a_failed_delete_handler_is_retried_twice_and_then_logged(webapps, caplog):
-    """Nothing depends on it."""
 
     async def gone():
         raise RuntimeError("no")
@@ -466,13 +441,12 @@ def test_a_failed_delete_handler_is_retried_twice_and_then_logged(webapps, caplo
 
 
 @pytest.mark.rule("9.3")
-def test_a_namesake_does_not_disturb_the_goodbye(webapps):
-    """Each is told with the body of its own UID."""
-    told = []
+def test_recreated_object_does_not_affect_delete_handler_retries(webapps):
+    deleted = []
 
     async def gone(uid):
-        told.append(uid)
-        if len(told) == 1:
+        deleted.append(uid)
+        if len(deleted) == 1:
             raise RuntimeError
 
     op = webapps(delete=gone, settings=Settings(retry=Retry(initial=10, jitter=0)))
@@ -482,12 +456,11 @@ def test_a_namesake_does_not_disturb_the_goodbye(webapps):
     op.drain()
     op.add("webapps", "shop")
     op.settle()
-    assert told == [first.uid, first.uid] and len(op.calls("nothing")) == 2
+    assert deleted == [first.uid, first.uid] and len(op.calls("nothing")) == 2
 
 
 @pytest.mark.rule("12.7")
-def test_a_trigger_from_outside_runs_the_object(webapps):
-    """`False` for what is not known."""
+def test_manual_trigger_reconciles_a_known_object(webapps):
     op = webapps()
     web = op.add("webapps", "shop")
     op.settle()

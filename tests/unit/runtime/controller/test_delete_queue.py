@@ -1,4 +1,4 @@
-"""The delete handler: what it is told of objects that go, leave, and come back."""
+"""Test the delete handler for objects that are deleted, leave the selector or return to it."""
 
 import asyncio
 import types
@@ -25,15 +25,15 @@ def registry():
 
 
 class Story:
-    """An operator with a controller over `on=yes`, another one beside it, and what happened to the objects."""
+    """Run one controller for `on=yes` and a second one beside it, and record the handler calls."""
 
     def __init__(self, event_injector, registry, strategy="per-controller", conflict="wait", **options):
-        self.told = []
+        self.handled = []
         self.fails = 0
 
         @opkit.reconcile(*PRIMARY, label_selector="on=yes", controller="premium", registry=registry, **options)
         async def run(name):
-            self.told.append("run")
+            self.handled.append("run")
 
         @opkit.reconcile(*PRIMARY, label_selector="other=yes", controller="beside", registry=registry)
         async def beside(name, memo):
@@ -42,7 +42,7 @@ class Story:
 
         @opkit.delete(*PRIMARY, controller="premium", registry=registry)
         async def bye(reason):
-            self.told.append(str(reason))
+            self.handled.append(str(reason))
             if self.fails:
                 self.fails -= 1
                 raise OSError("down")
@@ -70,8 +70,7 @@ def story(event_injector, registry):
 @pytest.mark.rule("9.5")
 @BOTH
 @pytest.mark.parametrize("rounds", [1, 2, 3])
-def test_one_that_leaves_again_during_its_goodbye_is_told_again(story, strategy, rounds):
-    """Out, back in and out again within one run of the delete handler: the last word is that it has left."""
+def test_leaving_again_during_the_delete_handler_calls_it_again(story, strategy, rounds):
     one = story(strategy)
     web = one.add()
     with one.op.hold("bye"):
@@ -80,78 +79,72 @@ def test_one_that_leaves_again_during_its_goodbye_is_told_again(story, strategy,
             one.label(web, "yes")
             one.label(web, "no")
     one.op.settle()
-    assert one.told == ["run", "LEFT_SELECTOR", "LEFT_SELECTOR"]
+    assert one.handled == ["run", "LEFT_SELECTOR", "LEFT_SELECTOR"]
 
 
 @pytest.mark.rule("9.5")
 @BOTH
 @pytest.mark.parametrize("fails", [1, 2, 3])
-def test_a_goodbye_is_not_repeated_after_the_return(story, strategy, fails):
-    """Whatever the retries of a failed goodbye were to do: the run that came after the return has the last word."""
+def test_delete_handler_is_not_retried_after_the_object_returns(story, strategy, fails):
     one = story(strategy)
     web = one.add()
     one.fails = fails
     one.label(web, "no")
     one.label(web, "yes")
     one.op.settle()
-    assert one.told[-1] == "run"
+    assert one.handled[-1] == "run"
 
 
 @BOTH
-def test_a_goodbye_that_had_no_time_yet_is_cancelled_by_the_return(story, strategy):
-    """Out and back in while another run holds the object: only the run is left of it."""
+def test_return_cancels_a_pending_delete_handler(story, strategy):
     one = story(strategy)
     web = one.add(other="yes")
-    one.told.clear()
+    one.handled.clear()
     with one.op.hold("beside"):
         one.op.trigger(web, controller="beside")
         one.label(web, "no")
         one.label(web, "yes")
     one.op.settle()
-    assert one.told == ["run"]
+    assert one.handled == ["run"]
 
 
 @pytest.mark.rule("9.4")
 @pytest.mark.parametrize("status", [0, 403, 404, 429, 500, 503])
 @pytest.mark.parametrize("times", [1, 3])
-def test_a_living_object_is_never_told_as_deleted(story, status, times):
-    """Whether it lives on is asked of the server; without an answer it is asked again."""
+def test_existing_object_is_never_reported_as_deleted(story, status, times):
     one = story()
     web = one.add()
     one.op.fail("get", "webs").times(times, status=status)
     one.label(web, "no")
     one.op.settle()
-    assert one.op.exists(web) and one.told == ["run", "LEFT_SELECTOR"]
+    assert one.op.exists(web) and one.handled == ["run", "LEFT_SELECTOR"]
 
 
 @pytest.mark.rule("9.4")
 @pytest.mark.parametrize("times, reason", [(4, "LEFT_SELECTOR"), (5, "UNKNOWN")])
-def test_it_is_asked_five_times_why_an_object_left(story, times, reason):
-    """Then the handler has waited long enough."""
+def test_existence_check_is_tried_five_times(story, times, reason):
     one = story()
     web = one.add()
     one.op.fail("get", "webs").times(times, status=500)
     one.label(web, "no")
     one.op.settle()
-    assert one.told == ["run", reason]
+    assert one.handled == ["run", reason]
 
 
-def test_asking_why_an_object_left_takes_nothing_from_the_tries_of_its_goodbye(story):
-    """The delete handler fails as often as ever before it is given up."""
+def test_existence_check_retries_do_not_count_as_handler_attempts(story):
     one = story()
     web = one.add()
     one.fails = 10
     one.op.fail("get", "webs").times(2, 500)
     one.label(web, "no")
     one.op.settle()
-    assert one.told == ["run", "LEFT_SELECTOR", "LEFT_SELECTOR", "LEFT_SELECTOR"]
+    assert one.handled == ["run", "LEFT_SELECTOR", "LEFT_SELECTOR", "LEFT_SELECTOR"]
     assert [call.attempt for call in one.op.calls("bye")] == [1, 2, 3]
 
 
 @pytest.mark.rule("9.4")
-def test_who_watches_everything_need_not_ask(event_injector, registry):
-    """A deletion is one, whether the server can be asked or not."""
-    told = []
+def test_unfiltered_watch_needs_no_existence_check(event_injector, registry):
+    handled = []
 
     @opkit.reconcile(*PRIMARY, registry=registry)
     async def run():
@@ -159,7 +152,7 @@ def test_who_watches_everything_need_not_ask(event_injector, registry):
 
     @opkit.delete(*PRIMARY, registry=registry)
     async def bye(reason):
-        told.append(str(reason))
+        handled.append(str(reason))
 
     op = event_injector(registry)
     web = op.add("webs", "a")
@@ -167,35 +160,32 @@ def test_who_watches_everything_need_not_ask(event_injector, registry):
     op.fail("get", "webs").times(1000, status=500)
     op.delete(web)
     op.drain()
-    assert told == ["DELETED"]
+    assert handled == ["DELETED"]
 
 
 @pytest.mark.rule("9.4")
-def test_who_can_never_be_asked_is_unknown(story, caplog):
-    """Without the right to get objects, the handler is told that nobody knows, and the log says why."""
+def test_reason_is_unknown_without_get_permission(story, caplog):
     one = story()
     web = one.add()
     one.op.fail("get", "webs").times(1000, status=403)
     one.label(web, "no")
     one.op.settle()
-    assert one.told == ["run", "UNKNOWN"]
+    assert one.handled == ["run", "UNKNOWN"]
     assert "Cannot determine whether default/a was deleted or only left the selector of premium" in caplog.text
 
 
-def test_one_that_is_deleted_is_told_so_even_if_the_server_can_be_asked_only_later(story):
-    """The answer that there is no such object settles it."""
+def test_reason_is_deleted_when_a_retried_existence_check_finds_nothing(story):
     one = story()
     web = one.add()
     one.op.fail("get", "webs").times(2, status=500)
     one.op.delete(web)
     one.op.settle()
-    assert one.told == ["run", "DELETED"]
+    assert one.handled == ["run", "DELETED"]
 
 
 @pytest.mark.rule("11.5")
 @BOTH
-def test_what_left_while_standing_by_is_told_by_the_other_process(story, strategy):
-    """Nothing of it is kept, and nothing is told after the lead is back."""
+def test_standby_does_not_call_the_delete_handler_after_becoming_leader(story, strategy):
     one = story(strategy)
     web = one.add()
     one.op.lose_leadership()
@@ -203,13 +193,12 @@ def test_what_left_while_standing_by_is_told_by_the_other_process(story, strateg
     one.op.advance(10)
     one.op.gain_leadership()
     one.op.settle()
-    assert one.told == ["run"]
+    assert one.handled == ["run"]
     served = next(iter(one.op._process.operator._watches))
     assert not any(controller.has_pending_delete(web.uid) for controller in served.controllers)
 
 
-def test_the_lead_lost_during_a_goodbye_leaves_nothing_behind(story):
-    """The run of the delete handler is cancelled; its object is forgotten, and a later return starts afresh."""
+def test_losing_leadership_during_the_delete_handler_leaves_no_state(story):
     one = story()
     web = one.add()
     with one.op.hold("bye"):
@@ -222,12 +211,11 @@ def test_the_lead_lost_during_a_goodbye_leaves_nothing_behind(story):
     one.label(web, "yes")
     one.label(web, "no")
     one.op.settle()
-    assert one.told[-1] == "LEFT_SELECTOR"
+    assert one.handled[-1] == "LEFT_SELECTOR"
 
 
 @pytest.mark.rule("11.5")
-def test_the_lead_lost_between_two_tries_of_a_goodbye_ends_it(story):
-    """The process that leads tells its own handler."""
+def test_losing_leadership_cancels_delete_handler_retries(story):
     one = story()
     web = one.add()
     one.fails = 1
@@ -237,13 +225,12 @@ def test_the_lead_lost_between_two_tries_of_a_goodbye_ends_it(story):
     assert not any(controller.has_pending_delete(web.uid) for controller in served.controllers)
     one.op.gain_leadership()
     one.op.settle()
-    assert one.told == ["run", "LEFT_SELECTOR"]
+    assert one.handled == ["run", "LEFT_SELECTOR"]
 
 
 @pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", ["wait", "discard", "requeue-after-delay"])
-def test_no_conflict_strategy_drops_a_goodbye(story, conflict):
-    """It is no change of what is being run: it is told after the run that is under way."""
+def test_no_conflict_strategy_drops_a_delete_handler_call(story, conflict):
     one = story(conflict=conflict)
     web = one.add(other="yes")
     with one.op.hold("beside"):
@@ -252,12 +239,11 @@ def test_no_conflict_strategy_drops_a_goodbye(story, conflict):
         one.op.delete(web)
         one.op.drain()
     one.op.settle()
-    assert one.told == ["run", "DELETED"]
+    assert one.handled == ["run", "DELETED"]
 
 
 @pytest.mark.rule("9.7")
-def test_the_memo_of_an_object_outlives_its_goodbye_to_one_controller(story):
-    """Another controller still knows it, and its values with it."""
+def test_memo_survives_while_another_controller_selects_the_object(story):
     one = story()
     web = one.add(other="yes")
     before = one.memo
@@ -269,9 +255,8 @@ def test_the_memo_of_an_object_outlives_its_goodbye_to_one_controller(story):
 
 
 @BOTH
-def test_the_memo_of_an_object_is_kept_for_the_one_controller_that_says_goodbye(event_injector, registry, strategy):
-    """Others, which have nothing to say any more, don't take it away."""
-    told = []
+def test_memo_is_kept_until_the_delete_handler_has_run(event_injector, registry, strategy):
+    handled = []
 
     @opkit.reconcile(*PRIMARY, label_selector="on=yes", controller="premium", registry=registry)
     async def run(memo):
@@ -283,7 +268,7 @@ def test_the_memo_of_an_object_is_kept_for_the_one_controller_that_says_goodbye(
 
     @opkit.delete(*PRIMARY, controller="premium", registry=registry)
     async def bye(memo):
-        told.append(dict(memo))
+        handled.append(dict(memo))
 
     settings = opkit.Settings()
     settings.watch.strategy = strategy
@@ -292,12 +277,11 @@ def test_the_memo_of_an_object_is_kept_for_the_one_controller_that_says_goodbye(
     op.settle()
     op.delete(web)
     op.settle()
-    assert told == [{"here": True}]
+    assert handled == [{"here": True}]
 
 
 @pytest.mark.rule("9.2")
-def test_the_patch_of_one_that_lives_on_is_sent_and_that_of_one_that_is_gone_is_told(event_injector, registry, caplog):
-    """Nothing that a handler wants written vanishes in silence."""
+def test_delete_handler_patch_is_sent_only_if_the_object_exists(event_injector, registry, caplog):
 
     @opkit.reconcile(*PRIMARY, label_selector="on=yes", registry=registry)
     async def reconcile():
@@ -317,8 +301,7 @@ def test_the_patch_of_one_that_lives_on_is_sent_and_that_of_one_that_is_gone_is_
     assert caplog.text.count("was not sent, because the object is deleted") == 1
 
 
-def test_what_comes_back_while_it_is_asked_why_it_left_is_told_nothing(story):
-    """The goodbye would undo what the next run does, however late the server answers."""
+def test_return_during_the_existence_check_skips_the_delete_handler(story):
     one = story("per-controller")
     web = one.add()
     one.op.fail("get", "webs").delay(5)
@@ -326,41 +309,39 @@ def test_what_comes_back_while_it_is_asked_why_it_left_is_told_nothing(story):
     one.op.advance(1)
     one.label(web, "yes")
     one.op.settle()
-    assert one.op.now >= 5 and one.told == ["run", "run"]
+    assert one.op.now >= 5 and one.handled == ["run", "run"]
 
 
-def test_why_an_object_left_is_asked_once(story):
-    """A delete handler that failed is told the same again, whether the server can be asked by then or not."""
+def test_existence_check_is_not_repeated_on_retries(story):
     one = story("per-controller")
     web = one.add()
     one.fails = 1
     one.label(web, "no")
-    assert len(one.told) == 2
+    assert len(one.handled) == 2
     one.op.fail("get", "webs").times(100, status=500)
     one.op.settle()
-    assert one.told == ["run", *[str(opkit.DeleteReason.LEFT_SELECTOR)] * 2]
+    assert one.handled == ["run", *[str(opkit.DeleteReason.LEFT_SELECTOR)] * 2]
 
 
-def test_a_namesake_that_is_not_selected_does_not_make_a_deletion_a_leaving(story):
-    """The server is asked about the object, and answers with the one that has its name now."""
+def test_unselected_recreated_object_does_not_change_the_reason_deleted(story):
     one = story("per-controller")
     web = one.add()
     one.op.delete(web)
     one.op.add("webs", "a", labels={"on": "no"})
     one.op.settle()
-    assert one.told == ["run", str(opkit.DeleteReason.DELETED)]
+    assert one.handled == ["run", str(opkit.DeleteReason.DELETED)]
 
 
-# The goodbyes by themselves, for what can happen between two turns of the loop.
+# DeleteQueue in isolation, for races between event loop iterations.
 
 
-class Farewell:
-    """A controller's goodbyes to one object, and what its delete handler was told. A call takes a second."""
+class Harness:
+    """Drive a DeleteQueue for one object and record the handler calls, which take one second each."""
 
     def __init__(self, loop, outcome=Outcome.SUCCESS):
         self.loop = loop
         self.outcome = outcome
-        self.told = []
+        self.handled = []
         self.over = []
         self.loop.create_task(self._build())
         self.loop.run_now()
@@ -368,7 +349,7 @@ class Farewell:
     async def _build(self):
         clock = LoopClock()
         self.coordinator = Coordinator(clock=clock, limit=1)
-        self.goodbyes = DeleteQueue(
+        self.delete_queue = DeleteQueue(
             types.SimpleNamespace(
                 name="web",
                 stats=ControllerCounters("web", "web"),
@@ -384,7 +365,7 @@ class Farewell:
         )
 
     async def run_delete(self, request, reason):
-        self.told.append((self.loop.time(), request.attempt))
+        self.handled.append((self.loop.time(), request.attempt))
         await asyncio.sleep(1)
         return Report(self.outcome)
 
@@ -395,36 +376,34 @@ class Farewell:
         return 10.0
 
     def say(self):
-        self.goodbyes.add(Change(ChangeType.DELETED, "x", {"metadata": {"name": "x", "uid": "x"}}))
+        self.delete_queue.add(Change(ChangeType.DELETED, "x", {"metadata": {"name": "x", "uid": "x"}}))
 
     def waits(self):
         return bool(list(self.coordinator.waiting()))
 
 
 @pytest.mark.rule("9.5")
-def test_an_object_that_is_back_before_its_goodbye_has_begun_is_told_nothing(loop):
-    """In the very turn of the loop in which the goodbye is started, or before that."""
-    farewell = Farewell(loop)
-    farewell.say()
-    farewell.goodbyes.cancel("x")
-    assert not farewell.waits() and "x" not in farewell.goodbyes
-    farewell.say()
-    loop.call_soon(farewell.goodbyes.cancel, "x")
+def test_cancel_before_the_handler_starts_skips_the_call(loop):
+    harness = Harness(loop)
+    harness.say()
+    harness.delete_queue.cancel("x")
+    assert not harness.waits() and "x" not in harness.delete_queue
+    harness.say()
+    loop.call_soon(harness.delete_queue.cancel, "x")
     loop.run_until(20)
-    assert farewell.told == [] and "x" not in farewell.goodbyes and not farewell.waits()
+    assert harness.handled == [] and "x" not in harness.delete_queue and not harness.waits()
 
 
-def test_nothing_follows_from_a_failed_goodbye_to_an_object_that_is_back(loop):
-    """Neither another try, nor one attempt less for its next goodbye."""
-    farewell = Farewell(loop, Outcome.FAILURE)
-    farewell.say()
+def test_failure_after_a_cancel_is_neither_retried_nor_counted(loop):
+    harness = Harness(loop, Outcome.FAILURE)
+    harness.say()
     loop.run_until(0.5)
-    farewell.goodbyes.cancel("x")
+    harness.delete_queue.cancel("x")
     loop.run_until(5)
-    assert not farewell.waits() and farewell.over == []
-    farewell.say()
+    assert not harness.waits() and harness.over == []
+    harness.say()
     loop.run_until(5.5)
-    farewell.goodbyes.cancel("x")
-    farewell.say()
+    harness.delete_queue.cancel("x")
+    harness.say()
     loop.run_until(100)
-    assert farewell.told == [(0, 1), (5, 1), (6, 1), (17, 2), (28, 3)] and farewell.over == ["x"]
+    assert harness.handled == [(0, 1), (5, 1), (6, 1), (17, 2), (28, 3)] and harness.over == ["x"]

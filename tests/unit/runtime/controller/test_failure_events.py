@@ -1,4 +1,4 @@
-"""The Event of a failure: one when an object begins to fail, and none for its retries."""
+"""Test that a failing object gets one Event, and none for its retries."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from opkit.errors import ApiError
 
 @pytest.fixture
 def failing(webapps):
-    """An operator whose handler raises what the list has next, if it is an error; what has been told by then."""
+    """Return a factory for an operator whose handler raises the given errors in order; `None` succeeds."""
 
     def make(*errors, **options):
         script = iter(errors)
@@ -25,13 +25,13 @@ def failing(webapps):
     return make
 
 
-def told(op):
+def recorded_events(op):
     return [(event["message"], event["count"]) for event in op.list("events")]
 
 
 @pytest.mark.rule("17.5")
-def test_an_object_that_fails_for_ever_is_told_of_once(failing):
-    """By a Warning about the object; a hundred retries are in the log, and so are their counters and times."""
+def test_repeated_failure_records_one_event(failing):
+    """Numbers and IDs in the message do not make it a different failure."""
     op = failing(*(OSError(f"no answer from 10.0.0.{n} after {n} s, id {n:x}f-{n}") for n in range(100)))
     op.advance(3600)
     assert len(op.calls()) > 10
@@ -42,8 +42,7 @@ def test_an_object_that_fails_for_ever_is_told_of_once(failing):
 
 
 @pytest.mark.rule("17.5")
-def test_another_failure_is_news(failing):
-    """Another text, another type, and another status of the server."""
+def test_different_failure_records_a_new_event(failing):
     errors = [
         ValueError("a"),
         ValueError("a"),
@@ -54,43 +53,39 @@ def test_another_failure_is_news(failing):
     ]
     op = failing(*errors)
     op.settle()
-    assert len(told(op)) == 5
+    assert len(recorded_events(op)) == 5
 
 
 @pytest.mark.rule("17.5")
-def test_ways_that_take_turns_are_told_of_once_each(failing):
-    """As where two servers are tried one after the other: its retries write no Events."""
+def test_alternating_failures_record_one_event_each(failing):
     op = failing(*(ValueError("the left one is down" if n % 2 else "the right one is down") for n in range(100)))
     op.advance(3600)
     assert len(op.calls()) > 10
-    assert sorted(count for _, count in told(op)) == [1, 1]
+    assert sorted(count for _, count in recorded_events(op)) == [1, 1]
 
 
 @pytest.mark.rule("17.5")
-def test_what_was_lost_is_told_by_a_retry(failing):
-    """An outage that is longer than the patience with it must not hide for ever that an object fails."""
+def test_event_lost_in_an_outage_is_recorded_by_a_retry(failing):
     op = failing(*(ValueError("a") for _ in range(100)))
     op.fail("create", "events").times(20, status=503)
     op.advance(3600)
-    assert told(op) == [("reconcile failed: ValueError: a", 1)]
+    assert recorded_events(op) == [("reconcile failed: ValueError: a", 1)]
 
 
-def test_what_was_not_told_before_the_lead_was_lost_is_told_after(failing):
-    """An Event that waits then is dropped, and this process may lead again before the object succeeds."""
+def test_event_dropped_on_leadership_loss_is_recorded_later(failing):
     op = failing(*(ValueError("a") for _ in range(100)))
     op.fail("create", "events").once(status=503)
     op.advance(2)
     op.lose_leadership()
     op.advance(100)
-    assert told(op) == []
+    assert recorded_events(op) == []
     op.gain_leadership()
     op.advance(100)
-    assert told(op) == [("reconcile failed: ValueError: a", 1)]
+    assert recorded_events(op) == [("reconcile failed: ValueError: a", 1)]
 
 
 @pytest.mark.rule("17.5")
-def test_each_of_very_many_is_told(webapps, monkeypatch):
-    """Also those whose Events had no room among the ones that wait: they come with the retries."""
+def test_events_dropped_from_a_full_buffer_are_recorded_by_retries(webapps, monkeypatch):
     monkeypatch.setattr(recorder, "_WAITING", 5)
 
     async def reconcile():
@@ -107,14 +102,13 @@ def test_each_of_very_many_is_told(webapps, monkeypatch):
 
 
 @pytest.mark.rule("17.5")
-def test_a_failure_after_a_success_is_news(failing):
-    """It is the same Event as before, counted up."""
+def test_failure_after_a_success_increments_the_event_count(failing):
     op = failing(ValueError("a"), None, ValueError("a"), ValueError("a"))
     op.settle()
-    assert told(op) == [("reconcile failed: ValueError: a", 1)]
+    assert recorded_events(op) == [("reconcile failed: ValueError: a", 1)]
     op.trigger(("webapps", "shop"))
     op.settle()
-    assert told(op) == [("reconcile failed: ValueError: a", 2)]
+    assert recorded_events(op) == [("reconcile failed: ValueError: a", 2)]
 
 
 @pytest.mark.rule("17.5")
@@ -127,22 +121,19 @@ def test_a_failure_after_a_success_is_news(failing):
     ],
     ids=["temporary", "permanent", "conflict"],
 )
-def test_what_people_want_to_read_is_told(failing, error, expected):
-    """What an object waits for is what they look for; a race that is tried again at once is not."""
+def test_temporary_and_permanent_errors_record_events_but_conflicts_do_not(failing, error, expected):
     op = failing(error)
     op.settle()
-    assert len(told(op)) == expected
+    assert len(recorded_events(op)) == expected
 
 
-def test_a_conflict_that_stays_is_a_failure(failing):
-    """The third in a row is no race any more."""
+def test_persistent_conflict_records_an_event(failing):
     op = failing(*[opkit.Conflict("somebody was faster")] * 5)
     op.settle()
-    assert len(told(op)) == 1
+    assert len(recorded_events(op)) == 1
 
 
-def test_a_returned_failure_and_a_refused_patch_are_told(webapps):
-    """In the words of the author, or of the server."""
+def test_returned_failure_and_rejected_patch_record_events(webapps):
 
     async def reconcile(name, patch):
         if name == "returned":
@@ -156,14 +147,13 @@ def test_a_returned_failure_and_a_refused_patch_are_told(webapps):
     op.drain()
     op.add("webapps", "returned")
     op.drain()
-    assert sorted(message for message, _ in told(op)) == [
+    assert sorted(message for message, _ in recorded_events(op)) == [
         "reconcile failed: the patch failed: 422 Invalid: no such field",
         "reconcile failed: the quota is used up",
     ]
 
 
-def test_a_finalizer_that_can_not_be_attached_is_told(webapps):
-    """No handler was called, and still nothing goes on."""
+def test_failure_to_attach_a_finalizer_records_an_event(webapps):
 
     async def clean():
         pass
@@ -175,13 +165,12 @@ def test_a_finalizer_that_can_not_be_attached_is_told(webapps):
     op.fail("patch", "webapps").times(3, status=403, message="you may not")
     op.add("webapps", "shop")
     op.drain()
-    ((message, _),) = told(op)
+    ((message, _),) = recorded_events(op)
     assert message == "attaching example.com/clean: 403 Forbidden: you may not"
 
 
 @pytest.mark.rule("17.5")
-def test_a_server_that_asks_to_slow_down_says_nothing_of_the_object(webapps):
-    """The patch comes a little later, and that is all."""
+def test_throttled_patch_records_no_event(webapps):
 
     async def reconcile(patch):
         patch.status["n"] = 1
@@ -190,12 +179,11 @@ def test_a_server_that_asks_to_slow_down_says_nothing_of_the_object(webapps):
     op.fail("patch", "webapps", "status").times(3, status=429)
     op.add("webapps", "shop")
     op.settle()
-    assert op.get("webapps", "shop").status == {"n": 1} and told(op) == []
+    assert op.get("webapps", "shop").status == {"n": 1} and recorded_events(op) == []
 
 
 @pytest.mark.rule("17.5")
-def test_a_run_that_is_cancelled_is_no_failure(webapps):
-    """Another process leads, and tells what there is to be told."""
+def test_cancelled_reconcile_records_no_event(webapps):
 
     async def reconcile():
         raise ValueError("never reached")
@@ -206,12 +194,12 @@ def test_a_run_that_is_cancelled_is_no_failure(webapps):
         op.drain()
         op.lose_leadership()
     op.drain()
-    assert told(op) == []
+    assert recorded_events(op) == []
 
 
 @pytest.mark.rule("17.5")
-def test_nothing_is_told_of_events(event_injector, registry):
-    """An operator for Events that fails would make new work for itself for ever."""
+def test_no_failure_events_for_event_objects(event_injector, registry):
+    """A failing controller of Events would otherwise feed itself forever."""
 
     @opkit.reconcile("v1", "events", registry=registry)
     async def reconcile():
@@ -224,8 +212,7 @@ def test_nothing_is_told_of_events(event_injector, registry):
     assert len(op.list(("v1", "events"))) == 1
 
 
-def test_of_the_authors_own_kind_of_events_is_told(event_injector, registry):
-    """A calendar has Events, too."""
+def test_custom_resource_named_events_gets_failure_events(event_injector, registry):
 
     @opkit.reconcile("example.com", "v1", "events", registry=registry)
     async def reconcile():
@@ -237,20 +224,18 @@ def test_of_the_authors_own_kind_of_events_is_told(event_injector, registry):
     assert [event["involvedObject"]["name"] for event in op.list(("v1", "events"))] == ["party"]
 
 
-def test_it_can_be_turned_off(failing):
-    """`settings.events.failures`."""
+def test_failure_events_can_be_disabled(failing):
     settings = opkit.Settings()
     settings.events.failures = False
     op = failing(ValueError("a"), settings=settings)
     op.settle()
-    assert told(op) == []
+    assert recorded_events(op) == []
 
 
 @pytest.mark.rule("17.6")
-def test_tests_of_authors_see_no_write_in_it(failing):
-    """They ask what their handlers have written, and whether running them again changes anything."""
+def test_failure_events_are_excluded_from_recorded_writes(failing):
     op = failing(ValueError("a"), None, ValueError("a"))
     op.settle()
     assert op.writes() == []
     op.check_idempotent(("webapps", "shop"))
-    assert told(op) == [("reconcile failed: ValueError: a", 2)]
+    assert recorded_events(op) == [("reconcile failed: ValueError: a", 2)]

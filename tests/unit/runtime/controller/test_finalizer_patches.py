@@ -1,4 +1,4 @@
-"""Finalizers: what is sent for them, and what becomes of it."""
+"""Test the patches that attach and remove finalizers."""
 
 import asyncio
 
@@ -6,7 +6,7 @@ import pytest
 
 from opkit._core.api.resource import Resource, ServedAs
 from opkit._registry.plan.parts import Finalizer
-from opkit._runtime.controller import finalizers as room
+from opkit._runtime.controller import finalizers as finalizers_module
 from opkit._runtime.controller.finalizers import Cleanups, Finalizers
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, NotFound
@@ -27,7 +27,7 @@ def webapp(*finalizers, version="1", deleting=False, uid="u1"):
 
 
 class Writer:
-    """A server that answers in turn, to patches and to looks at the object."""
+    """Return scripted responses to patches and reads."""
 
     def __init__(self, *answers, fresh=()):
         self.answers, self.looks = list(answers), list(fresh)
@@ -57,16 +57,14 @@ def ours(writes, cleanups=None):
     return Finalizers(ServedAs(WEBAPPS), declared, writes, cleanups)
 
 
-def test_what_stands_there_already_is_not_missing():
-    """Nor is what the author's condition does not want there."""
+def test_missing_excludes_present_and_unwanted_finalizers():
     finalizers = ours(Writer())
     assert finalizers.missing(webapp(FIRST), lambda finalizer, raw: True) == [SECOND]
     assert finalizers.missing(webapp(), lambda finalizer, raw: finalizer.name == FIRST) == [FIRST]
 
 
 @pytest.mark.parametrize("fresh", [webapp("other.io/a", version="2"), webapp(version="2", deleting=True)])
-def test_nothing_is_sent_where_a_newer_version_needs_nothing(fresh):
-    """Somebody else's write has settled the matter: that body is the one to go on with."""
+def test_attach_is_not_retried_when_the_fresh_object_needs_nothing(fresh):
     writes = Writer(ApiError(status=409), fresh=[fresh])
     names_for = {"1": [FIRST], "2": [FIRST] if "deletionTimestamp" in fresh["metadata"] else []}
     attaching = ours(writes).attach(webapp(), lambda raw: names_for[raw["metadata"]["resourceVersion"]], "me")
@@ -76,8 +74,7 @@ def test_nothing_is_sent_where_a_newer_version_needs_nothing(fresh):
 
 @pytest.mark.rule("8.6")
 @pytest.mark.parametrize("uid", ["u1", None])
-def test_a_removal_holds_for_the_very_object_as_far_as_the_server_tells_them_apart(uid):
-    """Some kinds have no UIDs."""
+def test_removal_tests_the_uid_when_the_object_has_one(uid):
     writes = Writer(webapp("other.io/a", uid=uid))
     asyncio.run(ours(writes).detach(webapp("other.io/a", FIRST, uid=uid), FIRST, "me"))
     place = "/metadata/finalizers/1"
@@ -94,28 +91,24 @@ def test_a_removal_holds_for_the_very_object_as_far_as_the_server_tells_them_apa
         (GONE, False),
     ],
 )
-def test_an_object_whose_last_finalizer_is_off_is_gone_if_it_was_marked(answer, is_left):
-    """A living one stays, with none."""
+def test_removing_the_last_finalizer_of_a_terminating_object_deletes_it(answer, is_left):
     left = asyncio.run(ours(Writer(answer)).detach(webapp(FIRST, deleting=True), FIRST, "me"))
     assert left == (answer if is_left else None)
 
 
-def test_all_of_ours_are_stripped_one_after_the_other():
-    """Each from what the one before has left; foreign ones stay."""
+def test_strip_removes_our_finalizers_one_by_one():
     writes = Writer(webapp(SECOND, "other.io/a"), webapp("other.io/a"))
     asyncio.run(ours(writes).strip(webapp(FIRST, SECOND, "other.io/a"), "me"))
     assert [patch[-1] for patch in writes.sent] == [{"op": "remove", "path": "/metadata/finalizers/0"}] * 2
 
 
-def test_stripping_ends_with_the_object():
-    """What is gone has no finalizers."""
+def test_strip_stops_when_the_object_is_gone():
     writes = Writer(GONE)
     asyncio.run(ours(writes).strip(webapp(FIRST, SECOND), "me"))
     assert len(writes.sent) == 1
 
 
-def test_an_object_that_is_gone_is_told_as_such_when_one_is_attached():
-    """A missing path is a failure instead."""
+def test_attach_raises_object_gone_only_for_a_missing_object():
     with pytest.raises(ObjectGone):
         asyncio.run(ours(Writer(GONE)).attach(webapp(), lambda raw: [FIRST], "me"))
     with pytest.raises(NotFound) as raised:
@@ -123,8 +116,7 @@ def test_an_object_that_is_gone_is_told_as_such_when_one_is_attached():
     assert raised.value is NO_PATH
 
 
-def test_a_version_that_was_withdrawn_is_left_for_the_one_that_is_served():
-    """They show the same object, and it must not be kept by a finalizer that is done."""
+def test_removal_falls_back_to_the_currently_served_version():
     writes = Writer(NO_PATH, webapp())
     writes.now = Resource("example.com", "v2", "webapps")
     asyncio.run(ours(writes).strip(webapp(FIRST), "me"))
@@ -133,16 +125,14 @@ def test_a_version_that_was_withdrawn_is_left_for_the_one_that_is_served():
 
 @pytest.mark.rule("8.3")
 @pytest.mark.parametrize(("status", "requests"), [(409, 10), (422, 10), (403, 1), (500, 1)])
-def test_a_conflict_is_tried_ten_times_and_anything_else_once(status, requests):
-    """Then it is the caller's to wait."""
+def test_conflict_is_tried_ten_times_and_other_errors_once(status, requests):
     writes = Writer(*[ApiError(status=status)] * 20, fresh=[webapp(version=str(n)) for n in range(20)])
     with pytest.raises(ApiError) as raised:
         asyncio.run(ours(writes).attach(webapp(), lambda raw: [FIRST], "me"))
     assert raised.value.status == status and len(writes.sent) == requests
 
 
-def test_a_stop_waits_only_for_removals_that_are_under_way():
-    """One that has come to its end is forgotten."""
+def test_shutdown_waits_only_for_removals_in_flight():
 
     async def main():
         finalizers = ours(Writer(webapp()))
@@ -157,15 +147,13 @@ def test_a_stop_waits_only_for_removals_that_are_under_way():
     assert asyncio.run(main()) == ()
 
 
-def test_a_finalizer_taken_off_a_living_object_is_no_cleanup_of_its_deletion():
-    """It may be put on again, and is to be run then."""
+def test_detaching_from_a_live_object_does_not_mark_its_cleanup_done():
     cleanups = Cleanups()
     asyncio.run(ours(Writer(webapp()), cleanups).detach(webapp(FIRST), FIRST, "me"))
     assert not cleanups.is_done(webapp(FIRST, deleting=True), FIRST)
 
 
-def test_what_is_gone_is_forgotten_and_nothing_else():
-    """Neither what has succeeded nor what was removed of others."""
+def test_forget_clears_only_the_given_object():
     cleanups = Cleanups()
     going = {uid: webapp(FIRST, SECOND, deleting=True, uid=uid) for uid in ("u1", "u2")}
     for raw in going.values():
@@ -176,9 +164,9 @@ def test_what_is_gone_is_forgotten_and_nothing_else():
     assert cleanups.is_done(going["u2"], FIRST) and cleanups.is_done(going["u2"], SECOND)
 
 
-def test_the_oldest_removals_are_forgotten_when_there_are_too_many(monkeypatch):
-    """Objects that end where nobody sees it would stay for ever."""
-    monkeypatch.setattr(room, "_REMEMBERED", 2)
+def test_remembered_removals_are_bounded(monkeypatch):
+    """Entries for objects whose deletion is never observed would otherwise leak."""
+    monkeypatch.setattr(finalizers_module, "_REMEMBERED", 2)
     cleanups = Cleanups()
     going = [webapp(FIRST, deleting=True, uid=f"u{n}") for n in range(3)]
     for raw in going:

@@ -1,4 +1,4 @@
-"""Finalizers: put on, run in order, taken off, whatever comes in between."""
+"""Test attaching, running and removing finalizers, including races and failures."""
 
 import asyncio
 
@@ -16,7 +16,7 @@ STEADY = Settings(retry=Retry(jitter=0))
 
 
 async def cleanup():
-    """The finalizer of most tests here: it always succeeds."""
+    """Succeed without doing anything."""
 
 
 def finalizers_of(op, web):
@@ -24,8 +24,7 @@ def finalizers_of(op, web):
 
 
 @pytest.mark.rule("8.2")
-def test_it_is_attached_before_the_reconcile_handler_in_the_same_run(webapps):
-    """Which goes on with the server's answer, and is not run again for it."""
+def test_finalizer_is_attached_before_the_reconcile_handler_runs(webapps):
     seen = []
 
     async def reconcile(meta):
@@ -38,8 +37,7 @@ def test_it_is_attached_before_the_reconcile_handler_in_the_same_run(webapps):
 
 
 @pytest.mark.rule("8.3")
-def test_missing_ones_are_appended_by_one_json_patch_guarded_by_the_version(webapps):
-    """Behind foreign ones, never by a PUT."""
+def test_missing_finalizers_are_appended_in_one_guarded_json_patch(webapps):
 
     async def second():
         pass
@@ -54,8 +52,7 @@ def test_missing_ones_are_appended_by_one_json_patch_guarded_by_the_version(weba
 
 
 @pytest.mark.rule("8.3")
-def test_nothing_is_written_where_it_stands_already(webapps):
-    """Zero writes, also after a restart."""
+def test_present_finalizer_causes_no_write(webapps):
     op = webapps(finalizers=[cleanup])
     op.add("webapps", "shop", finalizers=[OURS])
     op.settle()
@@ -65,8 +62,7 @@ def test_nothing_is_written_where_it_stands_already(webapps):
 
 
 @pytest.mark.rule("7.13")
-def test_without_declared_finalizers_none_is_written(webapps):
-    """A delete handler needs none."""
+def test_delete_handler_alone_adds_no_finalizer(webapps):
 
     async def gone():
         pass
@@ -78,8 +74,7 @@ def test_without_declared_finalizers_none_is_written(webapps):
 
 
 @pytest.mark.rule("8.2")
-def test_only_objects_that_its_condition_accepts_get_one(webapps, registry):
-    """A deletion of the others is nobody's business."""
+def test_conditional_finalizer_is_attached_only_to_matching_objects(webapps, registry):
     opkit.finalizer(
         "example.com",
         "v1",
@@ -96,8 +91,7 @@ def test_only_objects_that_its_condition_accepts_get_one(webapps, registry):
 
 @pytest.mark.rule("8.3")
 @pytest.mark.parametrize("status", [409, 422])
-def test_attaching_is_tried_again_on_the_fresh_object(webapps, status):
-    """Somebody wrote in between: that costs no time, and the handler still runs once."""
+def test_attach_is_retried_on_the_fresh_object_after_a_conflict(webapps, status):
     op = webapps(finalizers=[cleanup])
     op.fail("patch", "webapps").once(status=status)
     web = op.add("webapps", "shop")
@@ -108,8 +102,7 @@ def test_attaching_is_tried_again_on_the_fresh_object(webapps, status):
 
 
 @pytest.mark.rule("8.3")
-def test_a_foreign_finalizer_that_came_in_between_survives_the_attaching(webapps):
-    """The patch holds only for the version that it was made for."""
+def test_attach_preserves_a_concurrently_added_finalizer(webapps):
     op = webapps(finalizers=[cleanup])
     op.fail("patch", "webapps").delay(5)
     web = op.add("webapps", "shop")
@@ -119,8 +112,7 @@ def test_a_foreign_finalizer_that_came_in_between_survives_the_attaching(webapps
     assert sorted(finalizers_of(op, web)) == [OURS, "other.io/new"]
 
 
-def test_an_object_that_goes_while_it_is_attached_is_quiet(webapps):
-    """404 means stop: no failure, no retry."""
+def test_deletion_during_attach_is_not_a_failure(webapps):
     op = webapps(finalizers=[cleanup])
     op.fail("patch", "webapps").delay(5)
     web = op.add("webapps", "shop")
@@ -130,8 +122,7 @@ def test_an_object_that_goes_while_it_is_attached_is_quiet(webapps):
     assert not op.calls() and not op.scheduled()
 
 
-def test_a_conflict_and_then_a_404_is_quiet_too(webapps, caplog):
-    """Gone in the middle of the handling of a conflict: no failure, no retry, not a word."""
+def test_deletion_after_an_attach_conflict_is_not_a_failure(webapps, caplog):
     op = webapps(finalizers=[cleanup])
     op.fail("patch", "webapps").once(status=409)
     op.fail("get", "webapps").delay(5)
@@ -149,8 +140,7 @@ def test_a_conflict_and_then_a_404_is_quiet_too(webapps, caplog):
 
 @pytest.mark.rule("8.8")
 @pytest.mark.parametrize("refused", ["attaching", "removal"])
-def test_a_conflict_and_then_a_404_that_names_no_object_is_no_end(webapps, refused):
-    """Whether the object is there could not be asked: what was to be done is tried again later."""
+def test_conflict_followed_by_a_path_404_is_retried(webapps, refused):
     op = webapps(finalizers=[cleanup], settings=STEADY)
     if refused == "removal":
         web = op.add("webapps", "shop")
@@ -171,8 +161,8 @@ def test_a_conflict_and_then_a_404_that_names_no_object_is_no_end(webapps, refus
         assert [call.at for call in op.calls("nothing")] == [1]
 
 
-def test_a_404_that_names_no_object_is_a_failure_of_the_attaching(webapps):
-    """A server that starts may not know the path yet: that is retried, and the object is run all the same."""
+def test_path_404_during_attach_is_retried(webapps):
+    """An API server that is starting may not serve the path yet."""
     op = webapps(finalizers=[cleanup], settings=STEADY)
     op.fail("patch", "webapps").once(status=404)
     web = op.add("webapps", "shop")
@@ -182,8 +172,7 @@ def test_a_404_that_names_no_object_is_a_failure_of_the_attaching(webapps):
     assert finalizers_of(op, web) == [OURS] and [call.at for call in op.calls("nothing")] == [1]
 
 
-def test_a_404_that_names_no_object_does_not_end_a_removal(webapps):
-    """The finalizer still stands there: its removal is tried again, without the cleanup."""
+def test_path_404_during_removal_retries_only_the_removal(webapps):
     op = webapps(finalizers=[cleanup], settings=STEADY)
     web = op.add("webapps", "shop")
     op.settle()
@@ -195,8 +184,7 @@ def test_a_404_that_names_no_object_does_not_end_a_removal(webapps):
     assert len(op.calls("cleanup")) == 1 and not op.exists(web)
 
 
-def test_a_removal_that_comes_too_late_leaves_a_namesake_alone(webapps):
-    """The patch is for just the object whose cleanup has succeeded, also where the lists look the same."""
+def test_late_removal_does_not_affect_a_recreated_object(webapps):
     op = webapps(finalizers=[cleanup])
     web = op.add("webapps", "shop", finalizers=[OURS])
     op.settle()
@@ -212,8 +200,7 @@ def test_a_removal_that_comes_too_late_leaves_a_namesake_alone(webapps):
 
 
 @pytest.mark.rule("8.3")
-def test_it_is_never_attached_while_the_object_is_being_deleted(webapps):
-    """Neither ours is there any more nor do we put it back: we wait for the end."""
+def test_finalizer_is_never_attached_to_a_terminating_object(webapps):
     op = webapps(finalizers=[cleanup])
     web = op.add("webapps", "shop", finalizers=["other.io/keep"])
     op.settle()
@@ -228,8 +215,7 @@ def test_it_is_never_attached_while_the_object_is_being_deleted(webapps):
 
 
 @pytest.mark.rule("8.3")
-def test_a_mark_that_comes_while_it_is_attached_leaves_it_off(webapps):
-    """The server refuses a new finalizer on a marked object; neither handler is called."""
+def test_deletion_timestamp_set_during_attach_skips_both_handlers(webapps):
     op = webapps(finalizers=[cleanup])
     op.fail("patch", "webapps").delay(5)
     web = op.add("webapps", "shop", finalizers=["other.io/keep"])
@@ -241,8 +227,7 @@ def test_a_mark_that_comes_while_it_is_attached_leaves_it_off(webapps):
 
 
 @pytest.mark.rule("8.4")
-def test_the_reconcile_handler_is_not_called_for_what_is_being_deleted(webapps):
-    """Also for one that was marked before the start: only the finalizer runs."""
+def test_reconcile_handler_is_not_called_for_a_terminating_object(webapps):
     op = webapps(finalizers=[cleanup])
     web = op.add("webapps", "shop", finalizers=[OURS])
     op.delete(web)
@@ -252,7 +237,7 @@ def test_the_reconcile_handler_is_not_called_for_what_is_being_deleted(webapps):
 
 
 def recording(order, *names, fail=()):
-    """Finalizers that write down that they ran."""
+    """Return finalizers that append their names to `order`."""
     fails = list(fail)
 
     def make(name):
@@ -269,8 +254,7 @@ def recording(order, *names, fail=()):
 
 
 @pytest.mark.rule("8.5")
-def test_they_run_in_declared_order_whatever_stands_in_the_list(webapps):
-    """Among foreign ones, and in another order on the object; each is taken off right after it succeeded."""
+def test_finalizers_run_in_declared_order(webapps):
     order = []
     op = webapps(finalizers=recording(order, "one", "two", "three"))
     web = op.add(
@@ -295,8 +279,7 @@ def test_they_run_in_declared_order_whatever_stands_in_the_list(webapps):
 
 
 @pytest.mark.rule("8.6")
-def test_one_that_fails_keeps_the_object_and_those_before_it_are_not_repeated(webapps):
-    """Removed only after it succeeded; the retry goes on where it stopped."""
+def test_failed_finalizer_blocks_deletion_without_repeating_earlier_ones(webapps):
     order = []
     op = webapps(finalizers=recording(order, "one", "two", fail=["two", "two"]), settings=STEADY)
     web = op.add("webapps", "shop")
@@ -310,8 +293,7 @@ def test_one_that_fails_keeps_the_object_and_those_before_it_are_not_repeated(we
 
 @pytest.mark.rule("8.7")
 @pytest.mark.parametrize("error", [RuntimeError("x"), opkit.PermanentError("x")], ids=["error", "permanent"])
-def test_one_that_fails_is_retried_for_ever(webapps, error):
-    """Whatever `attempts` says, and whatever it raises."""
+def test_failing_finalizer_is_retried_forever(webapps, error):
 
     async def stubborn():
         raise error.with_traceback(None)
@@ -325,8 +307,7 @@ def test_one_that_fails_is_retried_for_ever(webapps, error):
 
 
 @pytest.mark.rule("8.7")
-def test_not_yet_keeps_it_and_asks_again(webapps):
-    """A failure with a delay is how a cleanup says that it needs time."""
+def test_failure_with_a_delay_keeps_the_finalizer_and_retries(webapps):
     answers = [opkit.failure("in use", requeue_after=30), None]
 
     async def patient():
@@ -341,8 +322,7 @@ def test_not_yet_keeps_it_and_asks_again(webapps):
 
 
 @pytest.mark.rule("8.6")
-def test_a_spec_changed_during_the_deletion_is_seen_by_the_next_try(webapps):
-    """At once, since the generation is new."""
+def test_spec_change_during_deletion_retries_the_finalizer_immediately(webapps):
     seen = []
 
     async def forced(spec):
@@ -361,8 +341,7 @@ def test_a_spec_changed_during_the_deletion_is_seen_by_the_next_try(webapps):
 
 
 @pytest.mark.rule("8.5")
-def test_events_during_a_long_cleanup_do_not_enter_it_again(webapps):
-    """One at a time under the object's lock, and no echo makes another run."""
+def test_events_during_a_slow_finalizer_do_not_run_it_again(webapps):
     running = []
 
     async def slow():
@@ -384,8 +363,7 @@ def test_events_during_a_long_cleanup_do_not_enter_it_again(webapps):
 
 @pytest.mark.rule("8.8")
 @pytest.mark.parametrize("status", [409, 422])
-def test_a_conflict_at_the_removal_repeats_only_the_removal(webapps, status):
-    """The cleanup has succeeded and is not run again; the removal waits for no backoff."""
+def test_conflict_during_removal_retries_only_the_removal(webapps, status):
     op = webapps(finalizers=[cleanup])
     web = op.add("webapps", "shop")
     op.settle()
@@ -396,8 +374,7 @@ def test_a_conflict_at_the_removal_repeats_only_the_removal(webapps, status):
 
 
 @pytest.mark.rule("8.8")
-def test_a_server_error_at_the_removal_repeats_only_the_removal(webapps):
-    """By the retry policy; also when the answer was lost though the removal happened."""
+def test_server_error_during_removal_retries_only_the_removal(webapps):
     op = webapps(finalizers=[cleanup], settings=STEADY)
     web = op.add("webapps", "shop", finalizers=["other.io/keep"])
     op.settle()
@@ -407,8 +384,7 @@ def test_a_server_error_at_the_removal_repeats_only_the_removal(webapps):
     assert len(op.calls("cleanup")) == 1 and finalizers_of(op, web) == ["other.io/keep"]
 
 
-def test_a_removal_that_is_refused_is_tried_for_ever(webapps):
-    """However few attempts a handler has: the object could never go."""
+def test_removal_retries_ignore_the_attempt_limit(webapps):
     op = webapps(finalizers=[cleanup], settings=Settings(retry=Retry(attempts=2, jitter=0)))
     web = op.add("webapps", "shop")
     op.settle()
@@ -418,8 +394,7 @@ def test_a_removal_that_is_refused_is_tried_for_ever(webapps):
     assert not op.exists(web) and len(op.calls("cleanup")) == 1
 
 
-def test_a_removal_whose_answer_was_lost_is_over(webapps):
-    """The object is gone with it, and nothing is repeated."""
+def test_removal_with_a_lost_response_is_not_repeated(webapps):
     op = webapps(finalizers=[cleanup], settings=STEADY)
     web = op.add("webapps", "shop")
     op.settle()
@@ -439,8 +414,7 @@ def test_a_removal_whose_answer_was_lost_is_over(webapps):
         ([OURS, "other.io/y"], "other.io/y"),
     ],
 )
-def test_a_list_that_shrinks_at_the_same_time_loses_only_ours(webapps, listed, other):
-    """The position is tested: no foreign entry is removed, none comes back."""
+def test_concurrent_finalizer_removal_does_not_remove_the_wrong_entry(webapps, listed, other):
     op = webapps(finalizers=[cleanup])
     web = op.add("webapps", "shop", finalizers=listed)
     op.settle()
@@ -455,8 +429,7 @@ def test_a_list_that_shrinks_at_the_same_time_loses_only_ours(webapps, listed, o
 
 
 @pytest.mark.rule("8.8")
-def test_an_object_that_is_gone_at_the_removal_is_a_success(webapps):
-    """404: no retry, no failure."""
+def test_object_gone_at_removal_counts_as_success(webapps):
     op = webapps(finalizers=[cleanup])
     web = op.add("webapps", "shop")
     op.settle()
@@ -469,8 +442,7 @@ def test_an_object_that_is_gone_at_the_removal_is_a_success(webapps):
     assert [str(call.outcome) for call in op.calls("cleanup")] == ["success"]
 
 
-def test_the_other_cleanups_of_an_object_that_is_gone_by_then_are_not_run(webapps):
-    """Somebody has taken them off meanwhile, and the first one was the last that held it."""
+def test_remaining_finalizers_are_skipped_once_the_object_is_gone(webapps):
     order = []
     op = webapps(finalizers=recording(order, "one", "two"))
     web = op.add("webapps", "shop")
@@ -486,8 +458,7 @@ def test_the_other_cleanups_of_an_object_that_is_gone_by_then_are_not_run(webapp
 
 @pytest.mark.rule("8.8")
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_killed_around_the_removal_it_goes_on_after_the_restart(webapps, when):
-    """Between the success and the removal: run again, since nobody can know. After the removal: not."""
+def test_finalizer_reruns_after_a_crash_only_if_it_was_not_removed(webapps, when):
     op = webapps(finalizers=[cleanup])
     web = op.add("webapps", "shop", finalizers=["other.io/keep"])
     op.settle()
@@ -502,8 +473,7 @@ def test_killed_around_the_removal_it_goes_on_after_the_restart(webapps, when):
 
 
 @pytest.mark.rule("8.8", "10.7")
-def test_a_removal_that_was_begun_is_not_cut_short_by_a_stop(webapps):
-    """In order: the removal ends, then the operator does."""
+def test_shutdown_waits_for_a_removal_in_flight(webapps):
     op = webapps(finalizers=[cleanup], settings=Settings(retry=Retry(jitter=0)))
     op._settings.shutdown.grace = 1
     web = op.add("webapps", "shop")
@@ -516,8 +486,7 @@ def test_a_removal_that_was_begun_is_not_cut_short_by_a_stop(webapps):
 
 
 @pytest.mark.rule("9.2")
-def test_after_the_last_finalizer_the_delete_handler_is_told(webapps):
-    """Once, at the very end."""
+def test_delete_handler_runs_after_the_last_finalizer(webapps):
 
     async def gone():
         pass
@@ -532,8 +501,7 @@ def test_after_the_last_finalizer_the_delete_handler_is_told(webapps):
 
 @pytest.mark.rule("8.9")
 @pytest.mark.parametrize("part", ["finalizer", "status"])
-def test_a_refused_finalizer_write_does_not_block_the_status_nor_the_other_way_round(webapps, part):
-    """They are patches of their own."""
+def test_finalizer_and_status_patches_fail_independently(webapps, part):
 
     async def farewell(patch):
         patch.status["phase"] = "Terminating"
@@ -551,8 +519,7 @@ def test_a_refused_finalizer_write_does_not_block_the_status_nor_the_other_way_r
 
 
 @pytest.mark.rule("8.9")
-def test_a_cleanup_is_over_though_its_patch_is_nonsense(webapps, outcomes, caplog):
-    """The object is about to go: that is told, and nothing is done again for it."""
+def test_invalid_patch_of_a_finalizer_is_logged_and_does_not_block_deletion(webapps, outcomes, caplog):
 
     async def farewell(patch):
         patch["metadata"] = 3
@@ -574,8 +541,7 @@ def manual(**options):
 
 
 @pytest.mark.rule("8.13")
-def test_without_auto_attach_the_handler_attaches_it(webapps):
-    """By `cluster.attach_finalizer`, once."""
+def test_handler_attaches_the_finalizer_when_auto_attach_is_off(webapps):
 
     async def reconcile(cluster, spec):
         if spec.get("dns"):
@@ -590,8 +556,7 @@ def test_without_auto_attach_the_handler_attaches_it(webapps):
     assert not op.exists(yes) and len(op.calls("cleanup")) == 1
 
 
-def test_attaching_by_hand_what_stands_there_already_writes_nothing(webapps):
-    """A handler may ask for it in each run."""
+def test_manual_attach_of_a_present_finalizer_writes_nothing(webapps):
 
     async def reconcile(cluster):
         await cluster.attach_finalizer(OURS)
@@ -604,8 +569,7 @@ def test_attaching_by_hand_what_stands_there_already_writes_nothing(webapps):
     assert len(op.writes()) == 1 and finalizers_of(op, web) == [OURS]
 
 
-def test_attaching_by_hand_is_refused_by_a_version_that_has_moved(webapps):
-    """A foreign finalizer that came in between is not lost: it is a conflict, and tried again."""
+def test_manual_attach_preserves_a_concurrently_added_finalizer(webapps):
 
     async def reconcile(cluster):
         await cluster.attach_finalizer(OURS)
@@ -620,8 +584,7 @@ def test_attaching_by_hand_is_refused_by_a_version_that_has_moved(webapps):
 
 
 @pytest.mark.rule("8.13")
-def test_without_auto_detach_success_leaves_it_in_place(webapps):
-    """The author takes it off."""
+def test_success_keeps_the_finalizer_when_auto_detach_is_off(webapps):
     op = webapps(finalizers=[cleanup], settings=manual(auto_detach=False))
     web = op.add("webapps", "shop")
     op.settle()
@@ -631,8 +594,7 @@ def test_without_auto_detach_success_leaves_it_in_place(webapps):
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
-def test_without_auto_detach_the_handler_detaches_it(webapps, is_async):
-    """By `cluster.detach_finalizer`, and nobody else's with it; twice does no harm."""
+def test_handler_detaches_the_finalizer_when_auto_detach_is_off(webapps, is_async):
 
     async def asynchronous(cluster):
         await cluster.detach_finalizer(f"example.com/{asynchronous.__name__}")
@@ -652,8 +614,7 @@ def test_without_auto_detach_the_handler_detaches_it(webapps, is_async):
     assert not op.exists(web)
 
 
-def test_detaching_meets_a_writer_in_between(webapps):
-    """Only the removal is tried again, and not the cleanup."""
+def test_manual_detach_survives_a_concurrent_write(webapps):
 
     async def clean(cluster):
         await cluster.detach_finalizer("example.com/clean")
@@ -670,8 +631,7 @@ def test_detaching_meets_a_writer_in_between(webapps):
 
 
 @pytest.mark.parametrize("when", ["before", "during"])
-def test_detaching_from_what_is_gone_is_done(webapps, when):
-    """With the object goes its list."""
+def test_manual_detach_from_a_deleted_object_succeeds(webapps, when):
 
     async def clean(cluster):
         if when == "before":
@@ -679,7 +639,7 @@ def test_detaching_from_what_is_gone_is_done(webapps, when):
         await cluster.detach_finalizer("example.com/clean")
 
     def free():
-        op.modify(web, {"metadata": {"finalizers": None}})  # by an impatient user
+        op.modify(web, {"metadata": {"finalizers": None}})  # a user force-removes the finalizers
 
     op = webapps(finalizers=[clean], settings=manual(auto_detach=False))
     web = op.add("webapps", "shop")
@@ -694,8 +654,7 @@ def test_detaching_from_what_is_gone_is_done(webapps, when):
     assert not op.exists(web) and [str(call.outcome) for call in op.calls("clean")] == ["success"]
 
 
-def test_a_plain_function_is_a_finalizer_too(webapps):
-    """In a thread, under the same lock."""
+def test_sync_function_works_as_a_finalizer(webapps):
 
     def cleanup(cluster, name):
         assert cluster.get("webapps", name)["metadata"]["deletionTimestamp"]
@@ -708,16 +667,15 @@ def test_a_plain_function_is_a_finalizer_too(webapps):
     assert [str(call.outcome) for call in op.calls("cleanup")] == ["success"] and not op.exists(web)
 
 
-# Leaving at the wrong moment.
+# Races with leaving the selector and with deletion.
 
 
 @pytest.mark.rule("8.2")
 @pytest.mark.parametrize("strategy", ["per-controller", "shared"])
 @pytest.mark.parametrize("comes_back", [False, True])
-def test_nothing_is_attached_to_what_leaves_while_the_patch_is_on_its_way(
+def test_finalizer_is_not_attached_if_the_object_leaves_the_selector_meanwhile(
     event_injector, registry, strategy, comes_back
 ):
-    """The patch is refused for the new version, and made anew only for what is still selected."""
 
     @opkit.reconcile(*WEBAPPS, label_selector="on=yes", registry=registry)
     async def first():
@@ -752,8 +710,7 @@ def test_nothing_is_attached_to_what_leaves_while_the_patch_is_on_its_way(
 
 
 @pytest.mark.rule("6.5")
-def test_a_deletion_that_begins_in_the_early_run_of_a_backoff_is_cleaned_up_at_once(event_injector, registry):
-    """A kind without generation: the mark is all that tells it, and it waits for no backoff."""
+def test_deletion_during_backoff_runs_the_finalizer_immediately(event_injector, registry):
     cleaned = []
 
     @opkit.reconcile("v1", "configmaps", registry=registry, retry=opkit.Retry(initial=300, jitter=0))
@@ -777,8 +734,8 @@ def test_a_deletion_that_begins_in_the_early_run_of_a_backoff_is_cleaned_up_at_o
 
 
 @pytest.mark.rule("8.7")
-def test_a_failing_cleanup_keeps_its_backoff_whatever_happens_to_the_object(event_injector, registry):
-    """Only the start of the deletion starts afresh: later changes bring one early run for each delay."""
+def test_updates_do_not_reset_the_backoff_of_a_failing_finalizer(event_injector, registry):
+    """Only the start of the deletion resets it; later changes cause one early run per delay."""
 
     @opkit.reconcile("v1", "configmaps", registry=registry, retry=opkit.Retry(initial=300, jitter=0))
     async def reconcile():
@@ -801,8 +758,8 @@ def test_a_failing_cleanup_keeps_its_backoff_whatever_happens_to_the_object(even
 
 
 @pytest.mark.rule("8.13")
-def test_an_authors_own_attaching_leaves_alone_what_nobody_selects(event_injector, registry):
-    """With `auto_attach` off the handler attaches: on what has left meanwhile it would stay for ever."""
+def test_manual_attach_skips_an_unselected_object(event_injector, registry):
+    """No controller would ever remove the finalizer."""
 
     @opkit.reconcile(*WEBAPPS, label_selector="on=yes", registry=registry)
     async def reconcile(cluster):
@@ -827,8 +784,8 @@ def test_an_authors_own_attaching_leaves_alone_what_nobody_selects(event_injecto
     assert not op.get(web).metadata.get("finalizers")
 
 
-def test_a_cleanup_that_was_done_counts_only_for_that_deletion():
-    """An object that lives again, since a database was restored, is cleaned up again when it goes."""
+def test_completed_cleanup_applies_only_to_that_deletion():
+    """An object restored from a backup must be cleaned up again."""
     living = {"metadata": {"name": "shop", "uid": "u1"}}
     going = {"metadata": {"name": "shop", "uid": "u1", "deletionTimestamp": "2030-01-01T00:00:00Z"}}
     cleanups = Cleanups()
@@ -841,8 +798,7 @@ def test_a_cleanup_that_was_done_counts_only_for_that_deletion():
 
 
 @pytest.mark.rule("8.13")
-def test_an_authors_own_attaching_leaves_alone_what_is_being_deleted(webapps, outcomes):
-    """The server would refuse it: that is no failure of the run, and nothing is sent."""
+def test_manual_attach_skips_a_terminating_object(webapps, outcomes):
 
     async def reconcile(cluster):
         await cluster.attach_finalizer(OURS)
@@ -856,8 +812,7 @@ def test_an_authors_own_attaching_leaves_alone_what_is_being_deleted(webapps, ou
     assert outcomes(op, "reconcile") == ["success"] and not op.writes()
 
 
-def test_an_attachment_that_comes_too_late_is_not_tried_again(webapps, caplog):
-    """Once the object is marked there is nothing to put on it: neither more requests nor a failure."""
+def test_attach_is_not_retried_on_a_terminating_object(webapps, caplog):
     op = webapps(finalizers=[cleanup])
     op.fail("patch", "webapps").delay(5)
     web = op.add("webapps", "shop", finalizers=["other.io/keep"])

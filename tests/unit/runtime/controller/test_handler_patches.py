@@ -1,4 +1,4 @@
-"""A handler's patch: where it is sent, and what becomes of the run if it is refused."""
+"""Test where a handler's patch is sent and how a rejected patch affects the reconcile."""
 
 import asyncio
 import types
@@ -25,7 +25,7 @@ NO_JSON = TypeError("a set can't be sent")
 
 
 class Writer:
-    """A server that refuses what it is told to refuse; what was sent is written down."""
+    """Record patches and reject those for the configured API versions."""
 
     def __init__(self):
         self.refusals, self.sent = {}, []
@@ -39,7 +39,7 @@ class Writer:
 
 
 @pytest.fixture
-def room():
+def harness():
     writes = Writer()
     results = Results(
         controller="controller",
@@ -66,9 +66,9 @@ def settle(results, report):
 @pytest.mark.parametrize(
     ("outcome", "sent"), [(Outcome.SUCCESS, True), (Outcome.FAILURE, True), (Outcome.CANCELLED, False)]
 )
-def test_what_was_cut_short_writes_nothing(room, outcome, sent):
-    """It may have got half of it together. A failure tells of itself."""
-    results, writes = room
+def test_cancelled_reconcile_sends_no_patch(harness, outcome, sent):
+    """Its patch may be incomplete."""
+    results, writes = harness
     settle(results, report(outcome))
     assert writes.sent == ([("v1", PATCH)] if sent else [])
 
@@ -76,27 +76,24 @@ def test_what_was_cut_short_writes_nothing(room, outcome, sent):
 @pytest.mark.parametrize(
     ("error", "by_runtime"), [(ApiError("no", status=500), True), (NO_PATH, True), (NO_JSON, False)]
 )
-def test_a_run_whose_patch_is_not_taken_has_failed(room, error, by_runtime):
-    """With that error; what can't be sent at all is the author's."""
-    results, writes = room
+def test_rejected_patch_fails_the_reconcile(harness, error, by_runtime):
+    results, writes = harness
     writes.refusals["v1"] = error
     again = settle(results, done := report())
     assert (done.outcome, done.error, done.by_runtime) == (Outcome.FAILURE, error, by_runtime)
     assert again.triggers == {Trigger.RETRY} and results.failing == {"u1": done.why}
 
 
-def test_a_run_whose_object_has_gone_meanwhile_has_succeeded(room):
-    """Nothing is left to be written."""
-    results, writes = room
+def test_patch_of_a_deleted_object_does_not_fail_the_reconcile(harness):
+    results, writes = harness
     writes.refusals["v1"] = GONE
     assert settle(results, done := report()) is None
     assert done.outcome is Outcome.SUCCESS
 
 
 @pytest.mark.parametrize("refusal", [ApiError("no", status=500), GONE, NO_JSON])
-def test_a_failed_run_keeps_its_own_error(room, caplog, refusal):
-    """A refusal by the server comes on top, and is told as a warning."""
-    results, writes = room
+def test_failed_reconcile_keeps_its_own_error_when_the_patch_fails(harness, caplog, refusal):
+    results, writes = harness
     writes.refusals["v1"] = refusal
     own = OSError("own")
     settle(results, done := report(Outcome.FAILURE, why="own", error=own))
@@ -106,9 +103,8 @@ def test_a_failed_run_keeps_its_own_error(room, caplog, refusal):
     )
 
 
-def test_a_patch_is_sent_once(room):
-    """What has been sent is not left in the report."""
-    results, writes = room
+def test_a_patch_is_sent_once(harness):
+    results, writes = harness
     done = report()
     for _ in range(2):
         asyncio.run(results.deliver(done))
@@ -116,9 +112,8 @@ def test_a_patch_is_sent_once(room):
 
 
 @pytest.mark.rule("14.2")
-def test_a_patch_is_for_the_version_that_the_run_saw(room):
-    """As long as that is served; then for the one that is served by now."""
-    results, writes = room
+def test_patch_uses_the_reconciled_api_version_while_it_is_served(harness):
+    results, writes = harness
     results._resource.move(LATER)
     settle(results, report())
     assert writes.sent == [("v1", PATCH)]
@@ -127,9 +122,8 @@ def test_a_patch_is_for_the_version_that_the_run_saw(room):
     assert writes.sent[1:] == [("v1", PATCH), ("v2", PATCH)] and done.outcome is Outcome.SUCCESS
 
 
-def test_a_missing_object_is_not_looked_for_in_another_version(room):
-    """They show the same objects. Nor is the same version asked twice."""
-    results, writes = room
+def test_patch_of_a_missing_object_is_not_retried_in_another_version(harness):
+    results, writes = harness
     writes.refusals["v1"] = NO_PATH
     settle(results, report())
     assert len(writes.sent) == 1
@@ -140,17 +134,15 @@ def test_a_missing_object_is_not_looked_for_in_another_version(room):
 
 
 @pytest.mark.rule("14.2")
-def test_a_patch_is_sent_as_the_version_is_served_by_now(room):
-    """The definition may have got its subresource during the run."""
-    results, writes = room
+def test_patch_uses_a_status_subresource_added_during_the_reconcile(harness):
+    results, writes = harness
     results._resource.move(Resource("example.com", "v1", "webapps", subresources=frozenset({"status"})))
     settle(results, report(patch={"status": {"n": 1}, "spec": {"n": 1}}))
     assert [patch for _, patch in writes.sent] == [{"spec": {"n": 1}}, {"status": {"n": 1}}]
 
 
-def test_an_object_of_a_kind_that_has_lost_its_namespaces_is_gone(room):
-    """Its name may be that of something else by now."""
-    results, writes = room
+def test_object_is_gone_when_its_kind_becomes_cluster_scoped(harness):
+    results, writes = harness
     results._resource.move(Resource("example.com", "v1", "webapps", namespaced=False))
     with pytest.raises(ObjectGone):
         asyncio.run(results.deliver(report()))
@@ -158,9 +150,8 @@ def test_an_object_of_a_kind_that_has_lost_its_namespaces_is_gone(room):
     assert not writes.sent and done.outcome is Outcome.SUCCESS
 
 
-def test_a_delete_handlers_patch_is_sent_if_the_object_lives_on(room, caplog):
-    """Else it is told that there is nothing to write to."""
-    results, writes = room
+def test_delete_handler_patch_is_sent_only_if_the_object_exists(harness, caplog):
+    results, writes = harness
     asyncio.run(results.send_last_patch(report(), lives=False))
     assert not writes.sent and "was not sent" in caplog.text
     caplog.clear()
@@ -170,32 +161,29 @@ def test_a_delete_handlers_patch_is_sent_if_the_object_lives_on(room, caplog):
 
 @pytest.mark.parametrize("nothing", [report(patch={}), Report(Outcome.SKIPPED)], ids=["no patch", "no run"])
 @pytest.mark.parametrize("lives", [True, False])
-def test_a_delete_handler_without_a_patch_is_no_matter(room, caplog, nothing, lives):
-    """Nothing is sent, and nothing told."""
-    results, writes = room
+def test_delete_handler_without_a_patch_sends_and_logs_nothing(harness, caplog, nothing, lives):
+    results, writes = harness
     asyncio.run(results.send_last_patch(nothing, lives=lives))
     assert not writes.sent and not caplog.text
 
 
 @pytest.mark.parametrize("made", [report(Outcome.FAILURE), Report(Outcome.FAILURE)], ids=["run", "no run"])
-def test_a_failure_stands_for_the_generation_that_was_run(room, made):
-    """Another one starts afresh; without a run it is the one that asked."""
-    results, _ = room
+def test_retry_records_the_reconciled_generation(harness, made):
+    results, _ = harness
     assert settle(results, made).generation == (8 if made.subject is None else 7)
 
 
-def test_log_lines_say_whom_they_are_about(room, caplog):
-    """Where there is somebody."""
-    results, _ = room
+def test_log_records_reference_the_object_when_known(harness, caplog):
+    results, _ = harness
     settle(results, report(Outcome.FAILURE, why="down"))
     settle(results, Report(Outcome.FAILURE, why="down"))
-    about, nobody = caplog.records
+    about, anonymous = caplog.records
     assert about.k8s_ref["name"] == "shop" and about.controller == "controller"
-    assert not hasattr(nobody, "k8s_ref")
+    assert not hasattr(anonymous, "k8s_ref")
 
 
-def test_empty_values_that_a_kind_leaves_out(webapps, caplog):
-    """They are not lost: built-in kinds keep no zeros and no empty texts."""
+def test_omitted_empty_values_are_not_reported_as_dropped(webapps, caplog):
+    """Built-in kinds omit zeros and empty strings."""
 
     async def reconcile(patch):
         patch.status = {"replicas": 0, "collisionCount": 0, "conditions": []}

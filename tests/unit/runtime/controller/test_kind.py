@@ -1,4 +1,4 @@
-"""Kinds: what all versions of a resource share, and how long it is kept."""
+"""Test the state shared by all versions of a resource, and when it is released."""
 
 import types
 
@@ -13,14 +13,14 @@ from opkit._runtime.observers.observer import Observer
 
 
 class Member:
-    """A resource of the kind, which knows some objects and is to say goodbye to others."""
+    """Stand in for one served version, with cached objects and pending delete handlers."""
 
-    def __init__(self, known=(), *more, goodbyes=()):
+    def __init__(self, known=(), *more, pending_deletes=()):
         self.stores = dict(enumerate((set(known), *map(set, more))))
-        self.goodbyes = set(goodbyes)
+        self.pending_deletes = set(pending_deletes)
 
     def has_pending_delete(self, uid):
-        return uid in self.goodbyes
+        return uid in self.pending_deletes
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ def kind(loop):
 
 
 def kept(kind):
-    """Whether the memo, the cleanups and the decisions of the object are kept as those of a living one."""
+    """Return whether the object's memo, cleanups and decisions are still kept."""
     return ["u" in kind.memos, bool(kind.cleanups.succeeded), len(kind.decision_log) == 1]
 
 
@@ -52,8 +52,7 @@ def kept(kind):
     ],
     ids=["first", "second", "another watch", "one of two"],
 )
-def test_what_one_of_the_versions_still_knows_is_kept(kind, members):
-    """An object that has left one watch lives on in another."""
+def test_state_is_kept_while_any_version_caches_the_object(kind, members):
     for member in members:
         kind.join(member)
     kind.forget("u", "default/a")
@@ -61,8 +60,7 @@ def test_what_one_of_the_versions_still_knows_is_kept(kind, members):
     assert kept(kind) == [True, True, True]
 
 
-def test_nothing_is_kept_of_what_nobody_knows(kind):
-    """But what explains its end."""
+def test_state_is_released_when_no_version_caches_the_object(kind):
     kind.join(Member("v"))
     kind.join(Member())
     kind.forget("u", "default/a")
@@ -70,21 +68,19 @@ def test_nothing_is_kept_of_what_nobody_knows(kind):
     assert kind.decision_log.explain_gone("default/a")
 
 
-def test_the_memo_is_kept_for_the_last_goodbye(kind):
-    """Whichever version is to say it."""
-    silent, speaking = Member(), Member(goodbyes="u")
+def test_memo_is_kept_for_a_pending_delete_handler(kind):
+    silent, speaking = Member(), Member(pending_deletes="u")
     kind.join(silent)
     kind.join(speaking)
     kind.forget("u", "default/a")
     assert kept(kind) == [True, False, False]
-    speaking.goodbyes.clear()
+    speaking.pending_deletes.clear()
     kind.drop_memo("u")
     assert kept(kind) == [False, False, False]
 
 
 @pytest.mark.rule("14.4")
-def test_a_kind_that_is_named_in_two_ways_is_one(event_injector):
-    """With its version, and by a short name: who writes is not woken by that, and it is told once."""
+def test_full_name_and_short_name_resolve_to_the_same_kind(event_injector):
     registry = opkit.Registry()
 
     @opkit.reconcile("example.com", "v1", "webs", controller="one", registry=registry)

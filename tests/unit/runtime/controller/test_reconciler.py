@@ -1,4 +1,4 @@
-"""One run: the call, its time limit, and whatever a function may do instead of returning well."""
+"""Test one reconcile: the handler call, its timeout, and abnormal results and exceptions."""
 
 import asyncio
 import types
@@ -18,7 +18,7 @@ from opkit._workqueue.requests import Request
 
 @pytest.fixture
 def run_once(webapps):
-    """Run a handler once for one object; its call."""
+    """Return a function that runs a handler once for one object and returns the call."""
 
     def run(handler, **options):
         op = webapps(handler, settings=Settings(retry=Retry(jitter=0)), **options)
@@ -32,7 +32,7 @@ def run_once(webapps):
 
 @pytest.fixture
 def reconcile(loop):
-    """One run of a reconciler by itself, for a body, with what a test says of the rooms around it: its report."""
+    """Return a function that runs a Reconciler with stub collaborators and returns its report."""
 
     def run(raw, call=nothing, matches=True, interrupted=False):
         async def main():
@@ -76,14 +76,12 @@ async def nothing():
     [(None, True, "is gone"), ({"metadata": {"uid": "1"}}, False, "does not match any more")],
     ids=["gone", "left"],
 )
-def test_an_object_that_goes_or_leaves_right_before_its_run_is_not_run(reconcile, raw, matches, why):
-    """In the turn of the loop between the start of a run and its first line."""
+def test_object_deleted_or_unselected_just_before_its_reconcile_is_skipped(reconcile, raw, matches, why):
     report = reconcile(raw, call=None, matches=matches)
     assert report.outcome is Outcome.SKIPPED and why in report.why
 
 
-def test_a_run_that_the_runtime_cancels_ends_as_cancelled_though_nobody_looks_on(reconcile):
-    """It is no failure of the handler, and no bug either."""
+def test_cancellation_by_the_runtime_propagates(reconcile):
 
     async def call():
         raise asyncio.CancelledError
@@ -93,8 +91,7 @@ def test_a_run_that_the_runtime_cancels_ends_as_cancelled_though_nobody_looks_on
 
 
 @pytest.mark.parametrize("times", [1, 3])
-def test_the_cancellations_of_a_handlers_own_task_end_with_its_run(reconcile, times):
-    """All of them: what the task does next, sending the patch, goes on undisturbed."""
+def test_self_cancellation_of_a_handler_does_not_outlive_the_reconcile(reconcile, times):
 
     async def call():
         for _ in range(times):
@@ -105,14 +102,13 @@ def test_the_cancellations_of_a_handlers_own_task_end_with_its_run(reconcile, ti
 
 
 def named(given):
-    """An id that is the same in each process."""
+    """Return a test ID that is stable across processes."""
     return f"{type(given).__name__}-{given}" if isinstance(given, (int, str)) else type(given).__name__
 
 
 @pytest.mark.rule("6.1")
 @pytest.mark.parametrize("returned", [1, 0, "", "done", {}, [], True, False, object(), ValueError("x")], ids=named)
-def test_nonsense_for_a_result_is_a_failure(run_once, returned):
-    """The message says what may be returned."""
+def test_invalid_return_value_is_a_failure(run_once, returned):
 
     async def handler():
         return returned
@@ -122,7 +118,7 @@ def test_nonsense_for_a_result_is_a_failure(run_once, returned):
 
 
 def raising(error, is_async):
-    """A handler that does nothing else, in the loop or in a thread."""
+    """Return an async or sync handler that raises `error`."""
 
     async def asynchronous():
         raise error
@@ -136,8 +132,7 @@ def raising(error, is_async):
 @pytest.mark.rule("6.1")
 @pytest.mark.parametrize("error", [ValueError("x"), SystemExit(3), KeyboardInterrupt(), BaseException("x")], ids=repr)
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
-def test_whatever_a_handler_raises_is_a_failure_of_its_run(run_once, error, is_async):
-    """It must not end the operator."""
+def test_any_exception_from_a_handler_is_a_failure(run_once, error, is_async):
 
     call = run_once(raising(error, is_async))
     assert call.outcome == "failure" and call.error is error
@@ -145,16 +140,15 @@ def test_whatever_a_handler_raises_is_a_failure_of_its_run(run_once, error, is_a
 
 @pytest.mark.parametrize("error", [StopIteration(), GeneratorExit()], ids=repr)
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
-def test_what_no_future_can_carry_is_a_failure_too(run_once, error, is_async):
-    """A `next()` of an empty iterator, in a thread: the run must not hang."""
+def test_stop_iteration_and_generator_exit_are_failures(run_once, error, is_async):
+    """A future cannot carry these exceptions, so the reconcile could hang."""
 
     call = run_once(raising(error, is_async))
     assert call.outcome == "failure" and type(error).__name__ in repr(call.error) + repr(call.error.__cause__)
 
 
 @pytest.mark.rule("6.10")
-def test_a_cancelled_error_that_the_handler_raises_is_a_failure(run_once):
-    """It is not the runtime's own."""
+def test_cancelled_error_raised_by_the_handler_is_a_failure(run_once):
 
     async def handler():
         raise asyncio.CancelledError
@@ -164,7 +158,6 @@ def test_a_cancelled_error_that_the_handler_raises_is_a_failure(run_once):
 
 @pytest.mark.rule("6.10")
 def test_a_handler_that_cancels_its_own_task_fails_and_is_retried(webapps, outcomes):
-    """The rooms around it go on."""
 
     async def handler(attempt):
         if attempt == 1:
@@ -179,8 +172,7 @@ def test_a_handler_that_cancels_its_own_task_fails_and_is_retried(webapps, outco
 
 @pytest.mark.rule("6.10")
 @pytest.mark.parametrize("ends", ["returns", "raises", "awaits"])
-def test_a_handler_that_cancels_its_own_task_loses_neither_its_patch_nor_its_object(webapps, outcomes, ends):
-    """However it goes on after that: the run has failed, what it wants to be written is sent, and it is retried."""
+def test_handler_that_cancels_its_own_task_still_sends_its_patch(webapps, outcomes, ends):
 
     async def handler(attempt, patch):
         patch.status["attempt"] = attempt
@@ -199,8 +191,7 @@ def test_a_handler_that_cancels_its_own_task_loses_neither_its_patch_nor_its_obj
     assert op.get(web).status == {"attempt": 2} and outcomes(op) == ["failure", "success"]
 
 
-def test_a_task_that_a_handler_awaits_and_cancels_is_its_own_business(run_once):
-    """The cancellation comes out of an inner task."""
+def test_cancelled_inner_task_is_a_failure(run_once):
 
     async def handler():
         task = asyncio.create_task(asyncio.sleep(10))
@@ -212,8 +203,7 @@ def test_a_task_that_a_handler_awaits_and_cancels_is_its_own_business(run_once):
 
 
 @pytest.mark.rule("6.11")
-def test_an_async_handler_that_takes_too_long_is_cancelled(webapps):
-    """And that is a failure, with the limit in its message."""
+def test_async_handler_is_cancelled_on_timeout(webapps):
     cancelled = []
 
     async def handler():
@@ -232,15 +222,14 @@ def test_an_async_handler_that_takes_too_long_is_cancelled(webapps):
 
 
 @pytest.mark.rule("6.11")
-def test_a_plain_handler_is_told_and_waited_for(webapps):
-    """Its thread can't be interrupted, and works on the object until it looks."""
-    told = []
+def test_sync_handler_is_signaled_and_awaited_on_timeout(webapps):
+    signaled = []
 
     def handler(stopping, cluster, name):
         for _ in range(20):
             cluster.get("webapps", name)
             if stopping:
-                told.append(True)
+                signaled.append(True)
                 return
 
     op = webapps(handler, timeout=5)
@@ -248,13 +237,12 @@ def test_a_plain_handler_is_told_and_waited_for(webapps):
     web = op.add("webapps", "shop")
     op.advance(6)
     (call,) = op.calls()
-    assert (call.outcome, told) == ("failure", [True]) and 5 <= call.duration <= 6
+    assert (call.outcome, signaled) == ("failure", [True]) and 5 <= call.duration <= 6
     (run,) = [one for one in op.explain(web) if one["what"] == "run"]
     assert "can't be interrupted" in run["message"]
 
 
-def test_the_settings_limit_every_run(webapps):
-    """Unless the controller says otherwise."""
+def test_timeout_setting_applies_by_default(webapps):
 
     async def handler():
         await asyncio.sleep(100)
@@ -269,8 +257,7 @@ def test_the_settings_limit_every_run(webapps):
 
 @pytest.mark.parametrize("timeout", [None, 5])
 @pytest.mark.parametrize("message", ["", "the database is slow"])
-def test_a_handlers_own_timeout_error_is_not_taken_for_opkits(webapps, message, timeout):
-    """Nothing is said of a limit that there is not, or that was not reached."""
+def test_timeout_error_from_the_handler_is_not_reported_as_a_reconcile_timeout(webapps, message, timeout):
 
     async def handler():
         raise TimeoutError(message)
@@ -284,7 +271,6 @@ def test_a_handlers_own_timeout_error_is_not_taken_for_opkits(webapps, message, 
 
 @pytest.mark.rule("6.11")
 def test_a_timeout_counts_as_an_attempt(webapps):
-    """It is retried as any failure."""
 
     async def handler(attempt):
         await asyncio.sleep(100 if attempt < 3 else 0)
@@ -296,8 +282,7 @@ def test_a_timeout_counts_as_an_attempt(webapps):
 
 
 @pytest.mark.rule("15.1")
-def test_failures_are_named_in_the_decisions(webapps):
-    """One line that says what was wrong."""
+def test_failure_message_appears_in_the_decision_log(webapps):
 
     async def handler():
         return opkit.failure("the database is not there yet")
@@ -315,8 +300,7 @@ def test_failures_are_named_in_the_decisions(webapps):
     [({}, "failure"), ({"timeout": None}, "success"), ({"timeout": 10}, "success")],
     ids=["from-the-settings", "off", "its-own"],
 )
-def test_a_timeout_can_be_turned_off_for_one_controller(event_injector, given, outcome):
-    """Not given means from the settings; `None` means off, as for the resync."""
+def test_controller_can_override_or_disable_the_timeout(event_injector, given, outcome):
     registry = opkit.Registry()
 
     @opkit.reconcile("example.com", "v1", "webapps", retry=opkit.Retry(attempts=1), registry=registry, **given)

@@ -1,4 +1,4 @@
-"""What follows from a run: requeue, retry with backoff, giving up, resync, patches."""
+"""Test what follows a reconcile: requeue, retry with backoff, giving up, resync and patches."""
 
 import asyncio
 import datetime
@@ -25,7 +25,7 @@ def settings(retry=STEADY, resync=None, **groups):
 
 
 class Script:
-    """A handler that does what its script says, run by run; the last line is repeated."""
+    """Return or raise the scripted results in order. The last one repeats."""
 
     def __init__(self, *lines):
         self.lines = list(lines)
@@ -49,7 +49,7 @@ class Script:
 
 @pytest.fixture
 def scripted(webapps):
-    """An operator whose handler follows a script, with one object that is not run yet."""
+    """Return a factory for an operator with a scripted handler and one unreconciled object."""
 
     def make(*lines, **options):
         script = Script(*lines)
@@ -74,18 +74,16 @@ FAILED = RuntimeError("no luck")
     [ValueError("x" * 10**6), opkit.failure("x" * 10**6), opkit.Invalid("x" * 10**6)],
     ids=["error", "result", "api"],
 )
-def test_of_a_huge_message_the_beginning_is_kept(scripted, caplog, line):
-    """It would be kept with each decision about each object, and be written to the log by each retry."""
+def test_huge_error_message_is_truncated(scripted, caplog, line):
     op = scripted(line, settings=settings(retry=Retry(attempts=2)))
     op.settle()
-    told = [one["message"] for one in op.explain(op.web) if one["what"] == "run"]
-    assert len(told) == 2 and all("xxx" in text and len(text) < 10_000 for text in told)
+    messages = [one["message"] for one in op.explain(op.web) if one["what"] == "run"]
+    assert len(messages) == 2 and all("xxx" in text and len(text) < 10_000 for text in messages)
     assert all(len(record.getMessage()) < 10_000 for record in caplog.records)
 
 
 @pytest.mark.parametrize("result", [None, opkit.success()], ids=["None", "success()"])
 def test_success_schedules_nothing_but_the_resync(scripted, result):
-    """Both mean the same."""
     op = scripted(result, settings=settings(resync=1000))
     op.settle()
     (waiting,) = op.scheduled()
@@ -94,8 +92,7 @@ def test_success_schedules_nothing_but_the_resync(scripted, result):
 
 @pytest.mark.rule("6.2")
 @pytest.mark.parametrize("after", [60, 60.0, datetime.timedelta(minutes=1)], ids=repr)
-def test_requeue_after_comes_back_after_exactly_that(scripted, after):
-    """Seconds or a timedelta, no jitter."""
+def test_requeue_after_is_exact(scripted, after):
     op = scripted(opkit.success(requeue_after=after), None)
     op.settle()
     assert op.script.times() == [0, 60]
@@ -103,8 +100,7 @@ def test_requeue_after_comes_back_after_exactly_that(scripted, after):
 
 
 @pytest.mark.rule("6.2")
-def test_requeue_after_zero_is_at_once_but_behind_what_is_due(webapps):
-    """It does not starve the others."""
+def test_requeue_after_zero_does_not_starve_other_objects(webapps):
     order = []
 
     async def reconcile(name):
@@ -119,8 +115,7 @@ def test_requeue_after_zero_is_at_once_but_behind_what_is_due(webapps):
 
 
 @pytest.mark.rule("4.5")
-def test_an_event_that_arrives_earlier_runs_earlier_and_absorbs_the_request(scripted):
-    """The next result decides anew: ten events make no ten timers."""
+def test_earlier_event_replaces_the_pending_requeue(scripted):
     op = scripted(opkit.success(requeue_after=2))
     for n in range(2, 12):
         op.advance(0.1)
@@ -131,8 +126,7 @@ def test_an_event_that_arrives_earlier_runs_earlier_and_absorbs_the_request(scri
 
 
 @pytest.mark.rule("6.3")
-def test_backoff_grows_and_attempts_count(scripted):
-    """initial * factor ** (n - 1), and the attempt says which run it is."""
+def test_backoff_and_attempt_number_grow_with_each_failure(scripted):
     op = scripted(FAILED, FAILED, FAILED, FAILED, None)
     op.settle()
     assert op.script.times() == [0, 1, 3, 7, 15]
@@ -142,7 +136,6 @@ def test_backoff_grows_and_attempts_count(scripted):
 
 @pytest.mark.rule("6.3")
 def test_backoff_is_capped(scripted):
-    """At most `maximum`, and there is no end to it."""
     op = scripted(FAILED, settings=settings(Retry(initial=1, factor=10, maximum=50, jitter=0)))
     op.advance(250)
     assert op.script.times() == [0, 1, 11, 61, 111, 161, 211]
@@ -150,7 +143,6 @@ def test_backoff_is_capped(scripted):
 
 @pytest.mark.rule("6.3")
 def test_jitter_spreads_the_backoff(webapps):
-    """Objects that fail together don't come back together, but all within the share."""
 
     async def reconcile():
         raise FAILED
@@ -164,15 +156,13 @@ def test_jitter_spreads_the_backoff(webapps):
 
 
 def test_a_huge_number_of_failures_does_not_overflow(scripted):
-    """The exponent is bounded."""
     op = scripted(FAILED, settings=settings(Retry(initial=1, factor=10, maximum=1, jitter=0)))
     op.advance(300)
     assert len(op.script.runs) == 301
 
 
 @pytest.mark.rule("6.1")
-def test_success_clears_the_attempts(scripted):
-    """The next failure is the first again."""
+def test_success_resets_the_attempt_number(scripted):
     op = scripted(FAILED, FAILED, None, FAILED, None)
     op.settle()
     op.modify(op.web, {"spec": {"n": 2}})
@@ -190,24 +180,21 @@ def test_success_clears_the_attempts(scripted):
     ],
     ids=["failure()", "opkit", "kopf"],
 )
-def test_a_failure_with_a_delay_of_its_own_comes_back_after_exactly_that(scripted, failed):
-    """And it counts as an attempt."""
+def test_failure_with_a_delay_is_retried_after_exactly_that_delay(scripted, failed):
     op = scripted(failed, None)
     op.settle()
     assert op.script.times() == [0, 60] and op.script.attempts() == [1, 2]
 
 
 @pytest.mark.rule("6.2")
-def test_a_temporary_error_without_delay_takes_the_policys(scripted):
-    """As any failure does."""
+def test_temporary_error_without_a_delay_uses_the_retry_policy(scripted):
     op = scripted(opkit.TemporaryError("later"), None)
     op.settle()
     assert op.script.times() == [0, 1]
 
 
 @pytest.mark.parametrize("delay", [-1, float("nan"), float("inf"), "5", True], ids=repr)
-def test_a_nonsense_delay_takes_the_policys(scripted, delay):
-    """An error of that run only: the object is not lost by it."""
+def test_invalid_delay_falls_back_to_the_retry_policy(scripted, delay):
     op = scripted(opkit.TemporaryError("later", delay=delay), None)
     op.settle()
     assert op.script.times() == [0, 1]
@@ -216,7 +203,6 @@ def test_a_nonsense_delay_takes_the_policys(scripted, delay):
 @pytest.mark.rule("6.6")
 @pytest.mark.parametrize("error", [opkit.PermanentError("no"), kopf.PermanentError("no")], ids=["opkit", "kopf"])
 def test_a_permanent_error_is_not_retried(scripted, error):
-    """Nothing is scheduled but the resync."""
     op = scripted(error, settings=settings(resync=1000))
     op.settle()
     op.advance(100)
@@ -225,11 +211,10 @@ def test_a_permanent_error_is_not_retried(scripted, error):
 
 
 class Subclass(opkit.PermanentError):
-    """An author's own."""
+    """A user-defined permanent error."""
 
 
-def test_a_subclass_of_a_permanent_error_is_one(scripted):
-    """Authors name their errors."""
+def test_subclass_of_permanent_error_is_not_retried(scripted):
     op = scripted(Subclass("no"))
     op.settle()
     op.advance(1000)
@@ -237,8 +222,7 @@ def test_a_subclass_of_a_permanent_error_is_one(scripted):
 
 
 @pytest.mark.rule("6.6")
-def test_attempts_end_the_retrying(scripted):
-    """After so many failures nothing but the resync is scheduled, and it is told."""
+def test_retries_stop_at_the_attempt_limit(scripted):
     op = scripted(FAILED, settings=settings(Retry(jitter=0, attempts=3), resync=10_000))
     op.settle()
     assert op.script.times() == [0, 1, 3]
@@ -256,8 +240,7 @@ def given_up(scripted):
 
 
 @pytest.mark.rule("6.7")
-def test_a_new_generation_revives_what_was_given_up(scripted):
-    """With a budget of its own."""
+def test_new_generation_resets_exhausted_retries(scripted):
     op = given_up(scripted)
     op.modify(op.web, {"spec": {"n": 2}})
     op.settle()
@@ -265,8 +248,7 @@ def test_a_new_generation_revives_what_was_given_up(scripted):
 
 
 @pytest.mark.rule("6.7")
-def test_a_trigger_revives_what_was_given_up(scripted):
-    """Somebody who asks knows why."""
+def test_manual_trigger_resets_exhausted_retries(scripted):
     op = given_up(scripted)
     assert op.trigger(op.web)
     op.settle()
@@ -274,16 +256,14 @@ def test_a_trigger_revives_what_was_given_up(scripted):
 
 
 @pytest.mark.rule("6.7")
-def test_the_resync_revives_what_was_given_up(scripted):
-    """An object is never given up for good."""
+def test_resync_resets_exhausted_retries(scripted):
     op = given_up(scripted)
     op.advance(11_500)
     assert op.script.attempts()[:2] == [1, 2]
 
 
 @pytest.mark.rule("6.4")
-def test_an_unrelated_event_does_not_spend_the_budget_of_a_retry(scripted):
-    """It runs the object early once, keeps the attempt, and the retry comes when it was due."""
+def test_event_during_backoff_runs_early_once_without_using_an_attempt(scripted):
     op = scripted(
         FAILED,
         FAILED,
@@ -303,7 +283,6 @@ def test_an_unrelated_event_does_not_spend_the_budget_of_a_retry(scripted):
 
 
 def test_an_early_run_that_succeeds_ends_the_backoff(scripted):
-    """Nothing is left of the retry."""
     op = scripted(
         FAILED,
         None,
@@ -317,8 +296,7 @@ def test_an_early_run_that_succeeds_ends_the_backoff(scripted):
 
 
 @pytest.mark.rule("6.5")
-def test_a_new_generation_during_a_backoff_starts_afresh(scripted):
-    """At once, as the first attempt."""
+def test_new_generation_resets_the_backoff(scripted):
     op = scripted(FAILED, FAILED, FAILED, None, settings=settings(Retry(initial=100, jitter=0)))
     op.advance(150)
     assert op.script.attempts() == [1, 2]
@@ -336,8 +314,7 @@ def test_a_new_generation_during_a_backoff_starts_afresh(scripted):
         (3, 4, [1, 1, 1, 2]),
     ],
 )
-def test_a_conflict_is_free_until_the_third_in_a_row(webapps, conflicts, times, attempts):
-    """Retried within a second; only from then on it counts as an attempt."""
+def test_conflict_counts_as_an_attempt_from_the_third_in_a_row(webapps, conflicts, times, attempts):
     seen = []
 
     async def reconcile(cluster, name, attempt):
@@ -354,8 +331,7 @@ def test_a_conflict_is_free_until_the_third_in_a_row(webapps, conflicts, times, 
 
 
 @pytest.mark.rule("6.8")
-def test_conflicts_that_are_not_in_a_row_don_t_add_up(webapps):
-    """A success in between clears them."""
+def test_success_resets_the_conflict_count(webapps):
     answers = [409, None, 409, 409, None]
     attempts = []
 
@@ -374,8 +350,7 @@ def test_conflicts_that_are_not_in_a_row_don_t_add_up(webapps):
 
 @pytest.mark.rule("6.12")
 @pytest.mark.parametrize("resync, expected", [(1000, True), (None, False)])
-def test_the_resync_comes_without_any_event(scripted, resync, expected):
-    """`None` turns it off."""
+def test_resync_runs_without_events_unless_disabled(scripted, resync, expected):
     op = scripted(None, resync=resync)
     op.advance(10_000)
     assert (len(op.script.runs) > 1) is expected
@@ -383,8 +358,7 @@ def test_the_resync_comes_without_any_event(scripted, resync, expected):
 
 
 @pytest.mark.rule("6.12")
-def test_resyncs_keep_their_interval(scripted):
-    """After the first, +-10 %, counted from the last run."""
+def test_resync_interval_varies_by_ten_percent(scripted):
     op = scripted(None, resync=1000)
     op.advance(20_000)
     gaps = [later - earlier for earlier, later in itertools.pairwise(op.script.times()[1:])]
@@ -393,7 +367,6 @@ def test_resyncs_keep_their_interval(scripted):
 
 @pytest.mark.rule("6.12")
 def test_the_first_resyncs_are_spread_over_ten_percent(webapps):
-    """All objects ran at the start: they come back in time, but not all at once."""
     op = webapps(resync=1000)
     for number in range(200):
         op.add("webapps", f"w{number}")
@@ -404,8 +377,7 @@ def test_the_first_resyncs_are_spread_over_ten_percent(webapps):
 
 
 @pytest.mark.rule("6.12")
-def test_a_run_that_scheduled_something_needs_no_resync(scripted):
-    """There is one request per object, and it is the requeue."""
+def test_requeue_replaces_the_resync(scripted):
     op = scripted(opkit.success(requeue_after=5000), resync=100)
     op.drain()
     assert [(one.due_in, one.trigger) for one in op.scheduled()] == [(5000, {Trigger.REQUEUE})]
@@ -415,8 +387,7 @@ def test_a_run_that_scheduled_something_needs_no_resync(scripted):
 
 
 @pytest.mark.rule("7.2")
-def test_the_patch_is_sent_after_the_run_status_to_its_subresource(webapps):
-    """Spec and metadata to the object, status to the subresource."""
+def test_status_is_patched_through_its_subresource(webapps):
 
     async def reconcile(patch):
         patch.spec["size"] = 1
@@ -434,7 +405,6 @@ def test_the_patch_is_sent_after_the_run_status_to_its_subresource(webapps):
 @pytest.mark.rule("7.2")
 @pytest.mark.parametrize("error", [RuntimeError("x"), opkit.PermanentError("x"), opkit.TemporaryError("x", delay=9)])
 def test_the_patch_of_a_failed_run_is_sent_too(webapps, error):
-    """Its status is how people learn of the failure."""
 
     async def reconcile(patch):
         patch.status["error"] = "x"
@@ -448,7 +418,6 @@ def test_the_patch_of_a_failed_run_is_sent_too(webapps, error):
 
 @pytest.mark.rule("7.2")
 def test_without_status_subresource_the_status_goes_to_the_object(webapps):
-    """There is no other place for it."""
 
     async def reconcile(patch):
         patch.status["phase"] = "Ready"
@@ -463,7 +432,6 @@ def test_without_status_subresource_the_status_goes_to_the_object(webapps):
 @pytest.mark.rule("7.20")
 @pytest.mark.parametrize("value", [0, False, "", [], {}], ids=repr)
 def test_falsy_values_are_stored(webapps, value):
-    """Only None removes."""
 
     async def reconcile(patch):
         patch.status["value"] = value
@@ -477,8 +445,7 @@ def test_falsy_values_are_stored(webapps, value):
 
 @pytest.mark.rule("7.3")
 @pytest.mark.parametrize("status", [409, 422, 500, 503], ids=str)
-def test_a_refused_patch_is_a_failure_of_the_run(webapps, outcomes, status):
-    """It is tried again with the whole run, on the object as it is then."""
+def test_rejected_patch_retries_the_reconcile(webapps, outcomes, status):
 
     async def reconcile(patch, attempt):
         patch.status["phase"] = "Ready"
@@ -491,8 +458,7 @@ def test_a_refused_patch_is_a_failure_of_the_run(webapps, outcomes, status):
 
 
 @pytest.mark.rule("7.2")
-def test_the_refusal_of_one_part_does_not_hold_up_the_other(webapps):
-    """Spec and status are requests of their own."""
+def test_rejected_spec_patch_does_not_block_the_status_patch(webapps):
 
     async def reconcile(patch, attempt):
         if attempt == 1:
@@ -507,8 +473,7 @@ def test_the_refusal_of_one_part_does_not_hold_up_the_other(webapps):
 
 
 @pytest.mark.rule("7.3")
-def test_a_patch_of_an_object_that_is_gone_is_no_failure(webapps):
-    """Its deletion is on its way."""
+def test_patch_of_a_deleted_object_is_not_a_failure(webapps):
 
     async def reconcile(patch):
         patch.status["phase"] = "Ready"
@@ -524,8 +489,7 @@ def test_a_patch_of_an_object_that_is_gone_is_no_failure(webapps):
 
 
 @pytest.mark.rule("7.3")
-def test_an_error_of_the_handler_outweighs_the_refusal_of_its_patch(webapps):
-    """The delay that the handler asked for decides."""
+def test_handler_error_takes_precedence_over_a_rejected_patch(webapps):
 
     async def reconcile(patch, attempt):
         if attempt > 1:
@@ -541,8 +505,7 @@ def test_an_error_of_the_handler_outweighs_the_refusal_of_its_patch(webapps):
 
 
 @pytest.mark.parametrize("part", ["status", "spec"])
-def test_a_late_patch_does_not_land_on_the_namesake(webapps, part):
-    """The object was deleted and created again during the run: its patch is not for the new one."""
+def test_late_patch_does_not_apply_to_a_recreated_object(webapps, part):
 
     async def reconcile(patch, spec):
         if spec.get("first"):
@@ -562,8 +525,7 @@ def test_a_late_patch_does_not_land_on_the_namesake(webapps, part):
 
 @pytest.mark.rule("6.9")
 @pytest.mark.parametrize("retry_after, at", [(30, 30)])
-def test_a_server_that_is_too_busy_is_given_its_time_and_no_attempt_is_spent(webapps, retry_after, at):
-    """429 of opkit's own request says nothing about the object."""
+def test_throttled_patch_waits_without_using_an_attempt(webapps, retry_after, at):
     attempts = []
 
     async def reconcile(patch, attempt):
@@ -578,8 +540,7 @@ def test_a_server_that_is_too_busy_is_given_its_time_and_no_attempt_is_spent(web
 
 
 @pytest.mark.rule("6.3")
-def test_errors_of_opkits_own_requests_are_retried_with_backoff_for_this_object_only(webapps):
-    """A permanent refusal does not spin, and the others don't notice."""
+def test_rejected_patch_backs_off_only_that_object(webapps):
 
     async def reconcile(patch, name):
         if name == "bad":
@@ -594,13 +555,12 @@ def test_errors_of_opkits_own_requests_are_retried_with_backoff_for_this_object_
     assert 4 <= len(op.calls(ref=("webapps", "bad"))) <= 8
 
 
-# Nothing is silent.
+# Edge cases of patches.
 
 
 @pytest.mark.rule("7.20")
 @pytest.mark.parametrize("subresource", [True, False], ids=["subresource", "no-subresource"])
-def test_a_status_of_none_removes_it(event_injector, registry, subresource):
-    """As in any merge patch; a second time there is nothing left to be sent."""
+def test_status_of_none_removes_the_status(event_injector, registry, subresource):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(spec, patch):
@@ -628,8 +588,7 @@ def test_a_status_of_none_removes_it(event_injector, registry, subresource):
 
 
 @pytest.mark.parametrize("status", ["text", 5, [1], False], ids=str)
-def test_a_status_that_is_no_mapping_is_refused_by_the_server(event_injector, registry, status):
-    """It is sent like anything else, and the run has failed."""
+def test_status_that_is_not_a_mapping_is_sent_as_is(event_injector, registry, status):
 
     @opkit.reconcile("example.com", "v1", "webapps", retry=opkit.Retry(attempts=1), registry=registry)
     async def reconcile(patch):
@@ -642,8 +601,7 @@ def test_a_status_that_is_no_mapping_is_refused_by_the_server(event_injector, re
     assert sent == [{"status": status}]
 
 
-def test_a_mere_look_at_the_patch_sends_nothing(event_injector, registry):
-    """An empty branch is no wish."""
+def test_reading_the_patch_sends_nothing(event_injector, registry):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(patch):
@@ -658,8 +616,7 @@ def test_a_mere_look_at_the_patch_sends_nothing(event_injector, registry):
 
 @pytest.mark.rule("7.3")
 @pytest.mark.parametrize("code", [403, 409, 422, 500])
-def test_a_refused_patch_is_a_failed_call(event_injector, registry, code):
-    """The call says so, with the server's error, and the retry follows."""
+def test_rejected_patch_is_recorded_as_a_failed_call(event_injector, registry, code):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(patch):
@@ -676,8 +633,7 @@ def test_a_refused_patch_is_a_failed_call(event_injector, registry, code):
     assert [str(one.outcome) for one in op.calls()] == ["failure", "success"]
 
 
-def test_a_patch_that_is_no_json_is_a_failed_call(event_injector, registry):
-    """A set, or what else can't be sent."""
+def test_unserializable_patch_is_recorded_as_a_failed_call(event_injector, registry):
 
     @opkit.reconcile("example.com", "v1", "webapps", retry=opkit.Retry(attempts=1), registry=registry)
     async def reconcile(patch):
@@ -689,14 +645,13 @@ def test_a_patch_that_is_no_json_is_a_failed_call(event_injector, registry):
     assert op.calls()[0].outcome == "failure"
 
 
-# A server that is busy.
+# Throttling and early runs.
 
 
 @pytest.mark.rule("6.9")
 @pytest.mark.parametrize("status", [429, 503])
 @pytest.mark.parametrize("strategy", ["by-generation", "by-resource-version"])
-def test_events_bring_an_object_forward_once_while_the_server_asks_to_wait(event_injector, registry, status, strategy):
-    """One early run for each delay that is asked for, whatever number of events; a new generation starts afresh."""
+def test_events_cause_one_early_run_per_retry_after_delay(event_injector, registry, status, strategy):
 
     @opkit.reconcile("v1", "configmaps", strategy=strategy, registry=registry)
     async def reconcile(cluster, name):
@@ -715,8 +670,7 @@ def test_events_bring_an_object_forward_once_while_the_server_asks_to_wait(event
     assert len(op.calls()) <= 5
 
 
-def test_an_authors_own_delay_is_no_new_right_to_come_forward(event_injector, registry):
-    """`failure(requeue_after=60)` twenty times over: the events of a minute bring one run forward."""
+def test_events_cause_one_early_run_per_requested_delay(event_injector, registry):
 
     @opkit.reconcile("v1", "configmaps", registry=registry)
     async def reconcile():
@@ -733,8 +687,7 @@ def test_an_authors_own_delay_is_no_new_right_to_come_forward(event_injector, re
 
 
 @pytest.mark.rule("6.7")
-def test_what_was_given_up_is_run_once_for_an_event_and_given_up_again(scripted):
-    """The attempts are spent: an event that is nothing new brings no retries of its own."""
+def test_event_after_exhausted_retries_causes_one_run_without_retries(scripted):
     op = scripted(
         FAILED,
         strategy=opkit.ReconcileStrategy.BY_RESOURCE_VERSION,

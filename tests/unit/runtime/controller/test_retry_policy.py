@@ -1,4 +1,4 @@
-"""What follows from a run, case by case: when the object is due again, and what is logged."""
+"""Test when an object is next due after each kind of outcome, and what is logged."""
 
 import asyncio
 import logging
@@ -23,7 +23,7 @@ RETRY, RESYNC, REQUEUE = ({trigger} for trigger in (Trigger.RETRY, Trigger.RESYN
 
 @pytest.fixture
 def results():
-    """Results in the middle of every spread: three retries after 10, 20 and 30 s, a resync after 1000 s."""
+    """Return Results without jitter: retries after 10, 20 and 30 s, and a resync after 1000 s."""
     return with_resync(1000.0)
 
 
@@ -40,7 +40,7 @@ def with_resync(resync):
 
 
 class TemporaryError(Exception):
-    """An author's own, which has nothing to do with opkit's."""
+    """A user's exception that only shares its name with opkit's."""
 
     delay = 7
 
@@ -63,7 +63,7 @@ def succeeded(**fields):
 
 
 def settle(results, report, **fields):
-    """What waits next: the seconds until then, why, and the attempt it will be."""
+    """Return the delay, triggers and attempt number of the next request, or `None`."""
     again = asyncio.run(results.settle(request(**fields), report))
     return None if again is None else (pytest.approx(again.due - NOW), set(again.triggers), again.attempt)
 
@@ -113,13 +113,11 @@ def settle(results, report, **fields):
         (failed(opkit.TemporaryError("", delay=7)), {"retry_due": NOW + 3, "attempt": 2}, (7, RETRY, 3)),
     ],
 )
-def test_each_verdict_has_one_consequence(results, report, fields, expected):
-    """Whatever came before, as far as the request remembers it."""
+def test_outcome_determines_the_next_request(results, report, fields, expected):
     assert settle(results, report, **fields) == expected
 
 
-def test_an_event_may_bring_a_failed_object_forward_once(results):
-    """Neither the retry it overtook nor a delay that is asked for in its run gives that right again."""
+def test_event_can_advance_a_retry_only_once(results):
 
     def overtaken(report, **fields):
         return asyncio.run(results.settle(request(**fields), report)).overtaken
@@ -132,8 +130,7 @@ def test_an_event_may_bring_a_failed_object_forward_once(results):
     assert not overtaken(temporary)
 
 
-def test_a_conflict_changes_nothing_of_the_backoff_that_it_met(results):
-    """It is tried again for free, and counted."""
+def test_conflict_preserves_the_current_backoff(results):
     conflict = failed(ApiError(status=409))
     again = asyncio.run(results.settle(request(retry_due=NOW + 50, overtaken=True, conflicts=1), conflict))
     assert (again.retry_due, again.overtaken, again.conflicts) == (NOW + 50, True, 2)
@@ -141,8 +138,7 @@ def test_a_conflict_changes_nothing_of_the_backoff_that_it_met(results):
 
 
 @pytest.mark.rule("6.6")
-def test_what_fails_is_known_until_it_succeeds_or_goes(results):
-    """A run that did not take place changes nothing."""
+def test_object_is_tracked_as_failing_until_success_or_deletion(results):
     settle(results, failed())
     for outcome in (Outcome.SKIPPED, Outcome.CANCELLED):
         settle(results, Report(outcome))
@@ -154,8 +150,8 @@ def test_what_fails_is_known_until_it_succeeds_or_goes(results):
     assert results.failing == {} and results.last_run == {}
 
 
-def test_a_run_that_was_skipped_has_not_been(results):
-    """Changes that follow are nobody's doing. A cancelled one may have done something."""
+def test_skipped_run_does_not_update_the_last_run_time(results):
+    """A cancelled run does, because it may have written something."""
     settle(results, Report(Outcome.SKIPPED))
     assert results.last_run == {}
     settle(results, Report(Outcome.CANCELLED))
@@ -177,8 +173,7 @@ def test_a_run_that_was_skipped_has_not_been(results):
         (Report(Outcome.CANCELLED), None, False),
     ],
 )
-def test_only_what_nobody_expected_has_a_traceback(results, caplog, report, level, traceback):
-    """An author's error that has a name for it, and answers of servers, are told in a line."""
+def test_only_unexpected_errors_are_logged_with_a_traceback(results, caplog, report, level, traceback):
     caplog.set_level(logging.DEBUG)
     settle(results, report)
     lines = [line for line in caplog.records if line.name == "opkit.objects" and "Gave up" not in line.message]
@@ -187,16 +182,14 @@ def test_only_what_nobody_expected_has_a_traceback(results, caplog, report, leve
 
 
 @pytest.mark.rule("6.12")
-def test_without_resync_nothing_waits_after_the_last_attempt():
-    """Nor after a success, or what a condition has refused."""
+def test_nothing_is_scheduled_without_resync_or_retries():
     results = with_resync(None)
     for report in (failed(opkit.PermanentError()), succeeded(), Report(Outcome.SKIPPED, refused_by="paused")):
         assert settle(results, report) is None
 
 
 @pytest.mark.rule("6.6")
-def test_giving_up_is_told_and_so_is_a_nonsense_delay(results, caplog):
-    """As errors: somebody has to do something."""
+def test_giving_up_and_invalid_delays_are_logged_as_errors(results, caplog):
     settle(results, failed(), attempt=3)
     assert not [line for line in caplog.records if line.levelno >= logging.ERROR]
     settle(results, failed(), attempt=4)
@@ -214,6 +207,5 @@ def test_giving_up_is_told_and_so_is_a_nonsense_delay(results, caplog):
         (Unprintable(), "Unprintable (str() raised OSError)"),
     ],
 )
-def test_an_error_is_told_in_one_line(error, text):
-    """Its kind, and the first line of its text, if it has any."""
+def test_error_is_described_in_one_line(error, text):
     assert describe(error) == text

@@ -1,4 +1,4 @@
-"""Leaving: what is looked at and written when objects have left their selector."""
+"""Test the reads and writes for objects that leave their selector with our finalizers attached."""
 
 import asyncio
 import logging
@@ -28,7 +28,7 @@ def webapp(name, *finalizers, wanted=False):
 
 
 class Server:
-    """Objects by their names; every request is written down."""
+    """Hold objects by name and record every request."""
 
     def __init__(self, *bodies):
         self.bodies = {body["metadata"]["name"]: body for body in bodies}
@@ -54,8 +54,8 @@ class Server:
         return self.bodies[name]
 
 
-class Room:
-    """The finalizers of one resource, and a coordinator that serves what is asked for when it is told to."""
+class Harness:
+    """Wrap a SelectorExit with a fake controller and a manually driven coordinator."""
 
     def __init__(self, *bodies, policy=OnLeave.DETACH, declared=(OURS,), outcome=Outcome.SUCCESS):
         self.server = Server(*bodies)
@@ -100,7 +100,7 @@ class Room:
         return types.SimpleNamespace(outcome=self.outcome, requeue_after=None)
 
     def serve(self):
-        """Serve what waits, and what that asks for; gives the requests that are to be made again later."""
+        """Process all queued requests and return those to be retried later."""
 
         async def main():
             later = []
@@ -111,98 +111,91 @@ class Room:
         return asyncio.run(main())
 
 
-def test_what_has_left_loses_ours_and_keeps_the_others():
-    """After one look at what has become of it."""
-    room = Room(webapp("a", "other.io/keep", OURS))
-    room.leaving.note(webapp("a", "other.io/keep", OURS))
-    assert not room.serve()
-    assert room.server.requests == [("get", "a"), ("patch", "a")]
-    assert room.server.bodies["a"]["metadata"]["finalizers"] == ["other.io/keep"]
+def test_leaving_removes_only_our_finalizers():
+    harness = Harness(webapp("a", "other.io/keep", OURS))
+    harness.leaving.note(webapp("a", "other.io/keep", OURS))
+    assert not harness.serve()
+    assert harness.server.requests == [("get", "a"), ("patch", "a")]
+    assert harness.server.bodies["a"]["metadata"]["finalizers"] == ["other.io/keep"]
 
 
 @pytest.mark.parametrize(
-    "room", [Room(webapp("a", OURS), policy=OnLeave.KEEP), Room(webapp("a", "other.io/keep"))], ids=["kept", "not ours"]
+    "harness",
+    [Harness(webapp("a", OURS), policy=OnLeave.KEEP), Harness(webapp("a", "other.io/keep"))],
+    ids=["kept", "not ours"],
 )
-def test_nobody_asks_about_what_has_nothing_to_lose(room):
-    """Neither when it leaves..."""
-    room.leaving.note(room.server.bodies["a"])
-    assert not room.waiting
+def test_leaving_needs_no_request_when_no_finalizer_is_to_be_removed(harness):
+    harness.leaving.note(harness.server.bodies["a"])
+    assert not harness.waiting
 
 
 @pytest.mark.parametrize(
-    "room",
-    [Room(webapp("a", OURS), policy=OnLeave.KEEP), Room(webapp("a", OURS), declared=())],
+    "harness",
+    [Harness(webapp("a", OURS), policy=OnLeave.KEEP), Harness(webapp("a", OURS), declared=())],
     ids=["kept", "none declared"],
 )
-def test_nobody_looks_around_for_nothing(room):
-    """... nor at the start."""
-    room.leaving.sweep("ns")
-    assert not room.waiting
+def test_sweep_is_skipped_when_no_finalizer_is_to_be_removed(harness):
+    harness.leaving.sweep("ns")
+    assert not harness.waiting
 
 
 @pytest.mark.parametrize("namespace", ["ns", None])
-def test_a_look_around_finds_what_has_ours_and_is_not_wanted(namespace):
-    """It lists once, where it was told to, and asks only about those."""
-    room = Room(webapp("left", OURS), webapp("wanted", OURS, wanted=True), webapp("foreign", "other.io/keep"))
-    room.leaving.sweep(namespace)
-    assert not room.serve()
-    assert room.server.requests == [("list", namespace), ("get", "left"), ("patch", "left")]
+def test_sweep_finds_unselected_objects_with_our_finalizer(namespace):
+    harness = Harness(webapp("left", OURS), webapp("wanted", OURS, wanted=True), webapp("foreign", "other.io/keep"))
+    harness.leaving.sweep(namespace)
+    assert not harness.serve()
+    assert harness.server.requests == [("list", namespace), ("get", "left"), ("patch", "left")]
 
 
-def test_what_has_left_is_looked_for_in_the_version_that_is_served_now():
-    """The one that it was seen through may be withdrawn."""
-    room = Room(webapp("a", OURS))
-    room.leaving.note(webapp("a", OURS))
-    room.served_as.move(now := Resource("example.com", "v2", "webapps"))
-    room.serve()
-    assert room.server.asked_of == now
+def test_object_is_read_through_the_currently_served_version():
+    harness = Harness(webapp("a", OURS))
+    harness.leaving.note(webapp("a", OURS))
+    harness.served_as.move(now := Resource("example.com", "v2", "webapps"))
+    harness.serve()
+    assert harness.server.asked_of == now
 
 
 @pytest.mark.parametrize("became", [None, webapp("a", OURS, wanted=True)], ids=["gone", "wanted again"])
-def test_what_has_gone_or_come_back_in_the_meantime_is_left_alone(became, caplog):
-    """Nothing is written, and nothing said."""
+def test_deleted_or_reselected_object_is_left_unchanged(became, caplog):
     caplog.set_level(logging.INFO)
-    room = Room(*([became] if became else []))
-    room.leaving.note(webapp("a", OURS))
-    assert not room.serve()
-    assert room.server.requests == [("get", "a")] and not caplog.messages
+    harness = Harness(*([became] if became else []))
+    harness.leaving.note(webapp("a", OURS))
+    assert not harness.serve()
+    assert harness.server.requests == [("get", "a")] and not caplog.messages
 
 
-def test_taking_off_without_running_is_told(caplog):
-    """Somebody may look for what those cleanups would have cleaned up."""
+def test_removing_finalizers_without_running_them_is_logged(caplog):
     caplog.set_level(logging.INFO)
-    room = Room(webapp("a", OURS))
-    room.leaving.note(webapp("a", OURS))
-    room.serve()
+    harness = Harness(webapp("a", OURS))
+    harness.leaving.note(webapp("a", OURS))
+    harness.serve()
     (message,) = caplog.messages
     assert "ns/a" in message and "without calling them" in message
 
 
-def test_a_refusal_is_told_and_tried_again_with_growing_pauses(caplog):
-    """With the pauses of failed runs, on the same object, for as long as it takes."""
-    room = Room(webapp("a", OURS))
-    room.server.failure = ApiError("no", status=403)
-    room.leaving.note(webapp("a", OURS))
+def test_api_error_is_logged_and_retried_with_backoff(caplog):
+    harness = Harness(webapp("a", OURS))
+    harness.server.failure = ApiError("no", status=403)
+    harness.leaving.note(webapp("a", OURS))
     pauses = []
     for attempt in (2, 3, 4):
-        (again,) = room.serve()
+        (again,) = harness.serve()
         assert (again.key, again.attempt, again.body) == ("a", attempt, webapp("a", OURS))
         pauses.append(again.due - 100.0)
-        room.waiting.append(again)
+        harness.waiting.append(again)
     assert pauses == sorted(set(pauses))
     assert len(caplog.messages) == 3 and "; will retry: 403" in caplog.text
-    room.server.failure = None
-    assert not room.serve()
-    assert room.server.bodies["a"]["metadata"]["finalizers"] == []
+    harness.server.failure = None
+    assert not harness.serve()
+    assert harness.server.bodies["a"]["metadata"]["finalizers"] == []
 
 
 @pytest.mark.parametrize(
     ("outcome", "done"), [(Outcome.SUCCESS, True), (Outcome.SKIPPED, True), (Outcome.FAILURE, False)]
 )
-def test_finalizers_that_are_to_run_are_run_until_they_succeed(outcome, done):
-    """Then the run has taken them off: nothing is stripped."""
-    room = Room(webapp("a", OURS), policy=OnLeave.FINALIZE, outcome=outcome)
-    room.leaving.note(webapp("a", OURS))
-    again = room.serve()
-    assert room.finalized == [("a", 1)] and room.server.requests == [("get", "a")]
+def test_finalize_policy_retries_finalizers_until_they_succeed(outcome, done):
+    harness = Harness(webapp("a", OURS), policy=OnLeave.FINALIZE, outcome=outcome)
+    harness.leaving.note(webapp("a", OURS))
+    again = harness.serve()
+    assert harness.finalized == [("a", 1)] and harness.server.requests == [("get", "a")]
     assert [request.attempt for request in again] == ([] if done else [2])

@@ -1,4 +1,4 @@
-"""A resource that is served: which watches it needs, who hears of what they bring, and what ends with it."""
+"""Test a served resource: its watches, how it routes changes, and how it releases state."""
 
 import types
 
@@ -11,7 +11,7 @@ from opkit._core.config.settings import OnLeave, WatchStrategy
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._registry.plan.parts import ControllerPlan, Finalizer, Handler, ResourcePlan
 from opkit._runtime.cache.store import ChangeType
-from opkit._runtime.controller import served_resource as room
+from opkit._runtime.controller import served_resource as served_resource_module
 from opkit._runtime.controller.foreign_finalizers import UnknownFinalizers
 from opkit._runtime.controller.grouping import WatchedVersions
 from opkit._runtime.controller.served_resource import EVERYTHING, ServedResource
@@ -31,7 +31,7 @@ def webapp(uid="u1", name="a", version="1", namespace="ns", finalizers=(), **lab
 
 
 class Controller:
-    """One controller, which writes down what it is told."""
+    """Record the calls that a controller receives."""
 
     def __init__(self, controller, shared, store, view):
         self.controller, self.shared, self.store, self.view = controller, shared, store, view
@@ -40,18 +40,18 @@ class Controller:
         shared.controllers.append(self)
         self.waiting = []
         self.controller_queue = types.SimpleNamespace(queue=types.SimpleNamespace(waiting=lambda: self.waiting))
-        self.told, self.scheduled, self.asked, self.goodbyes = [], [], [], set()
+        self.received, self.scheduled, self.asked, self.pending_deletes = [], [], [], set()
         self.accepts = True
         self.secondaries = types.SimpleNamespace(invalidate=lambda: None)
 
     def offer(self, change):
-        self.told.append((str(change.type), change.uid))
+        self.received.append((str(change.type), change.uid))
 
     def offer_lost(self):
-        self.told.append("lost")
+        self.received.append("lost")
 
     def stand_by(self):
-        self.told.append("stand by")
+        self.received.append("stand by")
 
     def is_selected(self, raw):
         return any(one.wants(raw) for one in self.shared.controllers)
@@ -68,14 +68,14 @@ class Controller:
         return self.accepts
 
     def has_pending_delete(self, uid):
-        return uid in self.goodbyes
+        return uid in self.pending_deletes
 
     def finalize(self, raw, request):
         """Run the finalizers of an object that has left."""
 
 
 class Leaving:
-    """Who looks after what has left."""
+    """Record the calls to SelectorExit."""
 
     def __init__(self, controller, *, resource, runtime, finalizers, coordinator):
         self.controller, self.resource = controller, resource
@@ -89,7 +89,7 @@ class Leaving:
 
 
 class Kind:
-    """What all versions share."""
+    """Stand in for the state that all versions share."""
 
     def __init__(self):
         self.cleanups, self.memos, self.members, self.forgotten = None, {}, [], []
@@ -98,7 +98,7 @@ class Kind:
         self.unknown_finalizers = UnknownFinalizers()
 
     def drop_memo(self, uid):
-        """Forget the author's values."""
+        """Do nothing."""
 
     def join(self, member):
         self.members.append(member)
@@ -124,25 +124,25 @@ class Kind:
 
 class Dependents:
     def __init__(self):
-        self.told = []
+        self.received = []
 
     def adopt(self):
-        self.told.append("adopt")
+        self.received.append("adopt")
 
     def offer(self, change):
-        self.told.append((str(change.type), change.uid))
+        self.received.append((str(change.type), change.uid))
 
     def track(self, raw, is_late):
-        self.told.append(("late" if is_late else "met", raw["metadata"]["uid"]))
+        self.received.append(("late" if is_late else "met", raw["metadata"]["uid"]))
 
     def end_list(self, namespace):
-        self.told.append(("listed", namespace))
+        self.received.append(("listed", namespace))
 
 
 @pytest.fixture(autouse=True)
-def small_rooms(monkeypatch):
-    monkeypatch.setattr(room, "Controller", Controller)
-    monkeypatch.setattr(room, "SelectorExit", Leaving)
+def fake_components(monkeypatch):
+    monkeypatch.setattr(served_resource_module, "Controller", Controller)
+    monkeypatch.setattr(served_resource_module, "SelectorExit", Leaving)
 
 
 HANDLER = Handler(lambda: None, "reconcile", "", 0, True)
@@ -158,7 +158,7 @@ def serve(
     namespaced=True,
     kind=None,
 ):
-    """A served resource with a controller for each pair of a label selector and a field selector."""
+    """Return a served resource with one controller per (label selector, field selector) pair."""
     settings = Settings()
     settings.watch.strategy, settings.finalizers.on_leave = strategy, on_leave
     lead = LeaderState()
@@ -189,7 +189,7 @@ def watches(served):
     return [(one.label_selector, one.field_selector) for one in served.scopes(["ns"])]
 
 
-# Which watches.
+# Watch selection.
 
 
 @pytest.mark.rule("3.1")
@@ -209,8 +209,7 @@ def watches(served):
         ([ON, (None, "x=1")], {}, [EVERYTHING, (None, "x=1")]),
     ],
 )
-def test_controllers_share_their_watches_as_far_as_they_can(selectors, options, expected):
-    """What the server need not send is not asked for, unless somebody wants to see objects that have left."""
+def test_controllers_share_watches_where_possible(selectors, options, expected):
     assert watches(serve(*selectors, **options)) == expected
 
 
@@ -224,8 +223,7 @@ def test_controllers_share_their_watches_as_far_as_they_can(selectors, options, 
         (("on=yes", "x=1"), {}, True),
     ],
 )
-def test_who_watches_a_part_may_not_see_why_an_object_has_gone(selector, options, leaves_unseen):
-    """It may be there still."""
+def test_server_side_selector_makes_delete_events_ambiguous(selector, options, leaves_unseen):
     (controller,) = serve(selector, **options).controllers
     assert controller.view.may_leave_unseen is leaves_unseen
 
@@ -238,73 +236,70 @@ def test_who_watches_a_part_may_not_see_why_an_object_has_gone(selector, options
         ({"finalizers": [OURS]}, [OURS], False),
     ],
 )
-def test_what_keeps_our_finalizers_is_ours_until_its_deletion(options, finalizers, keeps):
-    """If they are to be kept, and are ours."""
+def test_object_with_kept_finalizers_stays_selected_during_deletion(options, finalizers, keeps):
     (controller,) = serve(ON, **options).controllers
     leaving = webapp(finalizers=finalizers)
     leaving["metadata"]["deletionTimestamp"] = "2030-01-01T00:00:00Z"
     assert controller.view.matches(leaving) is keeps
 
 
-def test_namespaces_are_watched_one_by_one_and_in_order():
-    """For what has none there is one watch."""
+def test_each_namespace_gets_one_watch_in_sorted_order():
     found = list(serve(EVERYTHING).scopes({"b", "a"}))
     assert [one.namespace for one in found] == ["a", "b"]
     assert [one.namespace for one in serve(EVERYTHING, namespaced=False).scopes({"a", "b"})] == [None]
 
 
 @pytest.mark.rule("13.5")
-def test_who_needs_all_objects_gets_a_watch_of_everything():
-    """One for all of those."""
+def test_watch_everything_adds_one_unfiltered_watch():
     served = serve(ON)
     store = served.watch_everything()
     assert served.watch_everything() is store is served.stores[EVERYTHING]
     assert watches(served) == [ON, EVERYTHING]
 
 
-# Who hears of what.
+# Routing of changes.
 
 
-def test_changes_go_to_those_who_read_that_watch():
-    """The dependents read that of everything."""
+def test_changes_go_to_the_consumers_of_their_watch():
     served = serve(ON, EVERYTHING, strategy=WatchStrategy.PER_CONTROLLER)
     dependents = Dependents()
     served.add_dependents(dependents)
     narrow, everything = served.controllers
     bring(served, ("ADDED", webapp(on="yes")), selector=ON)
-    assert narrow.told == [("ADDED", "u1")] and not everything.told and dependents.told == ["adopt"]
+    assert narrow.received == [("ADDED", "u1")] and not everything.received and dependents.received == ["adopt"]
     bring(served, ("ADDED", webapp("u2", "b")))
-    assert len(narrow.told) == 1 and everything.told == [("ADDED", "u2")] and dependents.told[1:] == everything.told
+    assert (
+        len(narrow.received) == 1
+        and everything.received == [("ADDED", "u2")]
+        and dependents.received[1:] == everything.received
+    )
 
 
 @pytest.mark.rule("2.15")
-def test_a_complete_list_brings_back_what_was_lost():
-    """To those who read it, and only at its end."""
+def test_complete_list_offers_dropped_changes_again():
     served = serve(ON, EVERYTHING, strategy=WatchStrategy.PER_CONTROLLER)
     narrow, everything = served.controllers
     served.apply(scope(), Mark.BEGIN_LIST)
     bring(served)
-    assert not everything.told
+    assert not everything.received
     served.apply(scope(), Mark.END_LIST)
-    assert everything.told == ["lost"] and not narrow.told
+    assert everything.received == ["lost"] and not narrow.received
 
 
-def test_nothing_of_what_is_deleted_is_kept():
-    """After everybody has been told. What only changes is kept."""
+def test_deletion_releases_the_state_of_the_object():
     served = serve(EVERYTHING)
     bring(served, ("ADDED", webapp()), ("MODIFIED", webapp(version="2")))
     assert not served.kind.forgotten
     bring(served, ("DELETED", webapp(version="3")))
-    assert served.kind.forgotten == [("u1", "ns/a")] and served.controllers[0].told[-1] == ("DELETED", "u1")
+    assert served.kind.forgotten == [("u1", "ns/a")] and served.controllers[0].received[-1] == ("DELETED", "u1")
 
 
-def test_what_is_not_served_any_more_counts_as_deleted():
-    """In that namespace."""
+def test_dropped_namespace_counts_as_deleted():
     served = serve(EVERYTHING)
     bring(served, ("ADDED", webapp()))
     served.apply(scope(namespace="other"), [("ADDED", webapp("u2", "b", namespace="other"))])
     served.drop(scope())
-    assert served.controllers[0].told[2:] == [("DELETED", "u1")]
+    assert served.controllers[0].received[2:] == [("DELETED", "u1")]
     assert served.find("a", "ns") is None and served.find("b", "other") is not None
 
 
@@ -323,8 +318,7 @@ def test_what_is_not_served_any_more_counts_as_deleted():
         ([], [OURS], False),
     ],
 )
-def test_objects_leave_where_all_look_at_a_part_and_finalizers_are_declared(selectors, finalizers, is_looked_for):
-    """Only then is there a look around after a list: one in each namespace."""
+def test_selector_exit_needs_finalizers_and_selectors_on_all_controllers(selectors, finalizers, is_looked_for):
     served = serve(*selectors, finalizers=finalizers)
     assert (served._leaving is not None) is is_looked_for
     for namespace in ("ns", "ns", "other"):
@@ -333,8 +327,7 @@ def test_objects_leave_where_all_look_at_a_part_and_finalizers_are_declared(sele
         assert served._leaving.swept == ["ns", "other"]
 
 
-def test_what_somebody_still_wants_has_not_left():
-    """On a shared watch an update tells; what is new there has not left, and what is deleted is gone."""
+def test_update_that_matches_no_selector_is_a_selector_exit():
     served = serve(ON, ON, finalizers=[OURS])
     noted = served._leaving.noted
     bring(served, ("ADDED", webapp("u1", "a")), ("ADDED", webapp("u2", "b", on="yes")))
@@ -346,50 +339,45 @@ def test_what_somebody_still_wants_has_not_left():
     assert noted == ["u2"]
 
 
-def test_what_goes_from_one_controller_to_another_has_not_left():
-    """Somebody still looks after it."""
+def test_moving_between_controllers_is_not_a_selector_exit():
     served = serve(ON, ("also=yes", None), finalizers=[OURS])
     bring(served, ("ADDED", webapp(on="yes")), ("MODIFIED", webapp(version="2", also="yes")))
     assert not served._leaving.noted
 
 
-def test_what_goes_from_a_narrow_watch_may_have_left():
-    """It may be there still: somebody has to look."""
+def test_delete_event_on_a_filtered_watch_may_be_a_selector_exit():
     served = serve(ON, finalizers=[OURS])
     bring(served, ("ADDED", webapp(on="yes")), ("DELETED", webapp(version="2", on="yes")), selector=ON)
     assert served._leaving.noted == ["u1"]
 
 
-def test_a_watch_that_no_controller_reads_tells_nothing_about_leaving():
-    """Secondary objects come by it that never were anybody's."""
+def test_watch_without_controllers_reports_no_selector_exit():
     served = serve(ON, finalizers=[OURS])
     served.watch_everything()
     bring(served, ("ADDED", webapp()), ("MODIFIED", webapp(version="2", also="yes")))
     assert not served._leaving.noted
 
 
-# Moving, and the lead.
+# Version changes and leadership.
 
 
-def test_all_rooms_see_how_the_resource_is_served():
-    """They look at one value, which remembers the version before, if it is another one."""
+def test_all_components_share_the_served_version():
     served = serve(ON, finalizers=[OURS])
     (controller,) = served.controllers
-    rooms = (controller.shared, served._leaving, types.SimpleNamespace(resource=served.finalizers._resource))
-    assert all(one.resource is served.served_as for one in rooms)
+    components = (controller.shared, served._leaving, types.SimpleNamespace(resource=served.finalizers._resource))
+    assert all(one.resource is served.served_as for one in components)
     served.move(Resource("example.com", "v1", "webapps", shortcuts=frozenset({"w"})))
     assert served.served_as.before is None and served.resource.shortcuts
     served.move(NEWER)
     assert served.served_as.before == WEBAPPS and served.resource == NEWER
 
 
-def test_who_comes_to_lead_runs_everything_and_looks_for_what_has_left():
-    """Where it has been listed, and there again."""
+def test_new_leader_reconciles_everything_and_sweeps_for_selector_exits():
     served = serve(ON, finalizers=[OURS])
     served.listed(scope(ON))
     bring(served, ("ADDED", webapp(on="yes")), ("ADDED", webapp("u2", "b", on="yes")), selector=ON)
     served.suspend()
-    assert not served.coordinator.held and "stand by" in served.controllers[0].told
+    assert not served.coordinator.held and "stand by" in served.controllers[0].received
     served.resume()
     assert served.coordinator.held
     assert served.controllers[0].scheduled == [("u1", 0.0, Trigger.ADDED), ("u2", 0.0, Trigger.ADDED)]
@@ -400,8 +388,7 @@ def test_who_comes_to_lead_runs_everything_and_looks_for_what_has_left():
 # Writes.
 
 
-def test_an_own_write_is_settled_in_the_watches_that_saw_it_begin():
-    """One that is added meanwhile knows nothing of its beginning. Two at a time end one by one."""
+def test_write_finishes_only_in_the_stores_that_saw_it_begin():
     served = serve(ON)
     bring(served, ("ADDED", webapp(on="yes")), selector=ON)
     served.begin_write("a", "ns")
@@ -413,19 +400,17 @@ def test_an_own_write_is_settled_in_the_watches_that_saw_it_begin():
     assert not served._writing
 
 
-def test_what_an_own_write_changes_is_told():
-    """An object that it has made is there at once."""
+def test_events_buffered_during_a_write_are_delivered_afterwards():
     served = serve(EVERYTHING)
     served.begin_write("a", "ns")
     bring(served, ("ADDED", webapp()))
-    assert not served.controllers[0].told
+    assert not served.controllers[0].received
     served.end_write("a", "ns", webapp(), origin=None, created=True)
-    assert served.controllers[0].told == [(str(ChangeType.ADDED), "u1")]
+    assert served.controllers[0].received == [(str(ChangeType.ADDED), "u1")]
 
 
 @pytest.mark.parametrize("watched", ["ns", None])
-def test_what_runs_go_by_is_told_where_a_list_will_tell_of_its_end(watched):
-    """Together with whether one was complete since it was asked for. A watch with a selector shows a part only."""
+def test_read_objects_are_tracked_only_where_an_unfiltered_list_covers_them(watched):
     served, dependents = serve(EVERYTHING, ON, strategy=WatchStrategy.PER_CONTROLLER), Dependents()
     served.track([webapp()], 0.0)
     served.add_dependents(dependents)
@@ -434,42 +419,39 @@ def test_what_runs_go_by_is_told_where_a_list_will_tell_of_its_end(watched):
     served.apply(scope(ON, watched), Mark.BEGIN_LIST)
     served.apply(scope(ON, watched), Mark.END_LIST)
     together.track([webapp()], 0.0)
-    assert dependents.told == ["adopt"], "nobody lists it"
+    assert dependents.received == ["adopt"], "nobody lists it"
     served.apply(scope(namespace=watched), Mark.BEGIN_LIST)
     together.track([webapp("u2")], 4.0)
     served.apply(scope(namespace=watched), Mark.END_LIST)
     together.track([webapp("u3"), webapp("u4", namespace="elsewhere")], 4.0)
     together.track([webapp("u5")], 6.0)
     elsewhere = [("late", "u4")] if watched is None else []
-    assert dependents.told[1:] == [("met", "u2"), ("listed", watched), ("late", "u3"), *elsewhere, ("met", "u5")]
+    assert dependents.received[1:] == [("met", "u2"), ("listed", watched), ("late", "u3"), *elsewhere, ("met", "u5")]
     served.drop(scope(namespace=watched))
     together.track([webapp("u6")], 6.0)
-    assert dependents.told[-1] == ("met", "u5")
+    assert dependents.received[-1] == ("met", "u5")
 
 
-def test_versions_of_one_kind_tell_of_a_write_once():
-    """By what they share."""
+def test_versions_of_a_kind_share_one_observer():
     kind = Kind()
     one, other = serve(EVERYTHING, kind=kind), serve(EVERYTHING, kind=kind)
     assert WatchedVersions([one, other]).observer is one.observer is other.observer is kind.observer
 
 
-def test_versions_of_one_kind_settle_a_write_together():
-    """Each holds back its events until the answer is known."""
+def test_versions_of_a_kind_finish_a_write_together():
     versions = [serve(EVERYTHING), serve(EVERYTHING)]
     together = WatchedVersions(versions)
     together.begin_write("a", "ns")
     for one in versions:
         bring(one, ("ADDED", webapp()))
-        assert not one.controllers[0].told
+        assert not one.controllers[0].received
     together.end_write("a", "ns", webapp(), origin=None, created=True)
-    assert [one.controllers[0].told for one in versions] == [[("ADDED", "u1")]] * 2
+    assert [one.controllers[0].received for one in versions] == [[("ADDED", "u1")]] * 2
     assert together.bodies("a", "ns") == [webapp()] * 2
     assert not together.bodies("b", "ns")
 
 
-def test_streams_that_differ_show_an_object_each_in_its_way():
-    """Those that do not know it are left out."""
+def test_bodies_returns_the_copy_from_each_store_that_has_one():
     served = serve(ON, EVERYTHING, strategy=WatchStrategy.PER_CONTROLLER)
     assert served.find("a", "ns") is None and not served.bodies("a", "ns")
     bring(served, ("ADDED", new := webapp(version="2", on="yes")))
@@ -478,12 +460,11 @@ def test_streams_that_differ_show_an_object_each_in_its_way():
     assert served.bodies("a", "ns") == [old, new]
 
 
-# From outside.
+# Triggers and inspection.
 
 
 @pytest.mark.rule("12.7")
-def test_a_trigger_is_for_the_controllers_that_are_meant():
-    """It was accepted if one of them has accepted it."""
+def test_trigger_reaches_the_named_controllers():
     served = serve(EVERYTHING, EVERYTHING)
     one, other = served.controllers
     one.accepts = False
@@ -494,8 +475,7 @@ def test_a_trigger_is_for_the_controllers_that_are_meant():
     assert not served.trigger("a", "ns", 5.0, "nobody", Trigger.MANUAL)
 
 
-def test_polls_are_told_until_they_are_removed():
-    """Those that stay are."""
+def test_removing_a_poll_keeps_the_others():
     served = serve(EVERYTHING)
     polls = [object(), object()]
     for poll in polls:
@@ -505,8 +485,7 @@ def test_polls_are_told_until_they_are_removed():
 
 
 @pytest.mark.parametrize("namespaced", [True, False])
-def test_the_decisions_are_those_about_who_has_the_name_or_had_it_last(namespaced):
-    """A namespace is ignored for what has none."""
+def test_explain_uses_the_current_or_last_object_with_the_name(namespaced):
     served = serve(EVERYTHING, namespaced=namespaced)
     assert served.explain("a", "ns") == [{"of": "gone ns/a" if namespaced else "gone a"}]
     assert served.explain("a", None) == [{"of": "gone a"}]
@@ -514,26 +493,23 @@ def test_the_decisions_are_those_about_who_has_the_name_or_had_it_last(namespace
     assert served.explain("a", "ns") == [{"of": "u1"}]
 
 
-def test_people_are_told_names():
-    """Where one is known."""
+def test_name_of_falls_back_to_the_uid():
     served = serve(ON, EVERYTHING, strategy=WatchStrategy.PER_CONTROLLER)
     bring(served, ("ADDED", webapp()))
     assert (served.name_of("u1"), served.name_of("u2")) == ("ns/a", "u2")
 
 
-def test_what_waits_fails_or_says_goodbye_does_so_in_any_controller():
-    """Together they make the picture."""
+def test_waiting_failing_and_pending_deletes_cover_all_controllers():
     served = serve(EVERYTHING, EVERYTHING)
     one, other = served.controllers
     one.waiting, other.waiting = ["r1"], ["r2", "r3"]
     assert list(served.waiting()) == [(one, "r1"), (other, "r2"), (other, "r3")]
     one.results.failing["u1"], other.results.failing["u2"] = "down", "out"
     assert served.failing() == {"u1": "down", "u2": "out"}
-    other.goodbyes.add("u1")
+    other.pending_deletes.add("u1")
     assert served.has_pending_delete("u1") and not served.has_pending_delete("u2")
 
 
 def test_a_resource_joins_its_kind():
-    """Which is asked what is still known of an object."""
     served = serve(EVERYTHING)
     assert served.kind.members == [served]

@@ -1,4 +1,4 @@
-"""A served resource in an operator: what its controllers, its finalizers and its writes have in common."""
+"""Test a served resource's controllers, finalizers and writes in a running operator."""
 
 import asyncio
 
@@ -23,8 +23,7 @@ def keeping():
     return settings
 
 
-def test_only_what_was_ours_is_seen_again_for_its_deletion(webapps):
-    """An object that never matched, or has lost our finalizer, goes without a word."""
+def test_only_objects_with_our_finalizer_are_handled_on_deletion(webapps):
     op = webapps(label_selector="on=yes", delete=gone, finalizers=[cleanup], settings=keeping())
     never = op.add("webapps", "never", labels={"on": "no"}, finalizers=["other.io/keep"])
     left = op.add("webapps", "left", labels={"on": "yes"})
@@ -43,8 +42,7 @@ def test_only_what_was_ours_is_seen_again_for_its_deletion(webapps):
     assert [call.handler for call in op.calls(ref=left)][-2:] == ["cleanup", "gone"]
 
 
-def test_writes_of_one_object_at_the_same_time_end_each_by_itself(webapps):
-    """Whatever the order of their answers: none of them is taken for news."""
+def test_concurrent_own_writes_trigger_no_reconcile(webapps):
 
     async def reconcile(cluster, name):
         await asyncio.gather(
@@ -61,8 +59,7 @@ def test_writes_of_one_object_at_the_same_time_end_each_by_itself(webapps):
     assert len(op.calls()) == 2
 
 
-def test_an_object_that_has_left_while_another_led_is_let_go_of_afterwards(webapps):
-    """The other one may not have come to it."""
+def test_new_leader_removes_finalizers_from_objects_that_left_the_selector(webapps):
     op = webapps(label_selector="on=yes", finalizers=[cleanup])
     web = op.add("webapps", "shop", labels={"on": "yes"})
     op.settle()
@@ -75,8 +72,7 @@ def test_an_object_that_has_left_while_another_led_is_let_go_of_afterwards(webap
     assert not op.get(web).metadata.get("finalizers")
 
 
-def test_the_lead_is_nothing_to_resources_that_nobody_leaves(webapps):
-    """Without selectors or finalizers there is nothing to look for."""
+def test_leadership_change_works_without_selectors_or_finalizers(webapps):
     op = webapps()
     op.add("webapps", "shop")
     op.settle()
@@ -86,8 +82,7 @@ def test_the_lead_is_nothing_to_resources_that_nobody_leaves(webapps):
     assert len(op.calls()) == 2
 
 
-def test_a_trigger_may_be_for_one_controller(event_injector, registry):
-    """Or for all of them; one that nobody has is for none."""
+def test_trigger_can_target_one_controller(event_injector, registry):
     for name in ("one", "two"):
 
         async def reconcile():

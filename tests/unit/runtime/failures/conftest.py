@@ -1,4 +1,4 @@
-"""What the tests of failures share: an operator for webapps in virtual time."""
+"""Provide an operator for webapps in virtual time."""
 
 import pytest
 
@@ -9,13 +9,13 @@ WEBAPPS = ("example.com", "v1", "webapps")
 
 @pytest.fixture
 def registry():
-    """An empty registry: what a test declares is seen by nobody else."""
+    """Return an empty registry private to the test."""
     return opkit.Registry()
 
 
 @pytest.fixture
 def webapps(registry, event_injector):
-    """An operator for webapps: `op = webapps(reconcile, settings, **options)`."""
+    """Return a factory: `op = webapps(reconcile, settings, **options)`."""
 
     def make(reconcile, settings=None, **options):
         opkit.reconcile(*WEBAPPS, registry=registry, **options)(reconcile)

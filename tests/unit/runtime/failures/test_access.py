@@ -1,4 +1,4 @@
-"""Scopes, permissions and connections."""
+"""Test watch scopes, RBAC failures and proxy settings."""
 
 import pytest
 import yaml
@@ -12,8 +12,7 @@ WEBAPPS = ("example.com", "v1", "webapps")
 
 
 @pytest.mark.rule("3.1")
-def test_cluster_scoped_objects_of_a_namespaced_operator_are_watched_once(registry):
-    """Nodes have one watch and no namespace; webapps have one for each namespace, however the patterns overlap."""
+def test_namespaced_operator_watches_cluster_scoped_objects_once(registry):
     seen = []
 
     @opkit.reconcile("v1", "nodes", registry=registry)
@@ -38,8 +37,7 @@ def test_cluster_scoped_objects_of_a_namespaced_operator_are_watched_once(regist
 
 
 @pytest.mark.rule("6.3")
-def test_a_short_403_is_overcome(registry, event_injector):
-    """Authorizers that are not ready yet: opkit's own write is tried again, and no handler is bothered."""
+def test_transient_403_on_attaching_a_finalizer_is_retried(registry, event_injector):
 
     @opkit.reconcile(*WEBAPPS, registry=registry)
     async def reconcile():
@@ -71,8 +69,7 @@ def login(monkeypatch, tmp_path, cluster):
 
 
 @pytest.mark.rule("20.5")
-def test_the_proxy_of_the_kubeconfig_wins_and_the_environment_is_not_asked(monkeypatch, tmp_path):
-    """Variables of the pod are for its own business, unless the settings say so."""
+def test_kubeconfig_proxy_is_used_and_the_environment_is_ignored(monkeypatch, tmp_path):
     monkeypatch.setenv("HTTPS_PROXY", "http://127.0.0.1:9")
     found = login(monkeypatch, tmp_path, {"server": "https://api:6443", "proxy-url": "http://127.0.0.1:3128"})
     assert (found.proxy_url, found.trust_env) == ("http://127.0.0.1:3128", False)

@@ -1,4 +1,4 @@
-"""What is read from and written to objects."""
+"""Test what opkit writes to objects."""
 
 import pytest
 
@@ -6,8 +6,7 @@ import opkit
 
 
 @pytest.mark.rule("7.13")
-def test_no_bookkeeping_is_left_on_objects(registry, event_injector):
-    """A Secret of 300 KiB and a handler with a long name: no annotation, no label, no finalizer, no write at all."""
+def test_opkit_stores_no_bookkeeping_on_objects(registry, event_injector):
 
     async def reconcile(body, name):
         raise opkit.TemporaryError("once more", delay=5) if len(op.calls()) == 1 else opkit.PermanentError("no")
@@ -30,8 +29,7 @@ def test_no_bookkeeping_is_left_on_objects(registry, event_injector):
         pytest.param({"deep": {"gone": None, "zero": 0}}, {"kept": 1, "gone": 1, "deep": {"zero": 0}}, id="nested"),
     ],
 )
-def test_none_removes_and_zero_stays(webapps, written, expected):
-    """In a merge patch None means: away with it. Everything else that is false is a value."""
+def test_none_removes_a_field_and_zero_is_stored(webapps, written, expected):
 
     async def reconcile(patch):
         patch.status.update(written)
@@ -43,8 +41,7 @@ def test_none_removes_and_zero_stays(webapps, written, expected):
 
 
 @pytest.mark.rule("7.20")
-def test_keys_with_slashes_and_tildes_are_patched_as_they_are_meant(webapps):
-    """`e.io/a` is `e.io~1a` in a JSON pointer, and `a~b` is `a~0b`."""
+def test_json_patch_handles_escaped_slashes_and_tildes(webapps):
 
     async def reconcile(cluster, name, namespace):
         patch = [

@@ -1,4 +1,4 @@
-"""Filters and selectors where things are not as they should be."""
+"""Test edge cases of filters and selectors."""
 
 import pytest
 
@@ -6,8 +6,7 @@ import opkit
 
 
 @pytest.mark.rule("2.3")
-def test_a_refused_deletion_leaves_nothing_behind(webapps):
-    """The delete filter keeps the event from the handler, not the end of the object from the runtime."""
+def test_filtered_out_deletion_still_clears_pending_requests(webapps):
 
     async def reconcile():
         return opkit.success(requeue_after=60)
@@ -24,8 +23,7 @@ def test_a_refused_deletion_leaves_nothing_behind(webapps):
 
 
 @pytest.mark.rule("3.6")
-def test_a_filter_is_asked_only_about_what_it_was_written_for(registry, event_injector):
-    """The resource and the selector come first: a filter that reads `spec.size` never meets what has none."""
+def test_filter_sees_only_objects_of_its_resource_and_selector(registry, event_injector):
     asked = []
 
     def large(body):
@@ -52,8 +50,7 @@ def test_a_filter_is_asked_only_about_what_it_was_written_for(registry, event_in
         assert asked == [3]
 
 
-def test_a_write_of_each_run_is_no_loop_even_without_default_filters(registry, event_injector):
-    """Where each write counts (no status subresource, no default filters), the echo of an own one is known."""
+def test_own_writes_cause_no_loop_without_default_filters(registry, event_injector):
 
     @opkit.reconcile("v1", "configmaps", registry=registry, default_filters=False)
     async def reconcile(patch, body):

@@ -1,4 +1,4 @@
-"""Finalizers and deletions: what goes wrong between two processes, two writers, two releases."""
+"""Test finalizers and deletions across restarts, concurrent writes and upgrades."""
 
 import pytest
 
@@ -8,7 +8,6 @@ WEBAPPS = ("example.com", "v1", "webapps")
 
 
 def test_two_quick_events_attach_one_finalizer(registry, event_injector):
-    """The second run knows the server's answer to the first, whether or not its event has come."""
 
     @opkit.reconcile(*WEBAPPS, registry=registry)
     async def reconcile(requeue, trigger):
@@ -30,8 +29,7 @@ def test_two_quick_events_attach_one_finalizer(registry, event_injector):
 
 
 @pytest.mark.rule("8.15")
-def test_an_old_name_is_run_and_taken_off(registry, event_injector):
-    """A finalizer of an earlier release is declared with `when` that accepts nothing: never put on, yet honoured."""
+def test_legacy_finalizer_is_run_and_removed_but_never_attached(registry, event_injector):
     cleaned = []
 
     @opkit.reconcile(*WEBAPPS, registry=registry)
@@ -59,8 +57,7 @@ def test_an_old_name_is_run_and_taken_off(registry, event_injector):
 
 
 @pytest.mark.rule("8.4")
-def test_what_is_terminating_at_the_start_is_only_cleaned_up(registry, event_injector):
-    """No reconcile handler takes up work for an object that is already on its way out."""
+def test_object_terminating_at_startup_is_only_finalized(registry, event_injector):
     held = {}
 
     @opkit.reconcile(*WEBAPPS, registry=registry)
@@ -80,8 +77,7 @@ def test_what_is_terminating_at_the_start_is_only_cleaned_up(registry, event_inj
 
 
 @pytest.mark.rule("10.3")
-def test_what_exists_at_the_start_is_reconciled(webapps):
-    """Nobody can report what went while the operator was off, so all that is left is looked at."""
+def test_existing_objects_are_reconciled_at_startup(webapps):
 
     async def reconcile():
         return None

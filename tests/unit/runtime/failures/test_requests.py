@@ -1,4 +1,4 @@
-"""Requests: delays, retries and clocks that misbehave."""
+"""Test requeue delays and their independence of the wall clock."""
 
 import re
 import time
@@ -13,7 +13,6 @@ PACKAGE = Path(opkit.__file__).parent
 
 @pytest.mark.rule("4.1")
 def test_ten_edits_leave_one_timer(webapps):
-    """Each run asks to come back in 2 s: after ten edits there is still one rhythm, not ten."""
 
     async def reconcile():
         return opkit.success(requeue_after=2)
@@ -29,8 +28,7 @@ def test_ten_edits_leave_one_timer(webapps):
     assert len(op.calls()) - before == 10
 
 
-def test_a_delay_of_a_failure_is_kept_and_a_change_comes_first(webapps):
-    """`failure(requeue_after=60)`: no backoff runs it before that; a changed spec does, and its result decides anew."""
+def test_spec_change_preempts_the_delay_of_a_failure(webapps):
 
     async def reconcile(spec):
         if spec["size"] == 1:
@@ -49,8 +47,7 @@ def test_a_delay_of_a_failure_is_kept_and_a_change_comes_first(webapps):
 
 
 @pytest.mark.rule("4.7")
-def test_the_time_of_day_decides_nothing(webapps, monkeypatch):
-    """A clock that is set an hour back and forth moves no due time."""
+def test_wall_clock_jumps_do_not_affect_due_times(webapps, monkeypatch):
 
     async def reconcile():
         return opkit.success(requeue_after=10)
@@ -65,8 +62,7 @@ def test_the_time_of_day_decides_nothing(webapps, monkeypatch):
     assert len(op.calls()) == 3
 
 
-def test_nothing_in_the_runtime_reads_the_time_of_day_for_a_decision():
-    """Only stamps are wall time, and only the clock gives them."""
+def test_only_the_clock_module_reads_the_wall_clock():
     files = PACKAGE.rglob("*.py")
     found = [path.name for path in files if re.search(r"\btime\.time\(|datetime\.now\(|utcnow\(", path.read_text())]
     assert found == ["clock.py"]

@@ -1,4 +1,4 @@
-"""Lists and watches that go wrong, in the whole runtime."""
+"""Test list and watch failures in a running operator."""
 
 import pytest
 
@@ -6,8 +6,7 @@ import opkit
 
 
 @pytest.mark.rule("1.11")
-def test_a_change_missed_by_a_silent_watch_arrives_once(webapps):
-    """A connection that stays open and says nothing is given up; what changed meanwhile is one run."""
+def test_change_missed_by_a_silent_watch_is_reconciled_once(webapps):
 
     async def reconcile(spec):
         return None
@@ -23,8 +22,7 @@ def test_a_change_missed_by_a_silent_watch_arrives_once(webapps):
     assert len(op.calls()) == 2
 
 
-def test_one_object_that_the_handler_cannot_read_holds_up_nobody(webapps):
-    """A spec that is a text: its own runs fail and are retried; others go on; a new version heals it."""
+def test_one_malformed_object_does_not_block_the_others(webapps):
     seen = []
 
     async def reconcile(name, spec):
@@ -43,8 +41,7 @@ def test_one_object_that_the_handler_cannot_read_holds_up_nobody(webapps):
 
 
 @pytest.mark.rule("1.7")
-def test_a_lagging_server_makes_nobody_stop(webapps):
-    """A body older than what was seen is run like a restored one, and the newer one that comes again is run too."""
+def test_stale_body_from_a_lagging_server_is_reconciled(webapps):
     seen = []
 
     async def reconcile(meta):
@@ -67,8 +64,7 @@ def test_a_lagging_server_makes_nobody_stop(webapps):
 
 
 @pytest.mark.rule("11.4")
-def test_what_comes_while_standing_by_is_kept_for_the_start(webapps):
-    """Events before work may begin are not lost; what went before it is not worked on."""
+def test_changes_during_standby_are_reconciled_on_becoming_leader(webapps):
     seen = []
 
     async def reconcile(name):
@@ -89,8 +85,7 @@ def test_what_comes_while_standing_by_is_kept_for_the_start(webapps):
 
 
 @pytest.mark.rule("1.5")
-def test_a_permission_that_is_taken_away_deletes_nothing(registry, event_injector):
-    """403 where it worked before: what is known is kept, and it goes on when the permission is back."""
+def test_revoked_watch_permission_deletes_nothing(registry, event_injector):
     gone, seen = [], []
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)

@@ -1,4 +1,4 @@
-"""What functions that are called beside handlers get: mappers, polls, startup handlers and probes."""
+"""Test the arguments of mappers, polls, startup handlers and probes."""
 
 import asyncio
 import functools
@@ -42,8 +42,7 @@ def by_body_and_more(configmap, uid):
 
 
 @pytest.mark.parametrize("mapper", [by_name, by_everything, by_body, by_body_and_more])
-def test_a_mapper_gets_what_it_asks_for(event_injector, registry, mapper):
-    """By the names that handlers use: single ones, all of them, or the object by its kind."""
+def test_mapper_gets_the_arguments_it_declares(event_injector, registry, mapper):
     registry.mapped = True
     opkit.secondary(*CONFIGMAPS, of=WEBS, registry=registry)(mapper)
     op = event_injector(registry)
@@ -69,8 +68,7 @@ async def the_object_later(web, name):
 
 
 @pytest.mark.parametrize("function", [all_of_it, the_object, the_object_later])
-def test_a_poll_of_each_object_gets_what_it_asks_for(event_injector, registry, function):
-    """As a handler does."""
+def test_per_object_poll_gets_the_arguments_it_declares(event_injector, registry, function):
     given = []
 
     @functools.wraps(function)
@@ -91,8 +89,7 @@ def test_a_poll_of_each_object_gets_what_it_asks_for(event_injector, registry, f
     assert given and all(one == {"a"} for one in given)
 
 
-def test_a_startup_handler_that_takes_everything_gets_everything(event_injector, registry):
-    """Also a plain one, and one that only gives something to wait for."""
+def test_startup_handler_with_kwargs_gets_all_arguments(event_injector, registry):
     given = []
 
     @opkit.startup(registry=registry)
@@ -110,8 +107,7 @@ def test_a_startup_handler_that_takes_everything_gets_everything(event_injector,
     assert given == [["logger", "memo", "settings"], "later"]
 
 
-def test_a_startup_handler_that_fails_temporarily_is_called_again_after_a_second(event_injector, registry, caplog):
-    """If it asks for nothing else; that is told each time."""
+def test_temporary_error_in_a_startup_handler_is_retried_after_a_second(event_injector, registry, caplog):
     times = []
 
     @opkit.startup(registry=registry)
@@ -126,8 +122,7 @@ def test_a_startup_handler_that_fails_temporarily_is_called_again_after_a_second
     assert len([line for line in caplog.messages if "will be retried: the database is away" in line]) == 2
 
 
-def test_probes_give_their_values_and_what_they_raise(registry):
-    """By their names: one that fails says nothing about the others."""
+def test_probes_report_values_and_errors_independently(registry):
 
     @opkit.probe(registry=registry, id="good")
     def good(memo):
@@ -153,23 +148,22 @@ def test_probes_give_their_values_and_what_they_raise(registry):
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
-def test_an_event_can_be_about_another_object(event_injector, registry, is_async):
-    """And name a second one that plays a part; what was done is by default what the handler is called."""
+def test_event_can_refer_to_another_object(event_injector, registry, is_async):
 
-    def tell(body, event):
+    def post_events(body, event):
         event("Seen", "by its owner")
         child = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "other", "uid": "u9"}}
         event("Killed", "it was slow", "Warning", action="Kill", about=child, related=body)
 
     async def asynchronous(body, event):
-        tell(body, event)
+        post_events(body, event)
 
     def plain(body, event):
-        tell(body, event)
+        post_events(body, event)
 
     opkit.reconcile("example.com", "v1", "webs", registry=registry)(asynchronous if is_async else plain)
     op = event_injector(registry)
-    op.add("configmaps", "any", "other")  # makes the namespace
+    op.add("configmaps", "any", "other")  # creates the namespace
     web = op.add("webs", "a")
     op.settle()
     seen, killed = sorted(op.list("events"), key=lambda event: event.namespace)

@@ -1,4 +1,4 @@
-"""The `cluster` argument: the API as handlers see it, async and plain alike."""
+"""Test the `cluster` argument in async and sync handlers."""
 
 import asyncio
 import dataclasses
@@ -21,7 +21,7 @@ CONFIG = {"apiVersion": "v1", "kind": "ConfigMap"}
 
 @pytest.fixture(params=["async", "plain"])
 def within(request, webapps):
-    """Do something with `cluster` in a run of the webapp default/shop: a generator yields each of its calls."""
+    """Return a function that runs a generator of `cluster` calls in a reconcile of the webapp default/shop."""
 
     def run(act, prepare=lambda op: None):
         outcome = {}
@@ -65,7 +65,7 @@ def within(request, webapps):
 
 
 class Lazy:
-    """The blocking access, whose calls are made when they are asked for, as those of the other are awaited."""
+    """Defer the blocking client's calls, so that one generator can drive both clients."""
 
     def __init__(self, access):
         self._access = access
@@ -75,8 +75,7 @@ class Lazy:
 
 
 @pytest.mark.rule("7.1")
-def test_get_gives_the_object_as_it_is_on_the_server(within):
-    """In the handled object's namespace if none is named."""
+def test_get_reads_from_the_server_in_the_reconciled_namespace(within):
 
     def act(cluster, body):
         return (yield cluster.get("webapps", "shop"))
@@ -106,8 +105,7 @@ def test_get_gives_the_object_as_it_is_on_the_server(within):
         "patch nobody",
     ],
 )
-def test_errors_are_of_a_class_of_their_own(within, call, error):
-    """Each with status, reason and message."""
+def test_api_errors_have_specific_classes(within, call, error):
 
     def act(cluster, body):
         try:
@@ -119,8 +117,7 @@ def test_errors_are_of_a_class_of_their_own(within, call, error):
     assert type(caught) is error and caught.status and caught.reason and caught.message
 
 
-def test_list_looks_everywhere_unless_a_namespace_is_named(within):
-    """With selectors."""
+def test_list_covers_all_namespaces_unless_one_is_given(within):
 
     def act(cluster, body):
         everywhere = yield cluster.list(("v1", "configmaps"))
@@ -137,8 +134,7 @@ def test_list_looks_everywhere_unless_a_namespace_is_named(within):
     assert within(act, prepare)[1] == [["x", "y", "z"], ["x", "y"], ["x", "z"], ["x"]]
 
 
-def test_a_body_without_namespace_gets_the_handled_objects(within):
-    """Where its kind has one."""
+def test_create_defaults_to_the_namespace_of_the_reconciled_object(within):
 
     def act(cluster, body):
         made = yield cluster.create({**CONFIG, "metadata": {"name": "made"}})
@@ -150,8 +146,7 @@ def test_a_body_without_namespace_gets_the_handled_objects(within):
     assert ["namespace" in write.body["metadata"] for write in op.writes()] == [True, False]
 
 
-def test_owner_adds_the_owner_reference(within):
-    """As controller, blocking the deletion, so that garbage collection takes it along."""
+def test_owner_adds_a_controller_reference(within):
 
     def act(cluster, body):
         made = yield cluster.create({**CONFIG, "metadata": {"name": "made"}}, owner=body)
@@ -162,8 +157,7 @@ def test_owner_adds_the_owner_reference(within):
     assert reference["controller"] is reference["blockOwnerDeletion"] is True
 
 
-def test_owner_takes_its_own_place_among_the_owners(within):
-    """Others stay, and what was said of it before is replaced."""
+def test_owner_replaces_only_its_own_existing_reference(within):
 
     def act(cluster, body):
         other = {"apiVersion": "v1", "kind": "ConfigMap", "name": "other", "uid": "1"}
@@ -175,8 +169,7 @@ def test_owner_takes_its_own_place_among_the_owners(within):
     assert within(act)[1] == [("other", None), ("shop", True)]
 
 
-def test_an_owner_without_namespace_may_own_what_has_one(within):
-    """Kubernetes allows that, and nothing but that."""
+def test_cluster_scoped_owner_may_own_a_namespaced_object(within):
 
     def act(cluster, body):
         space = yield cluster.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "space"}})
@@ -186,8 +179,7 @@ def test_an_owner_without_namespace_may_own_what_has_one(within):
     assert within(act)[1] == "space"
 
 
-def test_apply_creates_and_changes_only_what_it_names(within):
-    """In the operator's name; fields that are named no more go."""
+def test_apply_changes_only_its_own_fields(within):
 
     def act(cluster, body):
         yield cluster.apply({**CONFIG, "metadata": {"name": "made"}, "data": {"a": "1", "b": "1"}})
@@ -198,8 +190,7 @@ def test_apply_creates_and_changes_only_what_it_names(within):
     assert applied["data"] == {"a": "2", "foreign": "1"}
 
 
-def test_replace_is_refused_when_the_object_has_changed(within):
-    """By the version in the body."""
+def test_replace_with_a_stale_version_raises_conflict(within):
 
     def act(cluster, body):
         old = yield cluster.get(("v1", "configmaps"), "there")
@@ -212,8 +203,7 @@ def test_replace_is_refused_when_the_object_has_changed(within):
     assert within(act, lambda op: op.add("configmaps", "there"))[1] == "conflict"
 
 
-def test_other_objects_of_the_same_kind_and_others_of_the_same_name_may_be_written(webapps, outcomes):
-    """Only the two together name the handled object."""
+def test_uid_precondition_applies_only_to_the_reconciled_object(webapps, outcomes):
 
     async def reconcile(cluster):
         await cluster.patch("webapps", "other", None, {"spec": {"n": 2}})
@@ -234,8 +224,7 @@ def test_other_objects_of_the_same_kind_and_others_of_the_same_name_may_be_writt
     assert op.get(config)["data"] == {"a": "b"} and not op.exists(old)
 
 
-def test_patch_status_touches_only_the_status(within):
-    """Spec and labels are as before."""
+def test_patch_status_changes_only_the_status(within):
 
     def act(cluster, body):
         yield cluster.patch_status("webapps", "shop", None, {"status": {"phase": "ok"}})
@@ -245,8 +234,7 @@ def test_patch_status_touches_only_the_status(within):
     assert answer.status == {"phase": "ok", "more": 0} and op.get("webapps", "shop").spec == {"n": 1}
 
 
-def test_patch_status_takes_the_operations_of_a_json_patch_as_they_are(within):
-    """Their paths say that it is the status."""
+def test_patch_status_accepts_json_patch_operations(within):
 
     def act(cluster, body):
         operations = [{"op": "add", "path": "/status", "value": {"phase": "ok"}}]
@@ -255,8 +243,7 @@ def test_patch_status_takes_the_operations_of_a_json_patch_as_they_are(within):
     assert within(act)[1].status == {"phase": "ok"}
 
 
-def test_delete_asks_for_the_deletion(within):
-    """By name, or only of the very object."""
+def test_delete_removes_the_object(within):
 
     def act(cluster, body):
         yield cluster.delete(("v1", "configmaps"), "x")
@@ -266,8 +253,7 @@ def test_delete_asks_for_the_deletion(within):
 
 
 @pytest.mark.parametrize("body", [{}, {"kind": "ConfigMap"}, {"apiVersion": "v1"}], ids=str)
-def test_a_body_that_does_not_say_what_it_is_is_refused(webapps, body):
-    """With what is missing."""
+def test_body_without_api_version_or_kind_is_rejected(webapps, body):
 
     async def reconcile(cluster):
         await cluster.create({**body, "metadata": {"name": "x"}})
@@ -278,8 +264,8 @@ def test_a_body_that_does_not_say_what_it_is_is_refused(webapps, body):
     assert isinstance(op.calls()[0].error, TypeError)
 
 
-def test_an_owner_in_another_namespace_is_refused(webapps):
-    """Kubernetes would collect the child at once."""
+def test_owner_in_another_namespace_is_rejected(webapps):
+    """The garbage collector would delete the child immediately."""
 
     async def reconcile(cluster, body):
         await cluster.create({**CONFIG, "metadata": {"name": "x", "namespace": "other"}}, owner=body)
@@ -290,8 +276,7 @@ def test_an_owner_in_another_namespace_is_refused(webapps):
     assert isinstance(op.calls()[0].error, ValueError)
 
 
-def test_the_given_bodies_are_left_as_they_are(within):
-    """What a handler passes is copied."""
+def test_arguments_are_not_mutated(within):
     given = {**CONFIG, "metadata": {"name": "made"}}
 
     def act(cluster, body):
@@ -301,8 +286,8 @@ def test_the_given_bodies_are_left_as_they_are(within):
     assert given == {**CONFIG, "metadata": {"name": "made"}}
 
 
-def test_the_blocking_access_is_refused_in_the_loop(webapps):
-    """It would wait for itself for ever."""
+def test_blocking_client_raises_in_the_event_loop(webapps):
+    """The call would deadlock."""
     kept = []
 
     def plain(cluster, name):
@@ -322,8 +307,7 @@ def test_the_blocking_access_is_refused_in_the_loop(webapps):
     assert not kept[0]._access._calls, "nothing is left that would have to be awaited"
 
 
-def test_a_poll_of_all_objects_may_write_any(registry, event_injector):
-    """No object is handled there, so by a name whatever has it is meant."""
+def test_poll_can_write_any_object_by_name(registry, event_injector):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile():
@@ -372,8 +356,7 @@ def test_a_poll_of_all_objects_may_write_any(registry, event_injector):
         "detach_finalizer",
     ],
 )
-def test_a_forgotten_await_fails_the_run_and_the_test(registry, call):
-    """Nothing was done, so it is no success; and a test must not pass with it."""
+def test_forgotten_await_fails_the_reconcile_and_the_test(registry, call):
     from opkit.testing import FakeEventInjector
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
@@ -388,8 +371,7 @@ def test_a_forgotten_await_fails_the_run_and_the_test(registry, call):
     op.close()
 
 
-def test_a_task_of_a_call_is_no_forgotten_await(registry, event_injector):
-    """Calls may be gathered, or made tasks of."""
+def test_gathered_calls_are_not_forgotten_awaits(registry, event_injector):
     import asyncio
 
     body = {"apiVersion": "v1", "kind": "ConfigMap"}
@@ -407,8 +389,7 @@ def test_a_task_of_a_call_is_no_forgotten_await(registry, event_injector):
     assert [str(call.outcome) for call in op.calls()] == ["success"] and len(op.list("configmaps")) == 201
 
 
-def test_a_call_that_a_task_was_just_made_of_is_no_forgotten_await(registry, event_injector):
-    """It has not begun when the handler returns, and will."""
+def test_call_in_an_unstarted_task_is_not_a_forgotten_await(registry, event_injector):
     tasks = []
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
@@ -423,8 +404,7 @@ def test_a_call_that_a_task_was_just_made_of_is_no_forgotten_await(registry, eve
     assert [str(call.outcome) for call in op.calls()] == ["success"] and len(op.list("configmaps")) == 2
 
 
-def test_a_handler_that_raises_is_told_by_its_own_error(registry, event_injector):
-    """What it has not awaited before that is the lesser trouble."""
+def test_handler_error_takes_precedence_over_a_forgotten_await(registry, event_injector):
 
     @opkit.reconcile("example.com", "v1", "webapps", retry=opkit.Retry(attempts=1), registry=registry)
     async def reconcile(cluster):
@@ -437,8 +417,7 @@ def test_a_handler_that_raises_is_told_by_its_own_error(registry, event_injector
     assert isinstance(op.calls()[0].error, ValueError)
 
 
-def test_calls_that_are_over_are_not_kept_for_the_rest_of_the_run():
-    """A run may make thousands: what came of them is not held in memory, and a forgotten one is still told of."""
+def test_finished_calls_are_released_during_the_reconcile():
 
     async def nothing():
         pass
@@ -459,11 +438,11 @@ def test_calls_that_are_over_are_not_kept_for_the_rest_of_the_run():
     asyncio.run(many())
 
 
-# How names of resources are resolved, and again when the server serves them in another way.
+# Resolution of resource names, also after the served version changes.
 
 
 class Discovery:
-    """Knows one resource, in each of these shapes in turn, and how often it was asked for it."""
+    """Resolve one resource to each of the given values in turn, and record the requests."""
 
     def __init__(self, *shapes):
         self.shapes = list(shapes)
@@ -489,7 +468,7 @@ V2 = dataclasses.replace(V1, version="v2", namespaced=False)
 
 @pytest.fixture
 def look():
-    """Get an object that way: what came of it."""
+    """Return a function that gets an object through a fake discovery."""
 
     def get(discovery, resource, name="shop"):
         access = Cluster(discovery, Writer(discovery, Observer(), LeaderState()), manager="m", namespace="default")
@@ -498,31 +477,27 @@ def look():
     return get
 
 
-def test_a_resource_that_is_served_in_another_way_by_now_is_asked_for_once_more(look):
-    """In the way that it is served in now, without a namespace if it has lost that."""
+def test_path_404_is_retried_with_the_newly_discovered_version(look):
     discovery = Discovery(V1, V2)
     assert look(discovery, "webapps").name == "shop"
     assert discovery.asked == [("v1", "default"), ("v2", None)]
 
 
-def test_a_path_that_is_not_there_is_asked_for_once_if_it_is_what_is_served(look):
-    """There is nothing else to try."""
+def test_path_404_is_not_retried_if_discovery_is_unchanged(look):
     discovery = Discovery(V1)
     with pytest.raises(opkit.NotFound):
         look(discovery, "webapps")
     assert discovery.asked == [("v1", "default")] and discovery.resolved == 2
 
 
-def test_an_object_that_is_not_there_says_nothing_about_its_resource(look):
-    """It is not looked up again."""
+def test_missing_object_does_not_trigger_discovery(look):
     discovery = Discovery(V1, V2)
     with pytest.raises(opkit.NotFound):
         look(discovery, "webapps", "gone")
     assert discovery.asked == [("v1", "default")] and discovery.resolved == 1
 
 
-def test_a_resource_that_is_given_as_one_is_not_looked_up(look):
-    """As handlers get it in `resource`."""
+def test_resource_object_is_used_without_discovery(look):
     discovery = Discovery(V1)
     assert look(discovery, V2).name == "shop" and discovery.resolved == 0
     with pytest.raises(opkit.NotFound):
@@ -531,8 +506,7 @@ def test_a_resource_that_is_given_as_one_is_not_looked_up(look):
 
 
 @pytest.mark.parametrize("method", ["attach_finalizer", "detach_finalizer"])
-def test_where_no_object_is_handled_there_is_none_with_a_finalizer(method):
-    """As in a poll of all objects."""
+def test_finalizer_methods_raise_without_a_current_object(method):
     access = Cluster(None, None, manager="m")
     with pytest.raises(TypeError, match="not called for an object"):
         asyncio.run(getattr(access, method)("example.com/f"))
@@ -548,15 +522,14 @@ def test_where_no_object_is_handled_there_is_none_with_a_finalizer(method):
     ],
     ids=["not given", "background", "foreground", "orphan"],
 )
-def test_a_deletion_says_what_becomes_of_what_is_owned(event_injector, registry, options, finalizers):
-    """In the background unless the handler says otherwise."""
+def test_delete_applies_the_propagation_policy(event_injector, registry, options, finalizers):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(cluster):
         await cluster.delete("configmaps", "a", **options)
 
     op = event_injector(registry, collect_garbage=False)
-    # Something else keeps it, so that what the deletion has left on it can be seen.
+    # This finalizer keeps the object, so that the test can inspect it after the delete.
     op.add("configmaps", "a", finalizers=["example.com/kept"])
     op.add("webapps", "shop")
     op.drain()
@@ -565,8 +538,7 @@ def test_a_deletion_says_what_becomes_of_what_is_owned(event_injector, registry,
     assert left["finalizers"] == ["example.com/kept", *(finalizers or [])]
 
 
-def test_a_word_for_propagation_that_there_is_not_is_refused(webapps):
-    """With those that there are, before anything is sent."""
+def test_invalid_propagation_policy_is_rejected_before_sending(webapps):
 
     async def reconcile(cluster):
         await cluster.delete("configmaps", "a", propagation="Foreground")

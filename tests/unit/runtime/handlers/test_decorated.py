@@ -182,7 +182,7 @@ def test_a_decorator_from_another_module_does_not_prevent_mocks(event_injector, 
     mock.assert_called_once_with(name="shop")
 
 
-def test_kopf_can_tell_that_a_callable_login_object_is_async():
+def test_kopf_detects_that_a_callable_login_object_is_async():
     class Login:
         async def __call__(self, server="default", **_):
             return server

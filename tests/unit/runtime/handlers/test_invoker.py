@@ -1,4 +1,4 @@
-"""How functions of the author are called: their arguments, and what they may do with them."""
+"""Test how handlers are called and which arguments they receive."""
 
 import asyncio
 import datetime
@@ -16,8 +16,7 @@ from opkit._runtime.handlers.values import Stopping
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
-def test_all_arguments_are_given_by_name(webapps, is_async):
-    """Those of kopf and opkit's own."""
+def test_all_arguments_are_passed_by_name(webapps, is_async):
     given = {}
 
     def take(**arguments):
@@ -84,7 +83,6 @@ def test_all_arguments_are_given_by_name(webapps, is_async):
 
 @pytest.mark.rule("1.14")
 def test_absent_and_null_fields_read_as_empty(webapps):
-    """Labels, annotations, finalizers, spec and status; in filters and handlers."""
     given = []
 
     async def handler(spec, status, labels, annotations, body):
@@ -109,8 +107,7 @@ def test_absent_and_null_fields_read_as_empty(webapps):
     assert given == [({}, {}, {}, {}, {})]
 
 
-def test_a_part_that_is_null_is_null_in_the_whole_body(webapps):
-    """The body is the object as it is; only its parts read as empty."""
+def test_null_field_stays_null_in_the_body(webapps):
     seen = []
 
     async def handler(body, spec, status):
@@ -127,8 +124,7 @@ def test_a_part_that_is_null_is_null_in_the_whole_body(webapps):
 
 
 @pytest.mark.rule("7.1")
-def test_what_a_handler_does_to_its_body_is_seen_by_nobody(webapps):
-    """Neither by the next run, nor by filters, nor by the guard for writes."""
+def test_mutating_the_body_does_not_affect_the_cache(webapps):
     seen = []
 
     async def handler(body, spec, patch):
@@ -147,8 +143,7 @@ def test_what_a_handler_does_to_its_body_is_seen_by_nobody(webapps):
     assert seen == ["good", "good"]
 
 
-def test_a_part_that_a_handler_changes_is_changed_in_its_whole_body(webapps):
-    """`spec`, `status` and `meta` are parts of the `body` of the same run, whichever is looked at first."""
+def test_spec_status_and_meta_are_views_of_the_body(webapps):
     seen = []
 
     async def handler(meta, spec, body, status, labels):
@@ -161,8 +156,7 @@ def test_a_part_that_a_handler_changes_is_changed_in_its_whole_body(webapps):
     assert seen == [({"n": 2}, {"m": 3}, {"a": "b", "l": "x"}, True)]
 
 
-def test_what_stands_in_for_a_handler_gets_all_keyword_arguments(webapps, monkeypatch):
-    """Though the handler itself never looks at its `**_`: a mock in its place records what it is called with."""
+def test_mock_in_place_of_a_handler_gets_all_keyword_arguments(webapps, monkeypatch):
     given = {}
 
     async def mock(**arguments):
@@ -180,8 +174,7 @@ async def _overlooks(spec, **_):
     raise AssertionError("the mock is called in its place")
 
 
-def test_a_memo_belongs_to_one_object_and_lasts(webapps):
-    """From run to run, finalizer and goodbye included, and not for its namesake."""
+def test_memo_persists_for_the_lifetime_of_one_object(webapps):
     seen = []
 
     async def handler(memo):
@@ -203,8 +196,7 @@ def test_a_memo_belongs_to_one_object_and_lasts(webapps):
     assert seen == [1, 2, ("gone", 2), 1]
 
 
-def test_what_startup_put_into_the_memo_is_in_every_objects(webapps, registry):
-    """As in kopf."""
+def test_startup_memo_is_copied_to_each_object(webapps, registry):
 
     @opkit.startup(registry=registry)
     async def start(memo):
@@ -223,8 +215,7 @@ def test_what_startup_put_into_the_memo_is_in_every_objects(webapps, registry):
     assert seen == [("pool", None)] * 2
 
 
-def test_a_memo_says_what_it_has_not():
-    """An attribute that is missing is an AttributeError, as everywhere."""
+def test_missing_memo_attribute_raises_attribute_error():
     from opkit._runtime.handlers.values import Memo
 
     memo = Memo()
@@ -236,8 +227,7 @@ def test_a_memo_says_what_it_has_not():
         del memo.x
 
 
-def test_one_parameter_of_another_name_is_the_object(webapps):
-    """`def reconcile(webapp)`."""
+def test_single_unknown_parameter_receives_the_object(webapps):
     seen = []
 
     async def handler(webapp):
@@ -249,8 +239,7 @@ def test_one_parameter_of_another_name_is_the_object(webapps):
     assert seen == ["shop"]
 
 
-def test_keyword_arguments_get_all_there_is(webapps):
-    """`**kwargs` is allowed and never needed; what there is not for this run is not in it."""
+def test_kwargs_receives_all_applicable_arguments(webapps):
     seen = []
 
     async def handler(name, **kwargs):
@@ -262,8 +251,7 @@ def test_keyword_arguments_get_all_there_is(webapps):
     assert seen[0]["attempt"] == 1 and "reason" not in seen[0]
 
 
-def test_keyword_arguments_of_a_delete_handler_tell_the_reason_too(webapps):
-    """There is one there."""
+def test_kwargs_of_a_delete_handler_includes_the_reason(webapps):
     seen = []
 
     async def gone(**kwargs):
@@ -278,8 +266,7 @@ def test_keyword_arguments_of_a_delete_handler_tell_the_reason_too(webapps):
 
 
 @pytest.mark.rule("5.8")
-def test_plain_functions_run_in_threads_and_do_not_hold_up_the_loop(webapps):
-    """Not in that of the loop."""
+def test_sync_handlers_run_in_threads(webapps):
     threads = []
 
     def handler():
@@ -291,8 +278,7 @@ def test_plain_functions_run_in_threads_and_do_not_hold_up_the_loop(webapps):
     assert threads == [False]
 
 
-def test_a_plain_function_that_returns_an_awaitable_is_awaited(webapps):
-    """Wrappers and mocks do that."""
+def test_awaitable_returned_by_a_sync_handler_is_awaited(webapps):
     done = []
 
     async def inner():
@@ -304,8 +290,7 @@ def test_a_plain_function_that_returns_an_awaitable_is_awaited(webapps):
     assert done == [True]
 
 
-def test_log_lines_of_a_handler_know_their_object(webapps, caplog):
-    """And its controller, for whoever formats them."""
+def test_handler_log_records_carry_the_object_and_controller(webapps, caplog):
 
     async def handler(logger):
         logger.info("hello", extra={"mine": 1})
@@ -318,8 +303,7 @@ def test_log_lines_of_a_handler_know_their_object(webapps, caplog):
     assert record.k8s_ref["name"] == "shop" and record.controller == "handler" and record.mine == 1
 
 
-def test_the_run_is_known_to_any_logger_inside_of_a_handler(webapps):
-    """In threads too."""
+def test_current_run_is_available_in_handler_threads(webapps):
     from opkit._runtime.handlers.run import current_run
 
     names = []
@@ -334,8 +318,7 @@ def test_the_run_is_known_to_any_logger_inside_of_a_handler(webapps):
 
 
 @pytest.mark.rule("5.8")
-def test_an_object_whose_thread_still_works_is_not_run_again(webapps, outcomes):
-    """The lead is lost and won while a thread that can't be cancelled works: its lock is held until it ends."""
+def test_object_stays_locked_until_its_cancelled_thread_ends(webapps, outcomes):
     running, most = [], []
 
     def handler(cluster, name):
@@ -356,8 +339,7 @@ def test_an_object_whose_thread_still_works_is_not_run_again(webapps, outcomes):
 
 
 @pytest.mark.parametrize("kind, name", [("webapps", "default/shop"), ("namespaces", "shop")])
-def test_what_works_in_a_thread_is_named_by_its_handler_and_its_object(webapps, kind, name):
-    """For whoever wants to know what still runs when the operator is to end."""
+def test_busy_thread_is_reported_with_its_handler_and_object(webapps, kind, name):
 
     def handler(cluster):
         cluster.list(kind)
@@ -372,23 +354,20 @@ def test_what_works_in_a_thread_is_named_by_its_handler_and_its_object(webapps, 
     assert op._process.operator._internals.manager.stuck() == []
 
 
-def test_where_there_is_no_server_there_is_no_client_of_another_library():
-    """The error says so."""
+def test_third_party_client_requires_a_real_api_server():
     handler = Handler(lambda api: None, "handler", "", 0, False, clients=(("api", "pykube"),))
     with pytest.raises(TypeError, match="a pykube client is only available with a real API server"):
         asyncio.run(Invoker(Pool(1)).call(handler, Source()))
 
 
-def test_a_run_has_nothing_but_what_a_handler_may_ask_for():
-    """As with any object, who asks for something else learns that by an AttributeError."""
+def test_unknown_run_attribute_raises_attribute_error():
     run = Run(
         raw={}, resource=None, controller="c", settings=None, number=1, attempt=3, trigger=frozenset(), tools=None
     )
     assert run.retry == 2 and not hasattr(run, "nonsense")
 
 
-def test_a_run_that_has_ended_is_not_told_to_stop(webapps, outcomes):
-    """Neither by its time limit nor with the lead: a thread of the author's may still look at it."""
+def test_stopping_is_not_set_after_the_reconcile_has_ended(webapps, outcomes):
     kept = []
 
     def handler(stopping):
@@ -403,8 +382,7 @@ def test_a_run_that_has_ended_is_not_told_to_stop(webapps, outcomes):
 
 
 @pytest.mark.rule("10.8")
-def test_whoever_waits_for_the_stop_is_woken_by_it():
-    """Several threads, before and after."""
+def test_stopping_wakes_all_waiting_threads():
     stopping, woken = Stopping(), []
     assert not stopping and not stopping.is_set() and not stopping.wait(0)
 
@@ -424,16 +402,14 @@ def test_whoever_waits_for_the_stop_is_woken_by_it():
     assert not stopping._waiting, "a thread that looks every second leaves nothing behind"
 
 
-def test_who_begins_to_wait_after_the_stop_does_not_wait():
-    """Whether anybody had waited for it before or not."""
+def test_waiting_after_the_stop_returns_immediately():
     for stopping in (Stopping(), Stopping()):
         stopping.set()
         assert stopping.wait(0) and stopping.wait()
 
 
 @pytest.mark.rule("10.8")
-def test_stopping_is_set_for_runs_under_way_when_the_operator_stops(webapps):
-    """Async ones may look at it as well."""
+def test_stopping_is_set_for_running_handlers_on_shutdown(webapps):
     seen = []
 
     async def handler(stopping):
@@ -451,8 +427,7 @@ def test_stopping_is_set_for_runs_under_way_when_the_operator_stops(webapps):
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
-def test_now_is_the_operators_own_time_of_day(webapps, is_async):
-    """Aware, in UTC, and virtual in a test: the same for a whole run, and later in the next."""
+def test_now_is_the_operator_clock_in_utc(webapps, is_async):
     times = []
 
     async def asynchronous(now):
@@ -474,8 +449,7 @@ def op_end(op, start):
     return start + datetime.timedelta(seconds=op.now)
 
 
-def test_polls_and_probes_never_wait_for_handlers(loop):
-    """Handlers that fill their threads leave those of activities alone."""
+def test_polls_and_probes_have_their_own_thread_pool(loop):
     release = threading.Event()
 
     async def main():
@@ -490,8 +464,8 @@ def test_polls_and_probes_never_wait_for_handlers(loop):
     asyncio.run(main())
 
 
-def test_the_size_of_the_pool_is_asked_for_when_it_is_needed():
-    """A startup handler may change the settings after the pool was made."""
+def test_pool_size_is_read_on_first_use():
+    """A startup handler may change the settings after the pool is created."""
     asked = []
 
     async def main():

@@ -1,4 +1,4 @@
-"""Threads: what a plain function of the author leaves behind."""
+"""Test the thread pool for sync handlers."""
 
 import asyncio
 import gc
@@ -9,15 +9,14 @@ import pytest
 from opkit._runtime.handlers.invoker import Threads, call_in_thread
 
 
-def test_a_failure_that_nobody_waits_for_is_told_to_nobody():
-    """Who waited for it may be gone: the loop has nothing to complain about."""
-    told = []
+def test_unawaited_failure_is_not_reported_to_the_event_loop():
+    loop_errors = []
 
     def fail():
         raise OSError("down")
 
     async def run():
-        asyncio.get_running_loop().set_exception_handler(lambda loop, context: told.append(context))
+        asyncio.get_running_loop().set_exception_handler(lambda loop, context: loop_errors.append(context))
         threads = Threads(1, "test")
         threads.start(fail, "the function")
         assert threads.working() == ["the function"]
@@ -28,12 +27,12 @@ def test_a_failure_that_nobody_waits_for_is_told_to_nobody():
         gc.collect()
 
     asyncio.run(run())
-    assert told == []
+    assert loop_errors == []
 
 
 @pytest.mark.parametrize("error", [StopIteration, GeneratorExit])
-def test_what_no_future_can_carry_is_another_error(error):
-    """It would hang whoever waits for it."""
+def test_stop_iteration_and_generator_exit_become_runtime_errors(error):
+    """A future cannot carry these exceptions, so its waiter would hang."""
 
     def fail():
         raise error
@@ -42,8 +41,7 @@ def test_what_no_future_can_carry_is_another_error(error):
         call_in_thread(fail, {})
 
 
-def test_functions_share_their_threads():
-    """No more than the size, under the name that the pool has."""
+def test_threads_are_reused():
     names = []
 
     async def run():
@@ -56,12 +54,11 @@ def test_functions_share_their_threads():
     assert len(names) == 3 and set(names) == {"pool_0"}
 
 
-def test_a_function_that_has_no_thread_yet_is_not_called_after_the_end():
-    """Nobody is told of that; one that works is left, and named as long as it does."""
-    called, told, go = [], [], threading.Event()
+def test_close_cancels_queued_functions():
+    called, loop_errors, go = [], [], threading.Event()
 
     async def run():
-        asyncio.get_running_loop().set_exception_handler(lambda loop, context: told.append(context))
+        asyncio.get_running_loop().set_exception_handler(lambda loop, context: loop_errors.append(context))
         threads = Threads(1, "pool")
         working = threads.start(go.wait, "works")
         waiting = threads.start(lambda: called.append(1), "waits")
@@ -74,11 +71,10 @@ def test_a_function_that_has_no_thread_yet_is_not_called_after_the_end():
         await working
 
     asyncio.run(run())
-    assert called == [] and told == []
+    assert called == [] and loop_errors == []
 
 
-def test_the_end_lets_the_threads_go():
-    """They end when nothing is left to do for them."""
+def test_close_ends_idle_threads():
 
     async def run():
         threads = Threads(1, "pool")
@@ -91,8 +87,7 @@ def test_the_end_lets_the_threads_go():
     assert not thread.is_alive()
 
 
-def test_nothing_at_all_is_waited_for_at_once():
-    """As long as it is nothing."""
+def test_wait_on_an_empty_pool_returns_immediately():
 
     async def run():
         threads = Threads(1, "pool")

@@ -1,4 +1,4 @@
-"""Typed resources in the whole runtime: what handlers get, and what becomes of objects that do not fit."""
+"""Test typed handler arguments and objects that fail validation."""
 
 from typing import Annotated
 
@@ -30,7 +30,7 @@ FITS = {"image": "nginx", "replicas": 2}
 
 @pytest.fixture
 def typed(registry, event_injector):
-    """An operator for typed objects, whose definition takes anything: as one that was there before the types."""
+    """Return a factory for an operator with typed handlers and a schemaless CRD."""
 
     def make(reconcile, *, finalizer=None, delete=None, **options):
         opkit.reconcile("example.com", "v1", "webapps", registry=registry, **options)(reconcile)
@@ -44,8 +44,7 @@ def typed(registry, event_injector):
 
 
 @pytest.mark.rule("18.2")
-def test_what_a_handler_gets(typed):
-    """The object by its class, its parts by their types, and what has no annotation as it ever was."""
+def test_annotated_arguments_are_parsed_into_models(typed):
     seen = []
 
     async def reconcile(webapp: WebApp, spec: WebAppSpec, status: WebAppStatus, body, labels):
@@ -64,8 +63,7 @@ def test_what_a_handler_gets(typed):
 
 
 @pytest.mark.rule("18.2")
-def test_values_are_the_authors_own(typed):
-    """Changing them changes nothing that opkit knows, not even inside of a field of any type."""
+def test_mutating_a_model_does_not_affect_the_cache(typed):
 
     def reconcile(spec: WebAppSpec):
         spec.free["deep"]["a"] = 2
@@ -81,8 +79,7 @@ def test_values_are_the_authors_own(typed):
 
 
 @pytest.mark.rule("18.3")
-def test_an_object_that_does_not_fit(typed):
-    """Its handler is not called; it is told once for each generation, and tried again when the object changes."""
+def test_invalid_object_is_skipped_and_reported_once_per_generation(typed):
     called = []
 
     async def reconcile(spec: WebAppSpec):
@@ -107,8 +104,7 @@ def test_an_object_that_does_not_fit(typed):
 
 
 @pytest.mark.rule("18.3")
-def test_another_handler_for_what_does_not_fit(typed):
-    """It is called in place of the first, with what is wrong and the plain object; its result counts."""
+def test_on_invalid_handler_is_called_for_an_invalid_object(typed):
     called = []
 
     async def reconcile(spec: WebAppSpec):
@@ -129,8 +125,7 @@ def test_another_handler_for_what_does_not_fit(typed):
 
 
 @pytest.mark.rule("18.4")
-def test_nothing_is_held_up_by_what_does_not_fit(typed):
-    """Finalizers and delete handlers are called with None in the place of it."""
+def test_finalizer_and_delete_handler_get_none_for_an_invalid_object(typed):
     called = []
 
     async def reconcile(spec: WebAppSpec): ...
@@ -150,8 +145,7 @@ def test_nothing_is_held_up_by_what_does_not_fit(typed):
 
 
 @pytest.mark.rule("18.4")
-def test_an_old_status_holds_nothing_up(typed):
-    """What an older release wrote is not given, and the object is reconciled."""
+def test_invalid_status_does_not_block_the_reconcile(typed):
     seen = []
 
     async def reconcile(webapp: WebApp, status: WebAppStatus):
@@ -164,8 +158,7 @@ def test_an_old_status_holds_nothing_up(typed):
 
 
 @pytest.mark.rule("18.5")
-def test_a_model_is_written_as_what_differs(typed):
-    """Fields that the model does not know stay, and a status that is as it was is no write."""
+def test_model_is_written_as_a_diff(typed):
 
     async def reconcile(webapp: WebApp, patch):
         patch.status = WebAppStatus(ready=webapp.spec.replicas)
@@ -224,8 +217,7 @@ def test_direct_edits_of_the_patch_take_precedence_over_its_model(typed, first, 
 
 
 @pytest.mark.parametrize("blocks", [False, True])
-def test_objects_from_the_server_have_types_too(typed, blocks):
-    """By the class they are read as it, with its version; as owners and in Events they are their bodies."""
+def test_cluster_returns_typed_objects_for_a_resource_class(typed, blocks):
     seen = []
     child = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "child"}}
 
@@ -250,8 +242,7 @@ def test_objects_from_the_server_have_types_too(typed, blocks):
     assert [event["involvedObject"]["name"] for event in op.list("events")] == ["shop"]
 
 
-def test_models_in_what_handlers_send(typed):
-    """They stand for their JSON, also inside of bodies; a whole typed object is none that could be sent."""
+def test_models_are_serialized_in_requests(typed):
 
     async def reconcile(webapp: WebApp, cluster, secondary):
         other = {"apiVersion": "example.com/v1", "kind": "Webapp", "metadata": {"name": "other"}}
@@ -272,7 +263,7 @@ def test_models_in_what_handlers_send(typed):
     assert {call.outcome for call in op.calls()} == {"success"}
 
 
-def test_secondary_objects_have_types_too(registry, event_injector):
+def test_secondary_returns_typed_objects(registry, event_injector):
     seen = []
 
     @opkit.reconcile("v1", "configmaps", owns=[WebApp], registry=registry)
@@ -287,8 +278,7 @@ def test_secondary_objects_have_types_too(registry, event_injector):
     assert seen[-1] == [WebApp]
 
 
-def test_a_validator_that_fails_in_its_own_way(typed, caplog):
-    """It is told as an object that does not fit, with the line of the author's; and holds up no deletion."""
+def test_validator_that_raises_is_reported_as_a_validation_failure(typed, caplog):
 
     class Strange(BaseModel):
         names: list[str] = []
@@ -313,8 +303,7 @@ def test_a_validator_that_fails_in_its_own_way(typed, caplog):
     assert not op.exists(shop)
 
 
-def test_what_the_definition_lacks_is_told(registry, event_injector, caplog):
-    """The server drops it without a word."""
+def test_field_missing_from_the_crd_is_logged_as_dropped(registry, event_injector, caplog):
 
     @opkit.resource("example.com", "v1", "things", registry=registry)
     class Thing(opkit.Object):
@@ -330,8 +319,7 @@ def test_what_the_definition_lacks_is_told(registry, event_injector, caplog):
     assert "The API server drops status from writes to things.example.com" in caplog.text
 
 
-def test_mappers_and_polls(registry, event_injector):
-    """They have types as well, and None for what does not fit."""
+def test_mapper_gets_a_typed_object(registry, event_injector):
     seen = []
 
     @opkit.reconcile("v1", "configmaps", registry=registry)
@@ -349,8 +337,7 @@ def test_mappers_and_polls(registry, event_injector):
 
 
 @pytest.mark.rule("18.1")
-def test_the_definition_comes_from_the_class(registry, event_injector):
-    """So an object is refused, and completed, as on a cluster with the generated definition."""
+def test_crd_is_generated_from_the_resource_class(registry, event_injector):
 
     @opkit.reconcile(WebApp, registry=registry)
     async def reconcile(): ...

@@ -1,4 +1,4 @@
-"""First runs wait until their secondary objects are known: those that miss something, and not for ever."""
+"""Test that first reconciles wait, for a limited time, until secondary caches are synced."""
 
 import types
 
@@ -16,7 +16,7 @@ GADGETS = ("example.com", "v1", "gadgets")
 
 @pytest.fixture
 def mains(registry, event_injector):
-    """An operator whose primaries see their gadgets: `op, seen = mains(namespaces=[...])`."""
+    """Return a factory for an operator that owns gadgets: `op, seen = mains(namespaces=[...])`."""
 
     def make(**options):
         seen = []
@@ -34,7 +34,7 @@ def mains(registry, event_injector):
 
 
 def own(op, main, name, namespace="default"):
-    """A gadget that belongs to a primary."""
+    """Create a gadget owned by a primary."""
     body = op.get(main)
     owner = {"apiVersion": body["apiVersion"], "kind": body["kind"], "name": body.name, "uid": body.uid}
     gadget = op.add("gadgets", name, namespace)
@@ -42,8 +42,7 @@ def own(op, main, name, namespace="default"):
 
 
 @pytest.mark.rule("13.6")
-def test_the_first_runs_see_all_secondary_objects(mains):
-    """However long their list takes, within reason."""
+def test_first_reconcile_waits_for_the_secondary_cache(mains):
     op, seen = mains()
     own(op, op.add("mains", "a"), "one")
     op.fail("list", "gadgets").delay(10)
@@ -55,8 +54,7 @@ def test_the_first_runs_see_all_secondary_objects(mains):
 
 @pytest.mark.rule("13.6")
 @pytest.mark.parametrize("status", [403, 404, 500])
-def test_a_list_that_fails_holds_nothing_up(mains, status):
-    """That is told where it fails; the primaries run without."""
+def test_failing_secondary_list_does_not_block_reconciles(mains, status):
     op, seen = mains()
     op.add("mains", "a")
     op.fail("list", "gadgets").times(1000, status)
@@ -65,8 +63,7 @@ def test_a_list_that_fails_holds_nothing_up(mains, status):
 
 
 @pytest.mark.rule("13.6")
-def test_a_list_that_gets_no_answer_holds_things_up_for_a_while(mains):
-    """Then the first runs go on without it."""
+def test_hanging_secondary_list_blocks_reconciles_until_the_timeout(mains):
     op, seen = mains()
     op.add("mains", "a")
     op.fail("list", "gadgets").delay(10_000)
@@ -77,8 +74,7 @@ def test_a_list_that_gets_no_answer_holds_things_up_for_a_while(mains):
 
 
 @pytest.mark.rule("13.6")
-def test_a_new_namespace_that_hangs_leaves_the_others_alone(mains):
-    """Only the objects of that namespace wait, and not for ever; its neighbours run, also for the first time."""
+def test_hanging_list_blocks_only_its_own_namespace(mains):
     op, seen = mains(namespaces=["team-*"])
     a = op.add("mains", "a", "team-a")
     op.settle()
@@ -99,8 +95,7 @@ def test_a_new_namespace_that_hangs_leaves_the_others_alone(mains):
 
 
 @pytest.mark.rule("13.6")
-def test_the_first_runs_after_a_return_see_all_secondary_objects(mains):
-    """What was known before is gone, and is waited for again."""
+def test_cache_sync_is_awaited_again_after_crds_are_reinstalled(mains):
     op, seen = mains()
     op.settle()
     op.fail("list", "gadgets").delay(10)
@@ -120,8 +115,7 @@ def test_the_first_runs_after_a_return_see_all_secondary_objects(mains):
 
 
 @pytest.mark.rule("13.6")
-def test_a_secondary_resource_that_comes_later_holds_nothing_up(registry, event_injector):
-    """The first runs have been: what comes now leads to further ones."""
+def test_secondary_crd_installed_later_does_not_block_reconciles(registry, event_injector):
     seen = []
 
     @opkit.reconcile(*MAINS, owns=[GADGETS], registry=registry)
@@ -143,8 +137,7 @@ def test_a_secondary_resource_that_comes_later_holds_nothing_up(registry, event_
     assert seen == ["a", "a"]
 
 
-def test_an_object_that_goes_while_it_waits_is_not_run(mains):
-    """Nor is anything of it left."""
+def test_object_deleted_during_cache_sync_is_not_reconciled(mains):
     op, seen = mains(namespaces=["team-*"])
     op.add("mains", "a", "team-a")
     op.settle()
@@ -157,8 +150,7 @@ def test_an_object_that_goes_while_it_waits_is_not_run(mains):
     assert seen == [("a", 0)]
 
 
-def test_a_memo_lives_as_long_as_anybody_sees_the_object(registry, event_injector):
-    """An object that leaves the selector of one controller is still there for another."""
+def test_memo_lives_while_any_controller_selects_the_object(registry, event_injector):
     memos = []
 
     @opkit.reconcile(*MAINS, label_selector="on=yes", controller="one", registry=registry)
@@ -180,8 +172,7 @@ def test_a_memo_lives_as_long_as_anybody_sees_the_object(registry, event_injecto
     assert op.explain(a), "what was decided about it is known under its own name"
 
 
-def test_polls_end_with_their_resource(registry, event_injector):
-    """Nobody is asked about what is not served; when it is back, they are."""
+def test_polls_stop_and_restart_with_their_crd(registry, event_injector):
     asked = []
 
     @opkit.reconcile(*MAINS, registry=registry)
@@ -209,8 +200,8 @@ def test_polls_end_with_their_resource(registry, event_injector):
     assert len(asked) > before
 
 
-class Room:
-    """Gates of one primary resource with one secondary resource, and the namespaces whose gates are closed."""
+class Harness:
+    """Wrap a CacheSync for one primary and one secondary resource, and record the blocked namespaces."""
 
     primary = ("example.com", "mains", None)
     source = ("example.com", "gadgets", None)
@@ -243,128 +234,119 @@ def gadgets(namespace, selector=None, version="v1"):
     return WatchScope(Resource("example.com", version, "gadgets"), namespace, selector, None)
 
 
-def test_a_part_is_known_when_all_of_its_watches_have_listed_it(loop):
-    """A stream that takes the place of one that never listed is waited for, whatever the others know."""
-    room = Room(loop)
-    source, gates = room.source, room.gates
+def test_namespace_is_synced_when_all_its_watches_have_listed(loop):
+    harness = Harness(loop)
+    source, gates = harness.source, harness.gates
     narrow, everything = gadgets("ns", "on=yes"), gadgets("ns")
     for scope in (narrow, everything):
         gates.expect(source, scope)
-    room.set((source, narrow), (source, everything), namespaces={"ns"})
+    harness.set((source, narrow), (source, everything), namespaces={"ns"})
     gates.settle(source, narrow)
-    assert room.closed == {"ns"}
+    assert harness.closed == {"ns"}
     moved = gadgets("ns", version="v2")
     gates.expect(source, moved)
-    room.set((source, narrow), (source, moved), namespaces={"ns"})
-    assert room.closed == {"ns"}
+    harness.set((source, narrow), (source, moved), namespaces={"ns"})
+    assert harness.closed == {"ns"}
     gates.settle(source, moved)
-    assert room.closed == frozenset()
+    assert harness.closed == frozenset()
 
 
 @pytest.mark.rule("13.6")
-def test_a_namespace_that_comes_back_is_waited_for_again(loop):
-    """What was known of it is gone with it, and so is its open gate."""
-    room = Room(loop)
-    own, scope = WatchScope(room.mains.resource, "ns"), gadgets("ns")
+def test_recreated_namespace_must_sync_again(loop):
+    harness = Harness(loop)
+    own, scope = WatchScope(harness.mains.resource, "ns"), gadgets("ns")
     for _ in range(2):
-        room.gates.expect(room.primary, own)
-        room.gates.expect(room.source, scope)
-        room.set((room.primary, own), (room.source, scope), namespaces={"ns"})
-        room.gates.settle(room.primary, own)
-        assert room.closed == {"ns"}
-        room.gates.settle(room.source, scope)
-        assert room.closed == frozenset()
-        room.gates.forget(room.primary, own)
-        room.gates.forget(room.source, scope)
-        room.set(namespaces=())
+        harness.gates.expect(harness.primary, own)
+        harness.gates.expect(harness.source, scope)
+        harness.set((harness.primary, own), (harness.source, scope), namespaces={"ns"})
+        harness.gates.settle(harness.primary, own)
+        assert harness.closed == {"ns"}
+        harness.gates.settle(harness.source, scope)
+        assert harness.closed == frozenset()
+        harness.gates.forget(harness.primary, own)
+        harness.gates.forget(harness.source, scope)
+        harness.set(namespaces=())
 
 
-def test_a_list_holds_up_its_own_namespace_and_a_list_of_everything_all(loop):
-    """As long as they are on their way."""
-    room = Room(loop)
-    room.gates.expect(room.source, gadgets("one"))
-    room.set((room.source, gadgets("one")), namespaces={"one", "two"})
-    assert room.closed == {"one"}
-    room = Room(loop)
-    room.gates.expect(room.source, gadgets(None))
-    room.set((room.source, gadgets(None)), namespaces={"one", "two"})
-    assert room.closed == {"one", "two"}
+def test_namespaced_list_blocks_one_namespace_and_cluster_wide_list_blocks_all(loop):
+    harness = Harness(loop)
+    harness.gates.expect(harness.source, gadgets("one"))
+    harness.set((harness.source, gadgets("one")), namespaces={"one", "two"})
+    assert harness.closed == {"one"}
+    harness = Harness(loop)
+    harness.gates.expect(harness.source, gadgets(None))
+    harness.set((harness.source, gadgets(None)), namespaces={"one", "two"})
+    assert harness.closed == {"one", "two"}
 
 
-def test_primaries_without_a_namespace_wait_for_every_namespace(loop):
-    """Their secondary objects may be in any of them."""
-    room = Room(loop, namespaced=False)
-    room.gates.expect(room.source, gadgets("one"))
-    room.gates.expect(room.source, gadgets("two"))
-    room.set((room.source, gadgets("one")), (room.source, gadgets("two")), namespaces={"one", "two"})
-    room.gates.settle(room.source, gadgets("one"))
-    assert room.closed == {None}
-    room.gates.settle(room.source, gadgets("two"))
-    assert room.closed == frozenset()
+def test_cluster_scoped_primaries_wait_for_every_namespace(loop):
+    harness = Harness(loop, namespaced=False)
+    harness.gates.expect(harness.source, gadgets("one"))
+    harness.gates.expect(harness.source, gadgets("two"))
+    harness.set((harness.source, gadgets("one")), (harness.source, gadgets("two")), namespaces={"one", "two"})
+    harness.gates.settle(harness.source, gadgets("one"))
+    assert harness.closed == {None}
+    harness.gates.settle(harness.source, gadgets("two"))
+    assert harness.closed == frozenset()
 
 
-def test_what_is_no_source_holds_nothing_up(loop):
-    """Nor does the list of the primaries themselves."""
-    room = Room(loop)
+def test_unrelated_resource_blocks_nothing(loop):
+    harness = Harness(loop)
     other = ("example.com", "others", None)
     scope = WatchScope(Resource("example.com", "v1", "others"), "ns")
-    room.gates.expect(other, scope)
-    room.set((other, scope), namespaces={"ns"})
-    assert room.closed == frozenset()
+    harness.gates.expect(other, scope)
+    harness.set((other, scope), namespaces={"ns"})
+    assert harness.closed == frozenset()
 
 
-def test_what_has_settled_once_holds_nothing_up_again(loop):
-    """A stream that goes on with what is known is nothing to wait for, also for primaries that are new."""
-    room = Room(loop)
-    room.gates.expect(room.source, gadgets("ns"))
-    room.gates.settle(room.source, gadgets("ns"))
-    room.gates.expect(room.source, gadgets("ns", version="v2"))
-    room.set((room.source, gadgets("ns", version="v2")), namespaces={"ns"})
-    assert room.closed == frozenset()
-    assert not room.is_waiting()
+def test_synced_cache_does_not_block_again_after_a_version_change(loop):
+    harness = Harness(loop)
+    harness.gates.expect(harness.source, gadgets("ns"))
+    harness.gates.settle(harness.source, gadgets("ns"))
+    harness.gates.expect(harness.source, gadgets("ns", version="v2"))
+    harness.set((harness.source, gadgets("ns", version="v2")), namespaces={"ns"})
+    assert harness.closed == frozenset()
+    assert not harness.is_waiting()
 
 
-def test_a_part_is_known_whatever_is_under_way_elsewhere(loop):
-    """In another namespace, or of another resource."""
-    room = Room(loop)
+def test_sync_is_independent_of_other_namespaces_and_resources(loop):
+    harness = Harness(loop)
     narrow, everything = gadgets("ns", "on=yes"), gadgets("ns")
-    room.gates.expect(room.source, narrow)
-    room.gates.expect(room.source, gadgets("elsewhere"))
-    room.gates.expect(room.primary, WatchScope(room.mains.resource, "ns"))
-    room.gates.settle(room.source, narrow)
-    room.gates.expect(room.source, everything)
-    room.set((room.source, everything), namespaces={"ns"})
-    assert room.closed == frozenset()
+    harness.gates.expect(harness.source, narrow)
+    harness.gates.expect(harness.source, gadgets("elsewhere"))
+    harness.gates.expect(harness.primary, WatchScope(harness.mains.resource, "ns"))
+    harness.gates.settle(harness.source, narrow)
+    harness.gates.expect(harness.source, everything)
+    harness.set((harness.source, everything), namespaces={"ns"})
+    assert harness.closed == frozenset()
 
 
 @pytest.mark.parametrize("end", ["settle", "forget", "set", "close"])
-def test_no_timer_outlives_what_it_is_for(loop, end):
-    """However that ends."""
-    room = Room(loop)
+def test_timeout_timer_is_cancelled_when_the_wait_ends(loop, end):
+    harness = Harness(loop)
     scope = gadgets("ns")
-    room.gates.expect(room.source, scope)
-    room.set((room.source, scope), namespaces={"ns"})
-    assert room.is_waiting()
+    harness.gates.expect(harness.source, scope)
+    harness.set((harness.source, scope), namespaces={"ns"})
+    assert harness.is_waiting()
     match end:
         case "settle" | "forget":
-            getattr(room.gates, end)(room.source, scope)
+            getattr(harness.gates, end)(harness.source, scope)
         case "set":
-            room.set(namespaces={"ns"})
-            assert room.closed == frozenset()
+            harness.set(namespaces={"ns"})
+            assert harness.closed == frozenset()
         case "close":
-            room.gates.stop_waiting()
-    assert not room.is_waiting()
-    closed = room.closed
-    room.gates.settle(room.source, scope)
-    assert room.closed == closed, "a stream that is late with it changes nothing"
+            harness.gates.stop_waiting()
+    assert not harness.is_waiting()
+    closed = harness.closed
+    harness.gates.settle(harness.source, scope)
+    assert harness.closed == closed, "a stream that is late with it changes nothing"
 
 
-def test_versions_of_one_kind_share_their_gates(loop):
-    """As they share the coordinator: one that misses something holds both."""
-    room = Room(loop)
+def test_versions_of_a_kind_wait_together(loop):
+    harness = Harness(loop)
     second = ("example.com", "mains", "v2")
-    room.gates.expect(room.source, gadgets("ns"))
-    scope = WatchScope(room.mains.resource, "ns")
-    places = [(room.primary, scope), (second, scope), (room.source, gadgets("ns"))]
-    room.gates.set({room.primary: room.mains, second: room.mains}, places, frozenset({"ns"}))
-    assert room.closed == {"ns"}
+    harness.gates.expect(harness.source, gadgets("ns"))
+    scope = WatchScope(harness.mains.resource, "ns")
+    places = [(harness.primary, scope), (second, scope), (harness.source, gadgets("ns"))]
+    harness.gates.set({harness.primary: harness.mains, second: harness.mains}, places, frozenset({"ns"}))
+    assert harness.closed == {"ns"}

@@ -1,4 +1,4 @@
-"""The order of start and stop, Kubernetes Events, loops, and the record of decisions."""
+"""Test startup and shutdown order, Events, loop detection and the decision log."""
 
 import asyncio
 import logging
@@ -17,8 +17,7 @@ def with_grace(seconds):
 
 
 @pytest.mark.rule("10.2", "10.7")
-def test_startup_handlers_run_before_the_first_event_and_shutdown_handlers_after_the_last(webapps, registry):
-    """In declared order, once."""
+def test_startup_handlers_run_first_and_shutdown_handlers_last(webapps, registry):
     order = []
     for name in ("first", "second"):
 
@@ -43,7 +42,6 @@ def test_startup_handlers_run_before_the_first_event_and_shutdown_handlers_after
 
 @pytest.mark.rule("10.2")
 def test_settings_are_frozen_after_the_startup_handlers(webapps, registry):
-    """Which may change them."""
     seen = []
 
     @opkit.startup(registry=registry)
@@ -61,8 +59,7 @@ def test_settings_are_frozen_after_the_startup_handlers(webapps, registry):
 
 
 @pytest.mark.rule("10.2")
-def test_a_startup_handler_that_fails_temporarily_is_called_again(webapps, registry):
-    """After the delay that it asks for."""
+def test_temporary_error_in_a_startup_handler_is_retried_after_its_delay(webapps, registry):
     tries = []
 
     @opkit.startup(registry=registry)
@@ -77,8 +74,7 @@ def test_a_startup_handler_that_fails_temporarily_is_called_again(webapps, regis
     assert tries == [0, 7, 14] and len(op.calls()) == 1
 
 
-def test_a_shutdown_handler_that_fails_keeps_no_other_from_its_turn(webapps, registry, caplog):
-    """It is logged."""
+def test_failing_shutdown_handler_does_not_block_the_others(webapps, registry, caplog):
     order = []
 
     @opkit.shutdown(registry=registry)
@@ -97,8 +93,7 @@ def test_a_shutdown_handler_that_fails_keeps_no_other_from_its_turn(webapps, reg
 
 @pytest.mark.rule("10.5")
 @pytest.mark.parametrize("takes, outcome", [(3, "success"), (30, "cancelled")])
-def test_running_handlers_get_their_grace_and_are_cancelled_then(webapps, caplog, takes, outcome):
-    """What did not finish is named."""
+def test_running_handlers_are_cancelled_after_the_grace_period(webapps, caplog, takes, outcome):
 
     async def slow():
         await asyncio.sleep(takes)
@@ -112,8 +107,7 @@ def test_running_handlers_get_their_grace_and_are_cancelled_then(webapps, caplog
 
 
 @pytest.mark.rule("10.5")
-def test_no_new_run_starts_once_the_stop_has_begun(webapps):
-    """Neither what waits nor what comes."""
+def test_no_reconcile_starts_during_shutdown(webapps):
 
     async def slow(requeue):
         await asyncio.sleep(3)
@@ -133,7 +127,6 @@ def test_no_new_run_starts_once_the_stop_has_begun(webapps):
 
 
 def test_an_event_is_posted_about_the_object(webapps):
-    """In the operator's name, in the object's namespace."""
 
     async def reconcile(event):
         event("Scaled", "to 3 replicas", type="Warning")
@@ -152,8 +145,7 @@ def test_an_event_is_posted_about_the_object(webapps):
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
-def test_equal_events_are_counted_up(webapps, is_async):
-    """Rather than posted again; from threads too."""
+def test_identical_events_increment_the_count(webapps, is_async):
 
     async def asynchronous(event):
         event("Scaled", "to 3 replicas")
@@ -172,8 +164,7 @@ def test_equal_events_are_counted_up(webapps, is_async):
 
 
 @pytest.mark.parametrize("reason, kind", [("", "Normal"), ("Scaled", "Odd")])
-def test_a_nonsense_event_is_an_error_of_the_run(webapps, reason, kind):
-    """No server would take it."""
+def test_invalid_event_fails_the_reconcile(webapps, reason, kind):
 
     async def reconcile(event):
         event(reason, "text", type=kind)
@@ -184,8 +175,7 @@ def test_a_nonsense_event_is_an_error_of_the_run(webapps, reason, kind):
     assert isinstance(op.calls()[0].error, ValueError)
 
 
-def test_an_event_that_is_refused_fails_no_run(webapps, outcomes):
-    """It is news, not state."""
+def test_rejected_event_does_not_fail_the_reconcile(webapps, outcomes):
 
     async def reconcile(event):
         event("Scaled", "text")
@@ -202,8 +192,7 @@ def test_an_event_that_is_refused_fails_no_run(webapps, outcomes):
 
 @pytest.mark.rule("7.12")
 @pytest.mark.parametrize("before, after", [(0.5, 0), (2, 1), (0, -0.5)], ids=["at the end", "amid a long run", "later"])
-def test_a_handler_that_wakes_itself_up_is_named_once_a_minute_with_the_fields(webapps, caplog, before, after):
-    """More than ten times in a minute, with the same generation; whether the change comes during the run or after."""
+def test_self_triggering_handler_is_logged_once_a_minute_with_the_fields(webapps, caplog, before, after):
 
     async def reconcile(body):
         def write():
@@ -229,8 +218,7 @@ def test_a_handler_that_wakes_itself_up_is_named_once_a_minute_with_the_fields(w
 
 
 @pytest.mark.rule("7.12")
-def test_changes_by_others_are_no_loop(webapps, caplog):
-    """However many, when they don't follow a run within a second."""
+def test_external_changes_are_not_reported_as_a_loop(webapps, caplog):
     op = webapps(strategy=ReconcileStrategy.BY_RESOURCE_VERSION)
     web = op.add("webapps", "shop")
     op.settle()
@@ -246,7 +234,6 @@ def test_changes_by_others_are_no_loop(webapps, caplog):
 
 @pytest.mark.rule("15.1")
 def test_the_last_fifty_decisions_are_kept(webapps):
-    """As plain data, the oldest first."""
     op = webapps()
     web = op.add("webapps", "shop", spec={"n": 0})
     for n in range(40):
@@ -259,8 +246,7 @@ def test_the_last_fifty_decisions_are_kept(webapps):
 
 
 @pytest.mark.rule("15.3")
-def test_the_end_of_an_object_can_be_explained_by_its_name(webapps):
-    """Its goodbye included."""
+def test_deleted_object_can_be_explained_by_name(webapps):
 
     async def gone():
         pass
@@ -276,8 +262,7 @@ def test_the_end_of_an_object_can_be_explained_by_its_name(webapps):
 
 
 @pytest.mark.rule("10.4")
-def test_credentials_that_expire_later_do_not_end_the_operator(event_injector, registry, monkeypatch):
-    """Once it has worked, a refused discovery is tried again: new credentials may be on their way."""
+def test_credentials_that_expire_after_startup_do_not_stop_the_operator(event_injector, registry, monkeypatch):
     original, asked = SimulatedCluster.topology, []
 
     async def topology(self, *args):
@@ -302,8 +287,7 @@ def test_credentials_that_expire_later_do_not_end_the_operator(event_injector, r
     assert len(asked) == 3 and seen == ["a"]
 
 
-def test_an_event_that_has_expired_is_posted_again(event_injector, registry):
-    """The server forgets Events after a while: the next equal one is not lost with it."""
+def test_expired_event_is_posted_again(event_injector, registry):
 
     @opkit.reconcile("example.com", "v1", "webs", registry=registry)
     async def reconcile(event):
@@ -319,8 +303,7 @@ def test_an_event_that_has_expired_is_posted_again(event_injector, registry):
     assert [one["reason"] for one in op.list("events")] == ["Seen"]
 
 
-def test_a_long_message_is_cut_to_what_servers_take(webapps):
-    """A server refuses an Event whose message is longer than 1024 characters, and nobody would read of it."""
+def test_long_event_message_is_truncated(webapps):
 
     async def reconcile(event):
         event("Long", "x" * 5000)
@@ -332,8 +315,7 @@ def test_a_long_message_is_cut_to_what_servers_take(webapps):
     assert posted["message"] == "x" * 1024
 
 
-def test_nothing_is_ready_before_it_is_known_what_is_served(registry):
-    """An operator that has not asked yet has listed nothing."""
+def test_operator_is_not_ready_before_discovery(registry):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile():
@@ -358,8 +340,7 @@ def test_nothing_is_ready_before_it_is_known_what_is_served(registry):
 
 
 @pytest.mark.rule("11.1")
-def test_the_lead_may_come_and_go_before_anything_is_served(webapps, registry):
-    """An election does not wait for startup handlers; who has lost it meanwhile runs nothing."""
+def test_leadership_can_change_during_startup_handlers(webapps, registry):
 
     @opkit.startup(registry=registry)
     async def start():

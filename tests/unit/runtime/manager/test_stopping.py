@@ -1,4 +1,4 @@
-"""Stop means stop: whatever of the author's is under way gets the grace, and no more."""
+"""Test that user code gets the grace period on shutdown, and no longer."""
 
 import asyncio
 import contextlib
@@ -29,7 +29,7 @@ def registry():
 
 
 class Run:
-    """An operator's `run()` in virtual time, and when it ended."""
+    """Run an operator in virtual time and record when it ends."""
 
     def __init__(self, loop, registry, grace=5.0, connect=None):
         store = Store(lambda: datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), random.Random(0))
@@ -58,8 +58,7 @@ class Run:
 
 
 @pytest.mark.rule("10.6")
-def test_a_startup_handler_that_waits_for_ever_is_cut_off(loop, registry, caplog):
-    """After the grace, with a line that says so; nothing is served and no shutdown handler is called."""
+def test_hanging_startup_handler_is_cancelled_after_the_grace_period(loop, registry, caplog):
     called = []
 
     @opkit.startup(registry=registry)
@@ -76,8 +75,7 @@ def test_a_startup_handler_that_waits_for_ever_is_cut_off(loop, registry, caplog
     assert "A startup handler did not end within 5 s and was cancelled" in caplog.text
 
 
-def test_a_startup_handler_may_end_within_the_grace(loop, registry):
-    """What it does is done; the next is not called any more."""
+def test_startup_handler_may_finish_within_the_grace_period(loop, registry):
     called = []
 
     @opkit.startup(registry=registry)
@@ -94,8 +92,7 @@ def test_a_startup_handler_may_end_within_the_grace(loop, registry):
 
 
 @pytest.mark.parametrize("delay", [None, 1, 10_000])
-def test_a_startup_handler_that_is_retried_is_not_called_again(loop, registry, delay):
-    """Between two tries the stop is at once."""
+def test_stop_ends_startup_retries_immediately(loop, registry, delay):
     called = []
 
     @opkit.startup(registry=registry)
@@ -108,8 +105,7 @@ def test_a_startup_handler_that_is_retried_is_not_called_again(loop, registry, d
     assert max(called) <= 2.5
 
 
-def test_the_grace_that_a_startup_handler_sets_counts(loop, registry):
-    """It is asked for when it is needed."""
+def test_grace_period_set_by_a_startup_handler_applies(loop, registry):
 
     @opkit.startup(registry=registry)
     async def wait(settings):
@@ -119,8 +115,7 @@ def test_the_grace_that_a_startup_handler_sets_counts(loop, registry):
     assert Run(loop, registry).stop_at(2) == pytest.approx(1)
 
 
-def test_one_that_refuses_its_cancellation_does_not_hold_up_the_end(loop, registry):
-    """It gets some last seconds, and is left."""
+def test_handler_that_ignores_cancellation_does_not_block_shutdown(loop, registry):
 
     @opkit.startup(registry=registry)
     async def stubborn():
@@ -132,8 +127,7 @@ def test_one_that_refuses_its_cancellation_does_not_hold_up_the_end(loop, regist
 
 
 @pytest.mark.rule("10.6")
-def test_a_login_that_hangs_is_cut_off(loop, registry):
-    """Credentials that do not come must not keep the process."""
+def test_hanging_login_is_cancelled(loop, registry):
 
     @contextlib.asynccontextmanager
     async def connect(settings, lead):
@@ -145,8 +139,7 @@ def test_a_login_that_hangs_is_cut_off(loop, registry):
 
 
 @pytest.mark.rule("10.6")
-def test_a_shutdown_handler_that_hangs_is_cut_off(loop, registry):
-    """It shares the grace with the handlers before it, and gets a few seconds of its own at least."""
+def test_hanging_shutdown_handler_is_cancelled(loop, registry):
 
     @opkit.shutdown(registry=registry)
     async def wait():
@@ -157,9 +150,8 @@ def test_a_shutdown_handler_that_hangs_is_cut_off(loop, registry):
 
 
 @pytest.mark.rule("10.6")
-def test_shutdown_handlers_get_a_turn_after_handlers_that_took_all_of_the_grace(event_injector):
-    """Closing a connection is more than an afterthought."""
-    told = []
+def test_shutdown_handlers_run_even_if_the_grace_period_is_used_up(event_injector):
+    steps = []
     registry = opkit.Registry()
 
     @opkit.reconcile(*PRIMARY, registry=registry)
@@ -169,7 +161,7 @@ def test_shutdown_handlers_get_a_turn_after_handlers_that_took_all_of_the_grace(
     @opkit.shutdown(registry=registry)
     async def last():
         await asyncio.sleep(1)
-        told.append("closed")
+        steps.append("closed")
 
     settings = opkit.Settings()
     settings.shutdown.grace = 2
@@ -178,12 +170,11 @@ def test_shutdown_handlers_get_a_turn_after_handlers_that_took_all_of_the_grace(
     op.advance(1)
     began = op.now
     op.restart()
-    assert told == ["closed"] and op.now - began < 2 + 3 + 3
+    assert steps == ["closed"] and op.now - began < 2 + 3 + 3
 
 
 @pytest.mark.rule("10.6")
-def test_the_stop_is_bound_to_the_moment_of_the_first_signal(loop):
-    """Asking again gives no new grace."""
+def test_repeated_stop_request_does_not_extend_the_grace_period(loop):
 
     async def main():
         stop = Stop(LoopClock(), lambda: 10.0)
@@ -202,8 +193,7 @@ def test_the_stop_is_bound_to_the_moment_of_the_first_signal(loop):
     assert task.done() and task.exception() is None
 
 
-def test_what_bounded_work_raises_comes_through(loop):
-    """With or without a stop."""
+def test_bounded_work_propagates_exceptions(loop):
 
     async def fails():
         await asyncio.sleep(1)
@@ -221,8 +211,7 @@ def test_what_bounded_work_raises_comes_through(loop):
     assert task.exception() is None
 
 
-def test_work_that_nobody_waits_for_any_more_is_cancelled(loop):
-    """Who cancels the waiting, cancels the work, and goes on when that has ended."""
+def test_cancelling_the_waiter_cancels_and_awaits_the_work(loop):
     events = []
 
     async def work():
@@ -246,8 +235,7 @@ def test_work_that_nobody_waits_for_any_more_is_cancelled(loop):
     assert task.cancelled() and events == [("cancelled", 11), ("over", 11)]
 
 
-def test_a_waiting_that_is_cancelled_gives_nothing(loop):
-    """Not even what the work gives instead of ending."""
+def test_cancelled_waiter_discards_the_result_of_the_work(loop):
 
     async def work():
         with contextlib.suppress(asyncio.CancelledError):
@@ -261,8 +249,7 @@ def test_a_waiting_that_is_cancelled_gives_nothing(loop):
     assert task.cancelled()
 
 
-def test_what_is_cut_off_is_cancelled(loop):
-    """And has ended when that is told."""
+def test_timed_out_work_ends_before_stopped_is_raised(loop):
     events = []
 
     async def work():
@@ -283,8 +270,7 @@ def test_what_is_cut_off_is_cancelled(loop):
     assert task.exception() is None and events == ["ended", "told"]
 
 
-def test_a_stop_during_the_startup_comes_before_any_login(loop, registry):
-    """Nobody connects to a server that is not needed any more; a shutdown handler has nothing to shut down."""
+def test_stop_during_startup_skips_login_and_shutdown_handlers(loop, registry):
     connected = []
 
     @opkit.startup(registry=registry)
@@ -305,8 +291,7 @@ def test_a_stop_during_the_startup_comes_before_any_login(loop, registry):
     assert connected == [] and run.task.exception() is None
 
 
-def test_settings_that_a_startup_handler_has_spoiled_end_the_start(loop, registry):
-    """With what is wrong with them."""
+def test_invalid_settings_from_a_startup_handler_abort_startup(loop, registry):
 
     @opkit.startup(registry=registry)
     def start(settings):
@@ -317,12 +302,12 @@ def test_settings_that_a_startup_handler_has_spoiled_end_the_start(loop, registr
     assert "invalid settings" in str(run.task.exception()) and "parallel.limit" in str(run.task.exception())
 
 
-# Polls, which no coordinator knows.
+# Polls, which run outside the coordinator.
 
 
 @pytest.fixture
 def polled(event_injector, registry):
-    """An operator whose poll is under way when it stops, and takes so long to put its things away."""
+    """Return a factory for an operator with a running poll that takes `cleanup` seconds to end."""
 
     def make(cleanup, refuses=False):
         @opkit.poll(of=PRIMARY, interval=600, registry=registry)
@@ -349,8 +334,7 @@ def polled(event_injector, registry):
 
 
 @pytest.mark.rule("10.5")
-def test_no_run_starts_while_a_poll_cleans_up(polled, registry):
-    """Nothing begins after the stop, whatever still ends."""
+def test_no_reconcile_starts_while_a_poll_cleans_up(polled, registry):
     started = []
 
     @opkit.reconcile(*PRIMARY, controller="busy", registry=registry)
@@ -366,8 +350,7 @@ def test_no_run_starts_while_a_poll_cleans_up(polled, registry):
 
 @pytest.mark.rule("10.6")
 @pytest.mark.parametrize("cleanup, refuses, ends", [(8, False, 8), (30, False, 10), (60, True, 13)])
-def test_a_poll_has_the_grace_to_clean_up_and_no_more(polled, registry, caplog, cleanup, refuses, ends):
-    """After it, it is cancelled once more, and named; one that refuses that too is left behind."""
+def test_poll_cleanup_is_limited_to_the_grace_period(polled, registry, caplog, cleanup, refuses, ends):
     stopped = []
 
     @opkit.shutdown(registry=registry)
@@ -376,33 +359,31 @@ def test_a_poll_has_the_grace_to_clean_up_and_no_more(polled, registry, caplog, 
 
     op = polled(cleanup, refuses)
     began = op.now
-    with contextlib.suppress(opkit.OpkitError):  # what is left behind is an error of the test
+    with contextlib.suppress(opkit.OpkitError):  # the injector raises for tasks left running
         op.close()
     assert [at - began for at in stopped] == [pytest.approx(ends)]
     assert ("fetch did not end within 10 s" in caplog.text) is (cleanup > 10)
 
 
-def test_a_poll_whose_resource_has_gone_is_waited_for_too(polled):
-    """It is nobody's by then, and still the operator's."""
+def test_shutdown_waits_for_the_poll_of_a_deleted_crd(polled):
     op = polled(cleanup=8)
     op.delete(("customresourcedefinitions", "webs.example.com"))
     op.drain()
-    op.close()  # raises for what is left running
+    op.close()  # raises if a task is left running
 
 
-# Runs, which a loop could begin by the hundred until it hears of the stop.
+# Reconciles, many of which can start in one event loop iteration.
 
 
 @pytest.mark.rule("10.5")
 @pytest.mark.parametrize("limit", [4, 100])
-def test_nothing_begins_from_the_moment_of_the_stop_on(event_injector, limit):
-    """Neither what was to start in the same turn, nor what comes after it."""
+def test_no_reconcile_starts_after_stop_is_called(event_injector, limit):
     registry, begun = opkit.Registry(), []
 
     @opkit.reconcile("v1", "configmaps", registry=registry)
     async def reconcile(name):
         begun.append(name)
-        op._process.operator.stop()  # as a signal does, at any line
+        op._process.operator.stop()  # like a signal, which can arrive at any point
 
     settings = opkit.Settings()
     settings.parallel.limit = limit
@@ -415,8 +396,8 @@ def test_nothing_begins_from_the_moment_of_the_stop_on(event_injector, limit):
 
 
 @pytest.mark.rule("10.7")
-def test_a_server_that_hangs_does_not_take_the_turn_of_shutdown_handlers(webs):
-    """A pod has some seconds more than the grace, and then it is killed."""
+def test_hanging_api_server_does_not_delay_shutdown_handlers(webs):
+    """The kubelet kills the Pod shortly after the grace period."""
     op, stopped = webs
     web = op.add("webs", "a")
     op.settle()

@@ -1,4 +1,4 @@
-"""Watches: which streams and polls run as the cluster's resources and namespaces come and go."""
+"""Test which watches and polls run as resources and namespaces appear and disappear."""
 
 import asyncio
 import dataclasses
@@ -18,7 +18,7 @@ from opkit._registry.plan.parts import ControllerPlan, Handler, Poll, ResourcePl
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.cache.progress import WatchProgress
 from opkit._runtime.controller.grouping import WatchedVersions
-from opkit._runtime.manager import watches as room
+from opkit._runtime.manager import watches as watches_module
 from opkit._runtime.manager.watches import Watches
 from opkit.errors import ApiError
 
@@ -31,12 +31,12 @@ OWNED = ResourceSelector("gadgets", "example.com")
 
 
 class ServedResource:
-    """The rooms of a resource, which write down what they are told."""
+    """Record the calls that a served resource receives."""
 
     def __init__(self, resource, plans, runtime, kind):
         self.resource, self.plans, self.kind = resource, list(plans), kind
         self.controllers = [types.SimpleNamespace(name=one.name) for plan in self.plans for one in plan.controllers]
-        self.told, self.polls = [], []
+        self.reported, self.polls = [], []
         self.progress = WatchProgress()
 
     def follow(self, topology, is_served):
@@ -48,16 +48,16 @@ class ServedResource:
 
     def move(self, resource):
         self.resource = resource
-        self.told.append(("move", resource.version))
+        self.reported.append(("move", resource.version))
 
     def drop(self, scope):
-        self.told.append(("drop", scope.namespace))
+        self.reported.append(("drop", scope.namespace))
 
     def apply(self, scope, batch):
         raise AssertionError("these streams bring nothing")
 
     def listed(self, scope):
-        self.told.append(("listed", scope.namespace))
+        self.reported.append(("listed", scope.namespace))
 
     def count(self):
         return 0
@@ -70,7 +70,7 @@ class ServedResource:
 
 
 class Reflector:
-    """It streams until it is cancelled, and takes a moment to end then."""
+    """Run until cancelled, then take a moment to stop."""
 
     def __init__(self, scope, *, on_progress, **_):
         self.scope, self.on_progress, self.has_listed = scope, on_progress, False
@@ -96,7 +96,7 @@ class Reflector:
 
 
 OPEN = []
-"""The streams and polls that run."""
+"""Names of the running watches and polls."""
 
 
 class Poller:
@@ -112,17 +112,17 @@ class Poller:
 
 
 class CacheSync:
-    """What the gates are told."""
+    """Record the calls to CacheSync."""
 
     def __init__(self, runtime):
-        self.told = []
+        self.reported = []
 
     def __getattr__(self, name):
-        return lambda *args: self.told.append((name, *args))
+        return lambda *args: self.reported.append((name, *args))
 
 
 class Cluster:
-    """What the server is said to serve, in turn: topologies, errors, and clean ends (`None`)."""
+    """Yield queued discovery results: topologies, errors, and `None` for a clean end."""
 
     def __init__(self, clock):
         self.says = asyncio.Queue()
@@ -136,8 +136,8 @@ class Cluster:
             yield said
 
 
-class Room:
-    """Watches, and a server that says what it serves."""
+class Harness:
+    """Run a Watches instance against scripted discovery."""
 
     def __init__(self, loop, *plans):
         self.loop = loop
@@ -177,7 +177,7 @@ class Room:
                 self.advance(0.01)
 
     def served(self, version=None, resource=WEBAPPS):
-        """The rooms of those who have named this version."""
+        """Return the served resource for this pinned version."""
         return self.watches._served[*resource.kind_key, version]
 
     def stream(self, name):
@@ -185,24 +185,24 @@ class Room:
         return found
 
     def gates(self, verb):
-        return [args for told, *args in self.watches._gates.told if told == verb]
+        return [args for reported, *args in self.watches._gates.reported if reported == verb]
 
 
 @pytest.fixture
 def watch(loop, monkeypatch):
     for fake in (ServedResource, Reflector, Poller, CacheSync):
-        monkeypatch.setattr(room, fake.__name__, fake)
-    monkeypatch.setattr(room, "Kind", lambda runtime: object())
-    monkeypatch.setattr(room, "links_of", links_of)
+        monkeypatch.setattr(watches_module, fake.__name__, fake)
+    monkeypatch.setattr(watches_module, "Kind", lambda runtime: object())
+    monkeypatch.setattr(watches_module, "links_of", links_of)
     OPEN.clear()
-    rooms = []  # a loop alone does not keep what nobody waits for
+    harnesses = []  # the event loop holds only weak references to tasks
 
     def make(*plans):
-        rooms.append(Room(loop, *(plans or [plan()])))
-        return rooms[-1]
+        harnesses.append(Harness(loop, *(plans or [plan()])))
+        return harnesses[-1]
 
     yield make
-    for watched in rooms:
+    for watched in harnesses:
         watched.task.cancel()
         watched.close()
 
@@ -217,7 +217,7 @@ def plan(selector=ANY, owns=(), polls=(), controllers=("reconcile",)):
 
 
 class Link:
-    """A link that counts how often it was connected."""
+    """Record each call to `connect`."""
 
     connected = []
 
@@ -236,56 +236,52 @@ def links_of(primary, served):
                     yield Link(controller, secondary)
 
 
-# Streams.
+# Watches.
 
 
-def test_there_is_a_stream_for_each_namespace(watch):
-    """Those that come are added, those that go end, and the others go on."""
+def test_each_namespace_has_its_own_watch(watch):
     watched = watch()
     assert watched.serve({ANY: WEBAPPS}, "a", "b") == ["webapps v1 a", "webapps v1 b"]
     stays = watched.stream("webapps v1 b")
     assert watched.serve({ANY: WEBAPPS}, "b", "c") == ["webapps v1 b", "webapps v1 c"]
     assert watched.stream("webapps v1 b") is stays
-    assert watched.served().told == [("drop", "a")]
+    assert watched.served().reported == [("drop", "a")]
     naming = ("example.com", "webapps", None)
     assert watched.gates("forget") == [[naming, WatchScope(WEBAPPS, "a")]]
     assert watched.gates("expect") == [[naming, WatchScope(WEBAPPS, name)] for name in "abc"]
 
 
-def test_a_resource_that_goes_ends_its_streams_and_comes_back_to_its_rooms(watch):
-    """Its objects count as deleted meanwhile."""
+def test_removed_resource_stops_its_watches_and_is_reused_on_return(watch):
     watched = watch(plan(), plan(OWNED))
     both = watched.serve({ANY: WEBAPPS, OWNED: GADGETS})
     before = watched.served()
     assert watched.serve({OWNED: GADGETS}) == ["gadgets v1 ns"]
-    assert before.told == [("drop", "ns")] and not watched.served(resource=GADGETS).told
+    assert before.reported == [("drop", "ns")] and not watched.served(resource=GADGETS).reported
     assert watched.serve({ANY: WEBAPPS, OWNED: GADGETS}) == both
     assert watched.served() is before
 
 
-@pytest.mark.parametrize(("version", "told"), [("v2", True), ("v1", False)])
-def test_what_is_served_in_another_way_moves_with_all_that_is_known(watch, caplog, version, told):
-    """Another version has a stream of its own, and is told; nothing counts as deleted."""
+@pytest.mark.parametrize(("version", "reported"), [("v2", True), ("v1", False)])
+def test_version_change_moves_the_resource_without_deleting_objects(watch, caplog, version, reported):
     caplog.set_level(logging.INFO, "opkit.watches")
     watched = watch()
     watched.serve({ANY: WEBAPPS})
     now = dataclasses.replace(WEBAPPS, version=version, shortcuts=frozenset({"web"}))
     assert watched.serve({ANY: now}) == [f"webapps {version} ns"]
-    assert watched.served().told == [("move", version)] and not watched.gates("forget")
-    assert bool(caplog.messages) is told
+    assert watched.served().reported == [("move", version)] and not watched.gates("forget")
+    assert bool(caplog.messages) is reported
 
 
-def test_what_is_served_as_before_is_left_alone(watch, caplog):
-    """A topology may come again for the sake of something else."""
+def test_unchanged_topology_restarts_nothing(watch, caplog):
     watched = watch()
     watched.serve({ANY: WEBAPPS})
     stream = watched.stream("webapps v1 ns")
     watched.serve({ANY: WEBAPPS})
-    assert watched.stream("webapps v1 ns") is stream and not watched.served().told
+    assert watched.stream("webapps v1 ns") is stream and not watched.served().reported
 
 
-def test_an_old_stream_has_ended_before_the_new_one_begins(watch):
-    """Else its last events would come after newer ones."""
+def test_old_watch_ends_before_the_new_one_starts(watch):
+    """Otherwise its last events could arrive after newer ones."""
     watched = watch()
     watched.serve({ANY: WEBAPPS})
     watched.cluster.says.put_nowait(Topology.of({ANY: NEWER}, ["ns"]))
@@ -296,39 +292,35 @@ def test_an_old_stream_has_ended_before_the_new_one_begins(watch):
     assert not [one for one in seen if len(one) > 1] and seen[-1] == ["webapps v2 ns"]
 
 
-def test_those_who_name_a_version_have_rooms_of_their_own(watch):
-    """With what all versions share, and with the plans that are theirs."""
+def test_each_pinned_version_has_its_own_served_resource(watch):
     watched = watch(plan(V1), plan(V2, controllers=("other",)), plan(OWNED))
     watched.serve({V1: WEBAPPS, V2: NEWER, OWNED: GADGETS})
     first, second, gadgets = watched.served("v1"), watched.served("v2"), watched.served(resource=GADGETS)
     assert first.kind is second.kind is not gadgets.kind
     assert [one.name for one in first.controllers + second.controllers] == ["reconcile", "other"]
     assert watched.serve({V1: WEBAPPS, OWNED: GADGETS}) == ["gadgets v1 ns", "webapps v1 ns"]
-    assert second.told == [("drop", "ns")] and not first.told
+    assert second.reported == [("drop", "ns")] and not first.reported
 
 
-def test_streams_start_in_the_same_order_each_time(watch):
-    """So that what happened can be repeated."""
+def test_watches_start_in_a_deterministic_order(watch):
     watched = watch(plan(), plan(OWNED))
     watched.serve({ANY: WEBAPPS, OWNED: GADGETS}, "b", "a")
     assert OPEN == ["gadgets v1 a", "gadgets v1 b", "webapps v1 a", "webapps v1 b"]
     assert [str(one) for one in watched.watches.streams()] == OPEN
 
 
-def test_the_end_of_a_list_is_passed_on_and_so_is_a_failure(watch):
-    """The former to the rooms, both to the gates."""
+def test_list_success_and_failure_both_end_the_cache_sync_wait(watch):
     watched = watch()
     watched.serve({ANY: WEBAPPS})
     stream, scope = watched.stream("webapps v1 ns"), WatchScope(WEBAPPS, "ns")
     stream.progress(has_listed=False)
-    assert not watched.served().told and len(watched.gates("settle")) == 1
+    assert not watched.served().reported and len(watched.gates("settle")) == 1
     stream.progress()
-    assert watched.served().told == [("listed", "ns")]
+    assert watched.served().reported == [("listed", "ns")]
     assert watched.gates("settle") == [[("example.com", "webapps", None), scope]] * 2
 
 
-def test_everything_is_listed_when_each_stream_has_listed(watch):
-    """And not before the cluster has said what there is."""
+def test_listed_requires_every_watch_to_have_listed(watch):
     watched = watch()
     assert not watched.watches.listed and not watched.watches.is_known
     watched.serve({ANY: WEBAPPS}, "a", "b")
@@ -339,8 +331,7 @@ def test_everything_is_listed_when_each_stream_has_listed(watch):
     assert watched.watches.listed
 
 
-def test_gates_hear_of_all_that_is_watched(watch):
-    """Also of namespaces without anything."""
+def test_cache_sync_receives_all_watched_scopes(watch):
     watched = watch()
     watched.serve({ANY: WEBAPPS}, "a", "b")
     ((served, wanted, namespaces),) = watched.gates("set")
@@ -348,8 +339,7 @@ def test_gates_hear_of_all_that_is_watched(watch):
     assert {scope.namespace for _, scope in wanted} == {"a", "b"}
 
 
-def test_what_has_died_is_named(watch):
-    """A stream or a poll that ended by itself; none that runs."""
+def test_dead_reports_watches_and_polls_that_ended_unexpectedly(watch):
     watched = watch(plan(polls=["fetch"]))
     watched.serve({ANY: WEBAPPS}, "a", "b")
     assert watched.watches.dead() == []
@@ -360,13 +350,12 @@ def test_what_has_died_is_named(watch):
     assert watched.watches.dead() == ["watch of webapps.v1.example.com in a", "poll fetch"]
 
 
-def test_the_end_leaves_nothing_running_and_nothing_deleted(watch):
-    """It is only we who go."""
+def test_close_stops_everything_without_deleting_objects(watch):
     watched = watch(plan(polls=["fetch"]))
     watched.serve({ANY: WEBAPPS}, "a", "b")
     assert len(OPEN) == 3
     watched.close()
-    assert not OPEN and not watched.served().told and watched.gates("stop_waiting") == [[]]
+    assert not OPEN and not watched.served().reported and watched.gates("stop_waiting") == [[]]
     assert not watched.watches.dead()
     watched.close()
 
@@ -375,7 +364,6 @@ def test_the_end_leaves_nothing_running_and_nothing_deleted(watch):
 
 
 def test_secondary_resources_are_connected_once(watch):
-    """As soon as both are served; again when they come back, they are still."""
     Link.connected.clear()
     watched = watch(plan(owns=[OWNED], controllers=("one", "other")))
     watched.serve({ANY: WEBAPPS})
@@ -386,8 +374,7 @@ def test_secondary_resources_are_connected_once(watch):
     assert watched.gates("add_source")[0] == [("example.com", "webapps", None), ("example.com", "gadgets", None)]
 
 
-def test_polls_run_for_what_is_served(watch):
-    """Once each; what goes ends them, and they start again with it."""
+def test_polls_run_only_while_their_resource_is_served(watch):
     watched = watch(plan(polls=["fetch", "look"]))
     assert watched.serve({ANY: WEBAPPS}) == ["fetch", "look", "webapps v1 ns"]
     first = watched.watches.pollers()
@@ -399,11 +386,10 @@ def test_polls_run_for_what_is_served(watch):
     assert watched.served().polls == watched.watches.pollers()
 
 
-# Looking up.
+# Lookups.
 
 
-def test_a_write_concerns_the_rooms_of_its_version_or_those_of_its_kind(watch):
-    """All of them, where there are several; nobody, where nothing is watched."""
+def test_get_prefers_the_exact_version_and_falls_back_to_the_kind(watch):
     watched = watch(plan(ANY), plan(V1), plan(V2))
     assert watched.watches.get(WEBAPPS) is None
     watched.serve({ANY: WEBAPPS, V1: WEBAPPS, V2: NEWER})
@@ -417,8 +403,7 @@ def test_a_write_concerns_the_rooms_of_its_version_or_those_of_its_kind(watch):
     assert get(WEBAPPS) is watched.served("v1") and len(get(NEWER)._members) == 2
 
 
-def test_a_name_means_the_rooms_of_primary_objects_first(watch):
-    """Others see the same objects, but run nothing for them."""
+def test_find_prefers_resources_with_controllers(watch):
     watched = watch(plan(V1, controllers=()), plan(ANY), plan(OWNED))
     assert watched.watches.find(ANY) is None
     watched.serve({ANY: WEBAPPS, V1: WEBAPPS, OWNED: GADGETS})
@@ -428,12 +413,11 @@ def test_a_name_means_the_rooms_of_primary_objects_first(watch):
     assert watched.watches.find(V2) is None
 
 
-# A server that does not say what it serves.
+# Discovery failures.
 
 
 @pytest.mark.rule("10.4")
-def test_refused_credentials_end_the_first_discovery_and_no_later_one(watch):
-    """Nothing will come of the first; later ones may be renewed. Any other refusal is tried again."""
+def test_401_is_fatal_only_during_the_first_discovery(watch):
     refused = ApiError("who are you", status=401)
     watched = watch()
     watched.say(ApiError("no", status=403))
@@ -449,8 +433,7 @@ def test_refused_credentials_end_the_first_discovery_and_no_later_one(watch):
 
 
 @pytest.mark.rule("10.4")
-def test_trouble_is_told_once_until_it_is_over(watch, caplog):
-    """And its end, if it was told."""
+def test_discovery_failure_and_recovery_are_logged_once(watch, caplog):
     caplog.set_level(logging.INFO, "opkit.watches")
     watched = watch()
     for _ in range(3):
@@ -466,8 +449,7 @@ def test_trouble_is_told_once_until_it_is_over(watch, caplog):
     assert len(caplog.messages) == 3, "a second trouble is another one"
 
 
-def test_an_interruption_that_is_over_at_once_is_not_worth_a_word(watch, caplog):
-    """Nor that it is over; two in a row are."""
+def test_single_discovery_interruption_is_not_logged(watch, caplog):
     caplog.set_level(logging.INFO, "opkit.watches")
     watched = watch()
     watched.serve({ANY: WEBAPPS})
@@ -476,8 +458,7 @@ def test_an_interruption_that_is_over_at_once_is_not_worth_a_word(watch, caplog)
     assert watched.serve({ANY: WEBAPPS}) and not caplog.messages
 
 
-def test_discovery_is_asked_again_after_a_pause(watch):
-    """A longer one after each failure, and the one that the server asks for at least; at once if it held for long."""
+def test_discovery_is_retried_with_backoff(watch):
     watched = watch()
     watched.say(*[ApiError("down", status=503)] * 4)
     watched.advance(100)

@@ -1,4 +1,4 @@
-"""The streams of an operator: who is asked what is served, what is told of that, and who is found by it."""
+"""Test discovery, watch lifetimes and resource lookups in a running operator."""
 
 import asyncio
 import dataclasses
@@ -24,7 +24,7 @@ def registry():
 
 @pytest.fixture
 def op(event_injector, registry):
-    """An operator of one controller, which is not started yet."""
+    """Return an unstarted operator with one controller."""
 
     @opkit.reconcile(*PRIMARY, registry=registry)
     async def reconcile():
@@ -37,7 +37,7 @@ def watches(op):
     return op._process.operator._watches
 
 
-# Asking what is served.
+# Discovery.
 
 
 DOWN = opkit.ApiError("down", status=500)
@@ -45,7 +45,7 @@ DOWN = opkit.ApiError("down", status=500)
 
 @pytest.fixture
 def discovery(monkeypatch):
-    """What comes of asking, time after time: whether there is an answer, and what it ends with. Then all is well."""
+    """Return a list of (responds, error) pairs that script the next discovery attempts; later ones succeed."""
     original, story = SimulatedCluster.topology, []
 
     async def topology(self, *args):
@@ -61,7 +61,7 @@ def discovery(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "story, told",
+    "story, levels",
     [
         ([], []),
         ([(False, DOWN)], ["WARNING", "INFO"]),
@@ -72,18 +72,16 @@ def discovery(monkeypatch):
     ],
     ids=["never", "at the start", "long at the start", "short", "longer", "long"],
 )
-def test_a_server_that_does_not_say_what_it_serves_is_told_of_once(op, discovery, caplog, story, told):
-    """And its return, too. An interruption that the next try ends is not worth a word."""
+def test_discovery_failure_and_recovery_are_logged_once(op, discovery, caplog, story, levels):
     discovery += story
     op.add("webs", "a")
     with caplog.at_level(logging.INFO, "opkit.watches"):
         op.advance(600)
-    assert [record.levelname for record in caplog.records if record.name == "opkit.watches"] == told
+    assert [record.levelname for record in caplog.records if record.name == "opkit.watches"] == levels
     assert len(op.calls()) == 1
 
 
-def test_credentials_that_never_worked_end_the_operator(op, discovery):
-    """Nothing will come of asking again; of another error there may."""
+def test_credentials_that_never_worked_stop_the_operator(op, discovery):
     discovery += [(False, DOWN), (False, opkit.ApiError("who are you?", status=401))]
     with pytest.raises(opkit.ApiError, match="who are you"):
         op.advance(600)
@@ -91,15 +89,13 @@ def test_credentials_that_never_worked_end_the_operator(op, discovery):
 
 
 @pytest.mark.rule("10.4")
-def test_it_is_asked_again_with_growing_pauses(op, discovery):
-    """However long the server does not answer."""
+def test_discovery_is_retried_with_backoff(op, discovery):
     discovery += [(False, DOWN)] * 100
     op.advance(100)
     assert 5 < 100 - len(discovery) < 20
 
 
-def test_all_is_listed_when_every_stream_has_listed_all(event_injector, registry):
-    """One that is refused has not."""
+def test_listed_requires_every_watch_to_have_listed(event_injector, registry):
     for plural in "webs", "gadgets":
 
         @opkit.reconcile("example.com", "v1", plural, controller=plural, registry=registry)
@@ -114,26 +110,25 @@ def test_all_is_listed_when_every_stream_has_listed_all(event_injector, registry
     assert watches(op).listed
 
 
-# What runs.
+# Running watches and polls.
 
 
-@pytest.mark.parametrize("room, name", [(Reflector, "watch of "), (Poller, "poll fetch")], ids=["stream", "poll"])
-def test_what_has_ended_by_itself_is_known(op, registry, monkeypatch, room, name):
-    """Nothing else is: only a fault of opkit's own ends it."""
+@pytest.mark.parametrize("component, name", [(Reflector, "watch of "), (Poller, "poll fetch")], ids=["stream", "poll"])
+def test_unexpectedly_ended_task_is_reported_as_dead(op, registry, monkeypatch, component, name):
 
     @opkit.poll(of=PRIMARY, interval=10, registry=registry)
     async def fetch():
         return {}
 
     ended = asyncio.Event()
-    original = room.run
+    original = component.run
 
     async def run(self):
         running = asyncio.ensure_future(original(self))
         await ended.wait()
         running.cancel()
 
-    monkeypatch.setattr(room, "run", run)
+    monkeypatch.setattr(component, "run", run)
     op.drain()
     assert watches(op).dead() == []
     ended.set()
@@ -142,8 +137,7 @@ def test_what_has_ended_by_itself_is_known(op, registry, monkeypatch, room, name
     assert dead.startswith(name)
 
 
-def test_what_is_ended_with_the_operator_has_not_ended_by_itself(op, registry):
-    """Who asks for its health on the way out is not told of deaths."""
+def test_tasks_stopped_by_shutdown_are_not_reported_as_dead(op, registry):
 
     @opkit.poll(of=PRIMARY, interval=10, registry=registry)
     async def fetch():
@@ -154,8 +148,7 @@ def test_what_is_ended_with_the_operator_has_not_ended_by_itself(op, registry):
     assert watches(op).dead() == []
 
 
-def test_what_goes_on_is_left_alone_when_other_things_come_and_go(event_injector, registry):
-    """Its stream lists nothing again, and its polls keep their time."""
+def test_other_crd_changes_do_not_restart_watches_or_polls(event_injector, registry):
     polled = []
 
     @opkit.reconcile(*PRIMARY, registry=registry)
@@ -185,8 +178,7 @@ def test_what_goes_on_is_left_alone_when_other_things_come_and_go(event_injector
     assert polled == []
 
 
-def test_a_stream_begins_when_those_before_it_have_ended(op, monkeypatch):
-    """Also if they take their time; and the operator ends when all of them have."""
+def test_watch_starts_only_after_its_predecessor_has_ended(op, monkeypatch):
     order = []
     original = Reflector.run
 
@@ -211,8 +203,7 @@ def test_a_stream_begins_when_those_before_it_have_ended(op, monkeypatch):
     assert order[3:] == ["has ended"]
 
 
-def test_the_end_waits_for_what_a_poll_has_to_put_away(op, registry):
-    """The operator has not ended while anything of it runs."""
+def test_shutdown_waits_for_poll_cleanup(op, registry):
     done = []
 
     @opkit.poll(of=PRIMARY, interval=10, registry=registry)
@@ -229,12 +220,12 @@ def test_the_end_waits_for_what_a_poll_has_to_put_away(op, registry):
     assert done == [True]
 
 
-# Who is found.
+# Lookups.
 
 
 @pytest.fixture
 def both(event_injector, registry):
-    """An operator with a controller of a kind, and one that names the version that it is served in."""
+    """Return an operator that watches webs both as a pinned primary and as an unpinned secondary."""
 
     @opkit.reconcile(*PRIMARY, registry=registry)
     async def named():
@@ -255,8 +246,7 @@ def both(event_injector, registry):
     return op
 
 
-def test_a_write_concerns_all_who_are_served_by_its_kind(both):
-    """By its version, or else, if nobody is served in that one, by any."""
+def test_get_returns_every_served_version_of_the_kind(both):
     found = {one.resource.plural for one in watches(both)}
     assert found == {"webs", "gadgets"} and len(list(watches(both))) == 3
     webs = next(one.resource for one in watches(both) if one.resource.plural == "webs")
@@ -267,8 +257,7 @@ def test_a_write_concerns_all_who_are_served_by_its_kind(both):
     assert watches(both).get(dataclasses.replace(webs, plural="others")) is None
 
 
-def test_a_name_means_the_primary_objects_of_a_kind_first(both):
-    """Who only looks at them as secondary ones has nothing to run."""
+def test_find_prefers_resources_with_controllers(both):
     webs, gadgets = (watches(both).find(ResourceSelector(name)) for name in ("webs", "gadgets"))
     assert (webs.resource.plural, gadgets.resource.plural) == ("webs", "gadgets")
     assert webs.controllers and gadgets.controllers

@@ -1,4 +1,4 @@
-"""The journal: decisions about objects, and how long those of what is gone are kept."""
+"""Test the decision log and its retention limits."""
 
 import json
 import weakref
@@ -25,8 +25,7 @@ def come(decision_log, uid):
     decision_log.on_event(uid, "ADDED", "controller", True, "every filter")
 
 
-def test_the_last_decisions_are_kept(decision_log):
-    """No more than so many, oldest first."""
+def test_most_recent_decisions_are_kept(decision_log):
     come(decision_log, "u")
     for number in range(500):
         note(decision_log, "u", number)
@@ -34,8 +33,8 @@ def test_the_last_decisions_are_kept(decision_log):
 
 
 @pytest.mark.rule("15.1")
-def test_what_others_have_changed_is_kept_longer(decision_log):
-    """The retries of a failing object would push out within minutes why a change of it led to nothing."""
+def test_external_changes_are_kept_longer_than_retries(decision_log):
+    """Retries of a failing object would otherwise evict them within minutes."""
     come(decision_log, "u")
     for number in range(8):
         decision_log.on_event("u", "UPDATED", "controller", False, f"filter {number}")
@@ -48,8 +47,7 @@ def test_what_others_have_changed_is_kept_longer(decision_log):
 
 
 @pytest.mark.rule("15.1")
-def test_an_ignored_change_says_what_it_was(decision_log):
-    """By the names of the parts, and never with their values."""
+def test_ignored_change_records_field_names_but_no_values(decision_log):
     old = {"kind": "Web", "metadata": {"name": "a", "labels": {"x": "1"}, "resourceVersion": "1"}, "status": {"n": 1}}
     new = {**old, "metadata": {**old["metadata"], "labels": {"x": "2"}, "resourceVersion": "2"}, "status": {"n": 2}}
     come(decision_log, "u")
@@ -58,8 +56,7 @@ def test_an_ignored_change_says_what_it_was(decision_log):
     assert [one["changed"] for one in decision_log.explain("u")] == [[], ["labels", "status"]]
 
 
-def test_a_busy_object_does_not_fill_the_memory(decision_log):
-    """Hardly more than is shown is kept."""
+def test_entries_per_object_are_bounded(decision_log):
     come(decision_log, "u")
     for number in range(500):
         note(decision_log, "u", number)
@@ -67,24 +64,22 @@ def test_a_busy_object_does_not_fill_the_memory(decision_log):
 
 
 @pytest.mark.parametrize(
-    "tell",
+    "record",
     [
         lambda decision_log: decision_log.on_request("u", "c", frozenset(), "merged", 0.0, 1),
         lambda decision_log: decision_log.on_run("u", "c", 1, frozenset(), Report(Outcome.SUCCESS)),
     ],
     ids=["requests", "runs"],
 )
-def test_nor_does_one_that_is_told_of_in_one_way_alone(decision_log, tell):
-    """As where secondary objects change all the time, and nothing comes after a run."""
+def test_entries_are_bounded_with_only_requests_or_only_runs(decision_log, record):
     come(decision_log, "u")
     for _ in range(500):
-        tell(decision_log)
+        record(decision_log)
     assert len(decision_log._decisions["u"]) <= KEPT + 10
 
 
 @pytest.mark.rule("15.2")
-def test_decisions_are_plain_data(decision_log):
-    """Ready for JSON: sets are sorted lists of words, numbers and nothing stay what they are."""
+def test_decisions_are_json_serializable(decision_log):
     come(decision_log, "u")
     triggers = frozenset({opkit.Trigger.RESYNC, opkit.Trigger.ADDED})
     decision_log.on_next("u", "controller", 2.5, triggers, 1)
@@ -112,8 +107,7 @@ def test_decisions_are_plain_data(decision_log):
     assert json.loads(json.dumps([event, due, write])) == [event, due, write]
 
 
-def test_the_end_of_what_nobody_knew_takes_nobodys_name(decision_log):
-    """An object that had it before is still explained."""
+def test_closing_an_unknown_uid_keeps_the_entries_for_its_name(decision_log):
     come(decision_log, "u")
     decision_log.close("u", "default/a")
     decision_log.close("stranger", "default/a")
@@ -121,8 +115,7 @@ def test_the_end_of_what_nobody_knew_takes_nobodys_name(decision_log):
 
 
 @pytest.mark.rule("15.3")
-def test_the_end_of_an_object_is_explained_by_its_name_for_a_while(decision_log):
-    """Until many others are gone as well."""
+def test_recently_deleted_objects_can_be_explained_by_name(decision_log):
     for number in range(300):
         come(decision_log, f"u{number}")
         decision_log.close(f"u{number}", f"default/o{number}")
@@ -130,8 +123,7 @@ def test_the_end_of_an_object_is_explained_by_its_name_for_a_while(decision_log)
     assert not decision_log.explain_gone("default/o99") and len(decision_log) == 0
 
 
-def test_nothing_is_kept_of_what_is_not_explained_any_more(decision_log):
-    """Neither its decisions nor its name."""
+def test_evicted_objects_are_released(decision_log):
 
     class Name(str):
         pass
@@ -148,14 +140,12 @@ def test_nothing_is_kept_of_what_is_not_explained_any_more(decision_log):
     assert seen() is None
 
 
-def test_last_words_of_what_is_forgotten_are_not_kept(decision_log):
-    """A run that ends after its object makes no new entry."""
+def test_entry_for_an_unknown_object_is_discarded(decision_log):
     note(decision_log, "u")
     assert not decision_log.explain("u") and len(decision_log) == 0
 
 
-def test_an_object_that_comes_back_goes_on_with_its_decisions(decision_log):
-    """It had only left a watch."""
+def test_returning_object_keeps_its_decisions(decision_log):
     come(decision_log, "u")
     decision_log.close("u", "default/a")
     come(decision_log, "u")

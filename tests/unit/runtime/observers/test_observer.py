@@ -1,4 +1,4 @@
-"""Observers: several as one, each told of what it looks at."""
+"""Test dispatching to several observers."""
 
 import opkit
 from opkit._core.reconcile.report import Report, skipped
@@ -6,45 +6,42 @@ from opkit._runtime.observers.observer import GuardedObserver, Observer, Observe
 
 
 class Warned(Observer):
-    def __init__(self, told):
-        self.told = told
+    def __init__(self, calls):
+        self.calls = calls
 
     def on_warning(self, uid, message):
-        self.told.append((self, uid, message))
+        self.calls.append((self, uid, message))
 
 
 class Bugs(Observer):
-    def __init__(self, told):
-        self.told = told
+    def __init__(self, calls):
+        self.calls = calls
 
     def on_bug(self, error):
-        self.told.append((self, error))
+        self.calls.append((self, error))
 
 
-def test_each_is_told_of_what_it_looks_at_in_order():
-    """And of nothing else."""
-    told = []
-    first, second, bugs = Warned(told), Warned(told), Bugs(told)
+def test_observers_are_called_in_order_for_the_hooks_they_override():
+    calls = []
+    first, second, bugs = Warned(calls), Warned(calls), Bugs(calls)
     observers = Observers(first, second, bugs)
     observers.on_warning("u", "look")
-    assert told == [(first, "u", "look"), (second, "u", "look")]
-    told.clear()
+    assert calls == [(first, "u", "look"), (second, "u", "look")]
+    calls.clear()
     observers.on_bug(error := OSError())
-    assert told == [(bugs, error)]
+    assert calls == [(bugs, error)]
 
 
-def test_what_nobody_looks_at_is_not_wanted():
-    """So that it need not be made; several within several are asked through."""
+def test_wants_is_false_for_hooks_that_no_observer_overrides():
     observers = Observers(Observers(Bugs([])), Observer())
     assert observers.wants("on_bug") and not observers.wants("on_warning")
     assert not Observers().wants("on_bug")
-    told = []
-    Observers(Observers(bugs := Bugs(told))).on_bug(error := OSError())
-    assert told == [(bugs, error)]
+    calls = []
+    Observers(Observers(bugs := Bugs(calls))).on_bug(error := OSError())
+    assert calls == [(bugs, error)]
 
 
-def test_whoever_looks_at_nothing_is_told_all_the_same():
-    """Nothing comes of it."""
+def test_hooks_can_be_called_without_observers():
     one = Observers()
     one.on_event("u", "ADDED", "c", True, "")
     one.on_request("u", "c", frozenset(), "scheduled", 0.0, 1)
@@ -55,8 +52,7 @@ def test_whoever_looks_at_nothing_is_told_all_the_same():
     assert not one.wants("on_run")
 
 
-def test_an_operator_tells_all_of_its_observers(registry, event_injector):
-    """The journal, the recorder of a test, and the author's own."""
+def test_operator_notifies_all_observers(registry, event_injector):
     seen = []
 
     class Runs(Observer):
@@ -71,20 +67,19 @@ def test_an_operator_tells_all_of_its_observers(registry, event_injector):
 
 
 class Failing(Observer):
-    """It can't stand events."""
+    """Raise on every event."""
 
-    told = 0
+    calls = 0
 
     def on_event(self, *_):
-        self.told += 1
+        self.calls += 1
         raise ValueError("no")
 
     def on_next(self, *_):
-        self.told += 1
+        self.calls += 1
 
 
-def test_an_observer_that_fails_is_told_nothing_any_more(caplog):
-    """It is logged once, and no run notices."""
+def test_failing_observer_is_logged_once_and_disabled(caplog):
     failing, runs = Failing(), []
 
     class Good(Observer):
@@ -95,7 +90,7 @@ def test_an_observer_that_fails_is_told_nothing_any_more(caplog):
     for uid in "a", "b":
         observers.on_event(uid, "ADDED", "c", True, "")
         observers.on_next(uid, "c", 0.0, frozenset(), 1)
-    assert failing.told == 1 and runs == ["a", "b"]
+    assert failing.calls == 1 and runs == ["a", "b"]
     assert [record.message for record in caplog.records] == [
         "Observer Failing raised an exception and was disabled: no"
     ]

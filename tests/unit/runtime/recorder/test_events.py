@@ -1,4 +1,4 @@
-"""Events as values: what they may say, which are counted together, and which wait for which."""
+"""Test the validation, aggregation and queueing of Events."""
 
 import datetime
 
@@ -15,7 +15,7 @@ def web(uid="u1", **meta):
     return {"apiVersion": "example.com/v1", "kind": "Web", "metadata": {"name": "a", "uid": uid, **meta}}
 
 
-def told(reason="A", message="text", type="Normal", action="Act", uid="u1", **options):
+def make_event(reason="A", message="text", type="Normal", action="Act", uid="u1", **options):
     return event(web(uid), reason, message, type, action=action, **options)
 
 
@@ -34,32 +34,29 @@ def told(reason="A", message="text", type="Normal", action="Act", uid="u1", **op
     ],
     ids=lambda value: str(value)[:30],
 )
-def test_what_no_server_would_take_is_refused(wrong, text):
-    """In one line, at the line that tells it."""
+def test_invalid_event_is_rejected(wrong, text):
     with pytest.raises(ValueError, match=text) as raised:
-        told(**wrong)
+        make_event(**wrong)
     assert "\n" not in str(raised.value)
 
 
 @pytest.mark.rule("17.4")
 @pytest.mark.parametrize(("given", "sent"), [("Scaled up", "Scaled up"), ("ä" * 65, "ä" * 64), (404, "404")])
 def test_reason_and_action_may_have_spaces_and_are_truncated(given, sent):
-    made = told(reason=given, action=given)
+    made = make_event(reason=given, action=given)
     assert made.reason == made.action == sent
 
 
 @pytest.mark.rule("17.4")
-def test_a_long_message_is_cut_between_characters():
-    """The limit is one of bytes."""
-    assert told(message="x" + "€" * 1000).message == "x" + "€" * 341
-    assert told(message="\ud800").message == "?"
-    assert told(message=ValueError("as it is")).message == "as it is"
+def test_long_message_is_truncated_at_a_character_boundary():
+    assert make_event(message="x" + "€" * 1000).message == "x" + "€" * 341
+    assert make_event(message="\ud800").message == "?"
+    assert make_event(message=ValueError("as it is")).message == "as it is"
 
 
 @pytest.mark.parametrize("name, word", [("reconcile", "reconcile"), ("my web app", "my-web-app"), (" ", "Reconcile")])
-def test_any_name_makes_an_action(name, word):
-    """A controller may have spaces in its name."""
-    assert as_word(name) == word and told(action=as_word("x" * 200)).action == "x" * 128
+def test_any_controller_name_becomes_a_valid_action(name, word):
+    assert as_word(name) == word and make_event(action=as_word("x" * 200)).action == "x" * 128
 
 
 # Series.
@@ -78,75 +75,69 @@ def test_any_name_makes_an_action(name, word):
     ],
     ids=lambda other: next(iter(other)),
 )
-def test_events_are_equal_if_all_that_they_say_is(other):
-    """Who they are about, and what they name besides."""
+def test_events_aggregate_only_if_all_fields_match(other):
     book = SeriesIndex()
-    first = book.enter(told(), 0, NOON)
-    assert book.enter(told(), 1, NOON) is first and first.count == 2
-    second = book.enter(told(**other), 2, NOON)
+    first = book.enter(make_event(), 0, NOON)
+    assert book.enter(make_event(), 1, NOON) is first and first.count == 2
+    second = book.enter(make_event(**other), 2, NOON)
     assert second is not first and second.name != first.name
 
 
-def test_operators_that_say_the_same_have_events_of_their_own():
-    """Or one would count in the other's name. After a restart an operator goes on with its own."""
-    names = [SeriesIndex(source).enter(told(), 0, NOON).name for source in ("one", "other", "one")]
+def test_event_names_are_stable_and_distinct_per_operator():
+    names = [SeriesIndex(source).enter(make_event(), 0, NOON).name for source in ("one", "other", "one")]
     assert names[0] == names[2] != names[1]
 
 
-def test_what_is_empty_is_not_there():
-    """An object with an empty namespace is in none, and servers refuse references that say otherwise."""
+def test_empty_fields_are_omitted_from_the_object_reference():
     body = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a", "namespace": "", "uid": ""}}
-    told = event(body, "A", "text", action="Act")
-    assert told.about == {"apiVersion": "v1", "kind": "Node", "name": "a"} and told.namespace == "default"
+    made = event(body, "A", "text", action="Act")
+    assert made.about == {"apiVersion": "v1", "kind": "Node", "name": "a"} and made.namespace == "default"
 
 
 @pytest.mark.parametrize(
     "name", ["shop", "a.b", "system:node", "Admins", f"{'a' * 199}-b", f"{'a' * 198}.-b", "a" * 253, ":", "a..b"]
 )
-def test_whatever_an_object_is_called_its_event_has_a_name_that_servers_take(name):
-    """Roles may have names that Events may not, and long ones are cut."""
+def test_event_name_is_valid_for_any_object_name(name):
     event_name = SeriesIndex().enter(event(web(name=name), "A", "b", action="C"), 0, NOON).name
     assert domain_problems(event_name) == []
     assert event_name.startswith(name[:1].lower().strip(":"))
 
 
 @pytest.mark.rule("17.2")
-def test_of_many_messages_the_rest_are_combined():
-    """After ten different ones within ten minutes."""
+def test_similar_events_are_combined_after_ten_messages():
     book = SeriesIndex()
-    series = [book.enter(told(message=str(number)), number, NOON) for number in range(13)]
+    series = [book.enter(make_event(message=str(number)), number, NOON) for number in range(13)]
     assert [one.is_combined for one in series] == [False] * 10 + [True] * 3
     assert series[10] is series[12] and series[12].event.message == "(combined from similar events): 12"
-    assert book.enter(told(message="3"), 14, NOON) is series[3], "those that are known are themselves"
-    assert not book.enter(told(message="again"), 605, NOON).is_combined, "the first are long ago"
+    assert book.enter(make_event(message="3"), 14, NOON) is series[3], "those that are known are themselves"
+    assert not book.enter(make_event(message="again"), 605, NOON).is_combined, "the first are long ago"
 
 
 @pytest.mark.rule("17.2")
-def test_an_object_that_begins_too_many_series_is_silenced():
-    """25 at once, and one more every five minutes; what is known already is still counted."""
+def test_new_series_are_rate_limited_per_object():
+    """The limit is a burst of 25, then one every five minutes."""
     book = SeriesIndex()
-    series = [book.enter(told(reason=f"R{number}"), 0, NOON) for number in range(30)]
+    series = [book.enter(make_event(reason=f"R{number}"), 0, NOON) for number in range(30)]
     assert [one is not None for one in series] == [True] * 25 + [False] * 5
-    assert book.enter(told(reason="R1"), 1, NOON) is series[1]
-    assert book.enter(told(reason="R26", type="Warning"), 1, NOON), "warnings have room of their own"
-    assert book.enter(told(reason="R26", uid="u2"), 1, NOON), "and so has each object"
-    assert book.enter(told(reason="R26"), 299, NOON) is None
-    assert book.enter(told(reason="R26"), 300, NOON)
-    assert book.enter(told(reason="R27"), 300, NOON) is None
+    assert book.enter(make_event(reason="R1"), 1, NOON) is series[1]
+    assert book.enter(make_event(reason="R26", type="Warning"), 1, NOON), "warnings have room of their own"
+    assert book.enter(make_event(reason="R26", uid="u2"), 1, NOON), "and so has each object"
+    assert book.enter(make_event(reason="R26"), 299, NOON) is None
+    assert book.enter(make_event(reason="R26"), 300, NOON)
+    assert book.enter(make_event(reason="R27"), 300, NOON) is None
 
 
-# What waits.
+# The queue.
 
 
 @pytest.fixture
 def series():
     book = SeriesIndex()
-    return lambda uid, reason="A": book.enter(told(uid=uid, reason=reason), 0, NOON)
+    return lambda uid, reason="A": book.enter(make_event(uid=uid, reason=reason), 0, NOON)
 
 
 @pytest.mark.rule("17.3")
-def test_what_has_to_wait_holds_up_its_own_object_alone(series):
-    """Or people would read things in the wrong order."""
+def test_delayed_event_blocks_only_its_own_object(series):
     backlog = SeriesQueue()
     first, second, other = series("u1"), series("u1", "B"), series("u2")
     for one in (first, second, other):
@@ -163,8 +154,7 @@ def test_what_has_to_wait_holds_up_its_own_object_alone(series):
     assert backlog.due is None
 
 
-def test_counts_wait_for_their_time(series):
-    """Unless there is no time left, or a test is in a hurry."""
+def test_count_updates_wait_until_due_unless_hurried(series):
     backlog = SeriesQueue()
     one, other = series("u1"), series("u2")
     backlog.add_count(one, 60)
@@ -175,8 +165,7 @@ def test_counts_wait_for_their_time(series):
 
 
 @pytest.mark.rule("17.3")
-def test_the_oldest_of_who_tells_most_is_dropped(series, monkeypatch):
-    """Others have hardly said a thing."""
+def test_full_queue_drops_the_oldest_event_of_the_noisiest_object(series, monkeypatch):
     monkeypatch.setattr(recorder, "_WAITING", 3)
     backlog = SeriesQueue()
     quiet, loud = series("u1"), [series("u2", reason) for reason in "ABC"]

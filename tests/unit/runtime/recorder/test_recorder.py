@@ -1,4 +1,4 @@
-"""Kubernetes Events by themselves: one after another, counted up, and never in the way of a stop."""
+"""Test that the Event recorder posts in order, aggregates, and never blocks shutdown."""
 
 import asyncio
 import logging
@@ -17,13 +17,13 @@ from opkit.errors import ApiError
 
 
 class Server:
-    """Keeps Events by their names; each request takes as long as a test says."""
+    """Store Events by name, with a configurable delay per request."""
 
     def __init__(self, takes=0.0, refuses="", error=None):
         self.takes = takes
         self.refuses = refuses
         self.error = error or ApiError.of(403)
-        """What is raised for the reasons that it refuses; after the Event was made, if that is lost."""
+        """The error raised for the rejected reasons."""
         self.loses_answers = False
         self.kept = {}
         self.requests = []
@@ -58,7 +58,7 @@ class Server:
 
 
 class Desk:
-    """An operator's poster of Events, and the server that it posts to."""
+    """Connect an EventRecorder to a fake server."""
 
     def __init__(self, loop, server):
         self.loop = loop
@@ -77,7 +77,7 @@ class Desk:
         self.loop.run_now()
 
     def flush(self, within):
-        """When flushing ended."""
+        """Flush the recorder and return the time when it finished."""
 
         async def main():
             await self.poster.flush(within)
@@ -94,8 +94,7 @@ def desk(loop):
     return lambda server=None: Desk(loop, server or Server())
 
 
-def test_events_are_posted_one_after_another_in_their_order(desk):
-    """Also those that come while one is on its way."""
+def test_events_are_posted_sequentially_in_order(desk):
     one = desk(Server(takes=10))
     one.post("A", "B")
     one.post("C")
@@ -104,16 +103,14 @@ def test_events_are_posted_one_after_another_in_their_order(desk):
     assert one.server.requests == [("create", reason) for reason in "ABC"]
 
 
-def test_one_that_is_refused_does_not_hold_up_the_next(desk):
-    """Nor those that come when all before it are over."""
+def test_rejected_event_does_not_block_the_next(desk):
     one = desk(Server(refuses="A"))
     one.post("A", "B")
     one.post("C")
     assert one.server.counts() == {"B": 1, "C": 1}
 
 
-def test_what_waits_when_the_lead_is_lost_is_not_posted(desk):
-    """Another process leads, and tells of its own work; what comes after the lead is back is posted."""
+def test_queued_events_are_dropped_on_leadership_loss(desk):
     one = desk(Server(takes=10))
     one.post("A", "B", "C")
     one.lead.lose()
@@ -124,8 +121,7 @@ def test_what_waits_when_the_lead_is_lost_is_not_posted(desk):
 
 
 @pytest.mark.rule("17.1")
-def test_equal_events_are_one_request_a_minute(desk):
-    """The first one is created at once, with what has come until then; the others are counted together."""
+def test_identical_events_cause_one_request_a_minute(desk):
     one = desk()
     one.post("A")
     one.post(*"AAA")
@@ -145,8 +141,7 @@ def test_equal_events_are_one_request_a_minute(desk):
 
 
 @pytest.mark.rule("17.1")
-def test_ten_thousand_at_once_are_two_requests(desk):
-    """The last count is written when the operator stops."""
+def test_thousands_of_identical_events_cause_two_requests(desk):
     one = desk()
     one.post(*["A"] * 10_000)
     one.post(*["A"] * 10_000)
@@ -155,8 +150,7 @@ def test_ten_thousand_at_once_are_two_requests(desk):
     assert one.server.counts() == {"A": 20_000}
 
 
-def test_counting_goes_on_from_what_the_operator_had_counted_before_its_restart(desk):
-    """A count never falls."""
+def test_count_continues_after_a_restart(desk):
     server = Server()
     desk(server).post("A", "A", "A")
     again = desk(server)
@@ -167,8 +161,7 @@ def test_counting_goes_on_from_what_the_operator_had_counted_before_its_restart(
     assert server.counts() == {"A": 5}
 
 
-def test_an_event_whose_creation_was_not_answered_is_counted_once(desk):
-    """It is there when it is created again, and is no other one."""
+def test_create_with_a_lost_response_is_counted_once(desk):
     one = desk()
     one.server.loses_answers = True
     one.post("A", "A")
@@ -176,8 +169,7 @@ def test_an_event_whose_creation_was_not_answered_is_counted_once(desk):
     assert one.server.counts() == {"A": 2}
 
 
-def test_the_counts_of_what_was_posted_longest_ago_are_forgotten(desk, monkeypatch):
-    """They are no reason for the memory to grow; the server still knows them."""
+def test_remembered_series_are_bounded(desk, monkeypatch):
     monkeypatch.setattr(recorder, "_REMEMBERED", 2)
     one = desk()
     one.post(*"ABC")
@@ -188,8 +180,7 @@ def test_the_counts_of_what_was_posted_longest_ago_are_forgotten(desk, monkeypat
     assert one.server.counts() == {"A": 2, "B": 1, "C": 2}
 
 
-def test_an_event_that_has_expired_is_created_again_with_its_count(desk):
-    """Servers keep Events for an hour."""
+def test_expired_event_is_recreated_with_its_count(desk):
     one = desk()
     one.post("A", "A")
     one.server.kept.clear()
@@ -200,8 +191,7 @@ def test_an_event_that_has_expired_is_created_again_with_its_count(desk):
 
 @pytest.mark.rule("17.3")
 @pytest.mark.parametrize("status", [0, 429, 500, 503])
-def test_an_outage_loses_no_first_event(desk, status):
-    """A server that has no time, or is not there, is asked again; the order of an object's events stays."""
+def test_events_are_retried_in_order_after_an_outage(desk, status):
     one = desk(Server(refuses="ABC", error=ApiError.of(status)))
     one.post(*"ABA")
     one.post("C", name="b")
@@ -215,8 +205,7 @@ def test_an_outage_loses_no_first_event(desk, status):
 
 
 @pytest.mark.rule("17.3")
-def test_a_server_that_never_has_time_is_left_in_peace(desk):
-    """After a dozen tries, ten seconds apart."""
+def test_event_is_given_up_after_twelve_retries(desk):
     one = desk(Server(refuses="A", error=ApiError.of(503)))
     one.post("A")
     one.loop.run_until(1000)
@@ -227,8 +216,7 @@ def test_a_server_that_never_has_time_is_left_in_peace(desk):
 
 
 @pytest.mark.rule("17.3")
-def test_a_lack_of_permission_is_told_once(desk, caplog):
-    """With what has to be granted."""
+def test_missing_permission_is_logged_once(desk, caplog):
     one = desk(Server(refuses="AB"))
     one.post("A", "B")
     one.post("A")
@@ -245,16 +233,14 @@ def test_a_lack_of_permission_is_told_once(desk, caplog):
     ],
     ids=["gone", "going"],
 )
-def test_in_a_namespace_that_is_gone_there_is_nobody_to_tell(desk, caplog, error):
-    """That is no lack of a permission, and no reason to try again."""
+def test_event_in_a_deleted_namespace_is_dropped_silently(desk, caplog, error):
     one = desk(Server(refuses="A", error=error))
     one.post("A")
     one.loop.run_until(100)
     assert len(one.server.requests) == 1 and one.poster.outcomes == {"dropped": 1} and not caplog.records
 
 
-def test_both_apis_of_events_find_what_they_look_for(desk):
-    """Older readers look at the count and two times, newer ones at the series."""
+def test_event_has_the_fields_of_both_event_apis(desk):
     one = desk()
     one.post("A", type="Warning", action="Scale")
     one.post("A", type="Warning", action="Scale")
@@ -265,8 +251,7 @@ def test_both_apis_of_events_find_what_they_look_for(desk):
     assert event["firstTimestamp"].removesuffix("Z") == event["eventTime"][:19] and event["reportingInstance"]
 
 
-def test_a_combined_event_has_the_last_of_its_messages(desk):
-    """The first ten stand by themselves."""
+def test_combined_event_has_the_latest_message(desk):
     one = desk()
     for number in range(20):
         one.post("A", message=f"number {number}")
@@ -275,8 +260,7 @@ def test_a_combined_event_has_the_last_of_its_messages(desk):
     assert len(messages) == 11 and messages["(combined from similar events): number 19"] == 10
 
 
-def test_an_event_about_an_object_without_namespace_says_nothing_of_one(desk):
-    """It lives in the default namespace, as everywhere in Kubernetes."""
+def test_event_for_a_cluster_scoped_object_goes_to_the_default_namespace(desk):
     one = desk()
     one.post("A", namespace=None)
     (event,) = one.server.kept.values()
@@ -286,16 +270,14 @@ def test_an_event_about_an_object_without_namespace_says_nothing_of_one(desk):
 
 @pytest.mark.rule("10.7")
 @pytest.mark.parametrize("takes, over, posted", [(0.25, 1.0, "ABCD"), (0.75, 2.0, "AB")], ids=["in-time", "too-slow"])
-def test_flushing_posts_what_there_is_time_for_and_gives_up_the_rest(desk, takes, over, posted):
-    """A server that is slow, or away, must not hold up the exit."""
+def test_flush_gives_up_at_its_deadline(desk, takes, over, posted):
     one = desk(Server(takes))
     one.post(*"ABCD")
     assert one.flush(2.0) == over
     assert "".join(one.server.counts()) == posted
 
 
-def test_flushing_where_nothing_is_to_be_posted_is_over_at_once(desk):
-    """Nothing ever was, or all of it is."""
+def test_flush_with_nothing_queued_returns_immediately(desk):
     one = desk()
     assert one.flush(2.0) == 0
     one.post("A")
@@ -303,8 +285,7 @@ def test_flushing_where_nothing_is_to_be_posted_is_over_at_once(desk):
     assert one.flush(2.0) == before
 
 
-def test_an_event_goes_through_the_door_of_all_writes(event_injector, registry):
-    """So tests see it, and nothing is posted past what guards writes."""
+def test_events_use_the_common_write_path(event_injector, registry):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(event):
@@ -317,8 +298,7 @@ def test_an_event_goes_through_the_door_of_all_writes(event_injector, registry):
     assert (write.verb, write.resource.plural, write.body["reason"]) == ("create", "events", "Ready")
 
 
-def test_an_outage_of_the_server_loses_no_event(event_injector, registry):
-    """For half a minute there is no answer to any of them, and then they are all posted."""
+def test_api_server_outage_loses_no_event(event_injector, registry):
 
     @opkit.reconcile("example.com", "v1", "webs", registry=registry)
     async def reconcile(name, event):

@@ -1,4 +1,4 @@
-"""What stood at an object's last run, and when a polled value is news."""
+"""Test when a polled value counts as changed since an object's last reconcile."""
 
 import pytest
 
@@ -14,15 +14,13 @@ def ran(standing, seconds, number=0, **options):
 
 
 @pytest.mark.rule("12.4")
-def test_before_the_first_run_values_are_compared_with_the_first():
-    """The first tells nothing; another one does."""
+def test_first_value_is_the_baseline_before_any_reconcile():
     one = PolledValues()
     assert [one.take(value, at(0)) for value in (1, 1, 2)] == [False, False, True]
 
 
 @pytest.mark.rule("12.3")
-def test_the_first_value_after_a_run_is_what_the_run_has_left():
-    """Whatever it is, it is no news; what differs from it later is."""
+def test_first_value_after_a_reconcile_is_the_baseline():
     one = PolledValues()
     one.take("wrong", at(0, 1))
     ran(one, 0, 2)
@@ -31,8 +29,7 @@ def test_the_first_value_after_a_run_is_what_the_run_has_left():
     assert one.take("wrong", at(120))
 
 
-def test_a_poll_that_began_before_the_end_of_the_run_tells_nothing_of_it():
-    """Its value may be of before; the next one counts."""
+def test_poll_started_before_the_reconcile_ended_is_not_the_baseline():
     one = PolledValues()
     ran(one, 10, 2)
     assert not one.take("before", at(10, 1))
@@ -41,8 +38,7 @@ def test_a_poll_that_began_before_the_end_of_the_run_tells_nothing_of_it():
 
 
 @pytest.mark.rule("12.2")
-def test_the_same_drift_again_is_news_again():
-    """It was repaired in between, which the poll right after the run has shown."""
+def test_repeated_drift_is_detected_each_time():
     one = PolledValues()
     ran(one, 0, 1)
     one.take("right", at(0, 2))
@@ -54,8 +50,7 @@ def test_the_same_drift_again_is_news_again():
 
 @pytest.mark.rule("12.3")
 @pytest.mark.parametrize("value, is_news", [("right", False), ("wrong", True)])
-def test_a_poll_that_comes_too_late_is_compared_with_what_was_known_before_the_run(value, is_news):
-    """What has happened since can't be told from what the run has left: a spare run is cheap, a lost one is not."""
+def test_late_poll_is_compared_with_the_value_before_the_reconcile(value, is_news):
     one = PolledValues()
     one.take("right", at(0))
     ran(one, 10)
@@ -63,8 +58,7 @@ def test_a_poll_that_comes_too_late_is_compared_with_what_was_known_before_the_r
 
 
 @pytest.mark.rule("12.4")
-def test_who_could_not_look_right_after_the_run_does_not_know_what_it_has_missed():
-    """Polls failed, and nothing was known before: the first value is a reason to run, the same one again is none."""
+def test_first_value_after_failed_polls_counts_as_changed():
     one = PolledValues()
     ran(one, 0, is_blind=True)
     assert one.take(2, at(120))
@@ -76,23 +70,21 @@ def test_who_could_not_look_right_after_the_run_does_not_know_what_it_has_missed
     assert one.take(2, at(0.5))
 
 
-def test_a_first_value_that_is_only_late_is_no_reason_to_run():
-    """Where no poll has failed, a queue of polls at the start must not run everything twice."""
+def test_late_first_value_does_not_count_as_changed():
+    """Otherwise queued polls at startup would reconcile every object twice."""
     one = PolledValues()
     ran(one, 0)
     assert not one.take(2, at(30))
 
 
-def test_the_authors_own_list_may_be_changed_afterwards():
-    """What was given is kept as it was."""
+def test_stored_value_is_a_copy():
     one, value = PolledValues(), [1]
     one.take(value, at(0))
     value.append(2)
     assert one.take(value, at(1))
 
 
-def test_what_cannot_be_compared_has_changed():
-    """A comparison that raises, or gives something without a truth value."""
+def test_incomparable_value_counts_as_changed():
 
     class Odd:
         def __eq__(self, other):
@@ -106,8 +98,7 @@ def test_what_cannot_be_compared_has_changed():
 
 
 @pytest.mark.rule("12.5")
-def test_extra_polls_are_allowed_in_a_burst_and_then_one_by_one():
-    """Ten at once, then one for each share of the interval."""
+def test_extra_polls_are_rate_limited_after_a_burst_of_ten():
     allowance = Allowance(6.0, 0.0)
     for _ in range(10):
         assert allowance.wait(0.0) == 0.0
@@ -118,8 +109,7 @@ def test_extra_polls_are_allowed_in_a_burst_and_then_one_by_one():
     assert allowance.wait(6.0) == pytest.approx(6.0)
 
 
-def test_the_allowance_makes_no_debts_and_saves_no_more_than_a_burst():
-    """Regular polls take of it too, and need none; a long calm allows ten, as the beginning did."""
+def test_allowance_stays_between_zero_and_the_burst():
     allowance = Allowance(6.0, 0.0)
     for _ in range(15):
         allowance.take(0.0)
@@ -131,8 +121,7 @@ def test_the_allowance_makes_no_debts_and_saves_no_more_than_a_burst():
 
 
 @pytest.mark.rule("12.3")
-def test_exactly_one_second_after_a_run_is_right_after_it():
-    """Later is too late to show what the run has left."""
+def test_baseline_window_is_exactly_one_second():
     for seconds, is_news in ((1.0, False), (1.1, True)):
         one = PolledValues()
         one.take("right", at(0))

@@ -1,4 +1,4 @@
-"""Polls: outside state on a timer."""
+"""Test polling external state on a timer."""
 
 import asyncio
 
@@ -27,8 +27,7 @@ def reconciled(registry):
 
 @pytest.mark.rule("12.1")
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "sync"])
-def test_a_poll_reconciles_only_what_changed(event_injector, registry, reconciled, is_async):
-    """Of a whole set, just the primaries whose value is another one, new or gone are run."""
+def test_poll_reconciles_only_objects_whose_value_changed(event_injector, registry, reconciled, is_async):
     state = {"a": 1, "b": 1}
 
     def fetch():
@@ -52,8 +51,7 @@ def test_a_poll_reconciles_only_what_changed(event_injector, registry, reconcile
 
 
 @pytest.mark.rule("12.1")
-def test_a_poll_of_each_object(event_injector, registry, reconciled):
-    """With `each` it is called for every object, and compares that object's value."""
+def test_per_object_poll_reconciles_the_changed_object(event_injector, registry, reconciled):
     state = {"a": 1, "b": 1}
 
     @opkit.poll(of=PRIMARY, interval=60, each=True, registry=registry)
@@ -72,8 +70,7 @@ def test_a_poll_of_each_object(event_injector, registry, reconciled):
 
 
 @pytest.mark.rule("12.6")
-def test_a_poll_never_dies(event_injector, registry, reconciled, caplog):
-    """Errors back off, are shown, and end with the outage."""
+def test_failing_poll_backs_off_and_recovers(event_injector, registry, reconciled, caplog):
     times = []
     state = {"a": 1}
     broken = []
@@ -103,8 +100,7 @@ def test_a_poll_never_dies(event_injector, registry, reconciled, caplog):
 
 
 @pytest.mark.rule("2.18")
-def test_a_poll_has_no_filters(event_injector, registry, reconciled):
-    """A filter of the primary resource has no say in polls."""
+def test_filters_do_not_apply_to_polls(event_injector, registry, reconciled):
     opkit.filter.generic(*PRIMARY, registry=registry)(lambda body: False)
     state = {"a": 1}
 
@@ -121,8 +117,7 @@ def test_a_poll_has_no_filters(event_injector, registry, reconciled):
     assert reconciled == [("a", "POLL")]
 
 
-def test_a_poll_that_returns_nonsense_is_told_so(event_injector, registry, reconciled, caplog):
-    """A poll of a whole set returns a mapping."""
+def test_poll_that_returns_no_mapping_is_logged(event_injector, registry, reconciled, caplog):
 
     @opkit.poll(of=PRIMARY, interval=60, registry=registry)
     async def fetch():
@@ -133,13 +128,13 @@ def test_a_poll_that_returns_nonsense_is_told_so(event_injector, registry, recon
     assert "a poll must return a mapping of primary objects to values, not list" in caplog.text
 
 
-# What is compared, and when.
+# Baselines and timing.
 
 BOTH = pytest.mark.parametrize("each", [False, True], ids=["set", "each"])
 
 
 class World:
-    """Something outside that runs put right, a poll that looks at it, and the times of the polls."""
+    """Simulate external state that reconciles repair and a poll reads, and record the calls."""
 
     def __init__(self, event_injector, registry, each, interval=60, reconcile=None):
         self.values, self.polled, self.runs = {}, [], []
@@ -174,8 +169,7 @@ def world(event_injector, registry):
 
 @pytest.mark.rule("12.3")
 @BOTH
-def test_drift_right_after_the_first_run_is_seen(world, each):
-    """The first poll comes as soon as the object is known, and shows what its first run has left."""
+def test_drift_right_after_the_first_reconcile_is_detected(world, each):
     one = world(each)
     one.op.add("webs", "a")
     one.op.drain()
@@ -187,7 +181,6 @@ def test_drift_right_after_the_first_run_is_seen(world, each):
 @pytest.mark.rule("12.2")
 @BOTH
 def test_the_same_drift_is_repaired_each_time(world, each):
-    """Compared is what stood after the run, not what the poll before it saw."""
     one = world(each)
     one.op.add("webs", "a")
     one.op.drain()
@@ -199,8 +192,7 @@ def test_the_same_drift_is_repaired_each_time(world, each):
 
 @pytest.mark.rule("12.2")
 @BOTH
-def test_what_a_run_changes_outside_is_no_reason_to_run_again(world, each):
-    """Its own doing is seen right after it."""
+def test_external_change_made_by_a_reconcile_triggers_no_other(world, each):
     one = world(each)
     web = one.op.add("webs", "a")
     one.op.settle()
@@ -215,8 +207,7 @@ def test_what_a_run_changes_outside_is_no_reason_to_run_again(world, each):
 
 @pytest.mark.rule("12.4")
 @BOTH
-def test_a_change_while_the_poll_was_down_is_run(world, each):
-    """The first poll that succeeds knows of nothing to compare with, so it is a reason to run; once."""
+def test_change_during_a_poll_outage_is_reconciled(world, each):
     one = world(each)
     one.down = {"*", "a"}
     one.op.add("webs", "a")
@@ -230,8 +221,7 @@ def test_a_change_while_the_poll_was_down_is_run(world, each):
 
 @pytest.mark.rule("12.4")
 @BOTH
-def test_the_start_polls_each_object_and_runs_none_twice(world, each):
-    """A hundred objects: the first values are no reason to run."""
+def test_startup_polls_each_object_and_reconciles_it_once(world, each):
     one = world(each)
     for number in range(100):
         one.op.add("webs", f"w{number}")
@@ -243,8 +233,7 @@ def test_the_start_polls_each_object_and_runs_none_twice(world, each):
 
 @pytest.mark.rule("12.5")
 @BOTH
-def test_runs_do_not_turn_a_timer_into_a_flood(world, each):
-    """An object that is run again and again is polled right after a few of the runs, and then now and then."""
+def test_polls_after_reconciles_are_rate_limited(world, each):
     one = world(each, interval=100)
     web = one.op.add("webs", "a")
     one.op.settle()
@@ -256,8 +245,7 @@ def test_runs_do_not_turn_a_timer_into_a_flood(world, each):
 
 
 @pytest.mark.rule("12.6")
-def test_one_object_that_fails_slows_no_other(world, caplog):
-    """Each backs off by itself, and is told of by its name, once for each way to fail."""
+def test_one_failing_object_does_not_delay_other_polls(world, caplog):
     one = world(True, interval=10)
     one.down = {"bad"}
     one.op.add("webs", "good")
@@ -274,8 +262,7 @@ def test_one_object_that_fails_slows_no_other(world, caplog):
 
 
 @pytest.mark.rule("12.5")
-def test_one_object_that_hangs_slows_no_other(event_injector, registry, reconciled):
-    """Its poll is cut off after a minute, and counts as failed."""
+def test_one_hanging_object_does_not_delay_other_polls(event_injector, registry, reconciled):
 
     polled = []
 
@@ -295,8 +282,7 @@ def test_one_object_that_hangs_slows_no_other(event_injector, registry, reconcil
     assert op._process.operator.polls() == {"look": "TimeoutError"}
 
 
-def test_a_key_that_names_nothing_concerns_no_other(event_injector, registry, reconciled, caplog):
-    """The others of the set are compared as always."""
+def test_invalid_key_is_logged_and_does_not_affect_others(event_injector, registry, reconciled, caplog):
     state = {"a": 1, 7: "what", ("x", 3): "else"}
 
     @opkit.poll(of=PRIMARY, interval=60, registry=registry)
@@ -315,8 +301,7 @@ def test_a_key_that_names_nothing_concerns_no_other(event_injector, registry, re
 @pytest.mark.parametrize(
     "error", [SystemExit(3), KeyboardInterrupt(), GeneratorExit()], ids=lambda one: type(one).__name__
 )
-def test_a_poll_does_not_end_the_operator_whatever_it_raises(event_injector, registry, reconciled, error):
-    """It is a failed poll like any other."""
+def test_base_exception_in_a_poll_does_not_stop_the_operator(event_injector, registry, reconciled, error):
 
     @opkit.poll(of=PRIMARY, interval=60, registry=registry)
     async def look():
@@ -329,8 +314,7 @@ def test_a_poll_does_not_end_the_operator_whatever_it_raises(event_injector, reg
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "sync"])
-def test_a_poll_may_ask_for_a_client_of_another_library(event_injector, registry, reconciled, is_async):
-    """As handlers do, by annotation."""
+def test_poll_can_request_a_third_party_client(event_injector, registry, reconciled, is_async):
     from kubernetes.client import ApiClient
 
     given = []
@@ -351,8 +335,7 @@ def test_a_poll_may_ask_for_a_client_of_another_library(event_injector, registry
     assert any(handler.clients for handler in registry.compile().handlers())
 
 
-def test_what_a_poll_forgets_to_await_fails_it(event_injector, registry, reconciled):
-    """Nothing was asked, so nothing is known."""
+def test_forgotten_await_fails_the_poll(event_injector, registry, reconciled):
 
     @opkit.poll(of=PRIMARY, interval=60, registry=registry)
     async def look(cluster):
@@ -365,8 +348,7 @@ def test_what_a_poll_forgets_to_await_fails_it(event_injector, registry, reconci
 
 
 @pytest.mark.parametrize("each", [True, False])
-def test_what_is_not_served_any_more_is_not_polled(event_injector, registry, reconciled, each):
-    """Its definition is gone; when it comes back, so do the polls."""
+def test_poll_stops_when_its_crd_is_deleted(event_injector, registry, reconciled, each):
     polled = []
 
     async def of_all():
@@ -391,8 +373,7 @@ def test_what_is_not_served_any_more_is_not_polled(event_injector, registry, rec
 @pytest.mark.rule("12.6")
 @pytest.mark.parametrize("takes", [0, 5], ids=["between-polls", "during-a-poll"])
 @pytest.mark.parametrize("each", [True, False])
-def test_a_run_does_not_bring_a_failing_poll_forward(event_injector, registry, reconciled, each, takes):
-    """It backs off, whatever happens to the objects meanwhile."""
+def test_reconcile_does_not_shorten_the_backoff_of_a_failing_poll(event_injector, registry, reconciled, each, takes):
     polled = []
 
     async def fail():
@@ -418,8 +399,7 @@ def test_a_run_does_not_bring_a_failing_poll_forward(event_injector, registry, r
 @pytest.mark.rule("12.6")
 @pytest.mark.parametrize("ends", ["returns", "awaits"])
 @pytest.mark.parametrize("each", [True, False])
-def test_a_poll_that_cancels_its_own_task_goes_on(event_injector, registry, reconciled, each, ends):
-    """That is a failure of this call, if of anything: only opkit's own cancellation ends a poll."""
+def test_poll_that_cancels_its_own_task_continues(event_injector, registry, reconciled, each, ends):
     polled = []
 
     async def fetch(name=None):
@@ -443,11 +423,10 @@ def test_a_poll_that_cancels_its_own_task_goes_on(event_injector, registry, reco
     assert len(polled) > 5
 
 
-# Which objects, how many at once, and how long.
+# Selection, concurrency and timeouts.
 
 
-def test_the_error_of_any_object_is_shown(world):
-    """Others that are well do not hide it; it goes when that object is well again."""
+def test_poll_status_shows_the_error_of_any_object(world):
     one = world(True, interval=10)
     one.down = {"b"}
     for name in ("a", "b", "c"):
@@ -462,8 +441,7 @@ def test_the_error_of_any_object_is_shown(world):
 @pytest.mark.rule("10.6")
 @BOTH
 @pytest.mark.parametrize("reason", ["stop", "definition"])
-def test_a_poll_that_is_cut_off_may_clean_up(event_injector, registry, reconciled, each, reason, caplog):
-    """Its end is waited for; that it was cut off is no failure, but one of its cleaning is."""
+def test_cancelled_poll_may_clean_up(event_injector, registry, reconciled, each, reason, caplog):
     cleaned = []
 
     async def fetch(name=None):
@@ -492,8 +470,7 @@ def test_a_poll_that_is_cut_off_may_clean_up(event_injector, registry, reconcile
     assert "failed" not in caplog.text
 
 
-def test_what_a_poll_raises_while_it_is_cut_off_is_told(event_injector, registry, reconciled, caplog):
-    """Nobody asks for its value any more, but its author wants to know."""
+def test_exception_from_a_cancelled_poll_is_logged(event_injector, registry, reconciled, caplog):
 
     @opkit.poll(of=PRIMARY, interval=600, registry=registry)
     async def look():
@@ -508,8 +485,7 @@ def test_what_a_poll_raises_while_it_is_cut_off_is_told(event_injector, registry
     assert "could not close" in caplog.text
 
 
-def test_an_object_that_goes_while_it_waits_for_an_extra_poll_harms_no_other(world):
-    """The line still has its later turn; that one counts no more."""
+def test_deletion_during_a_pending_extra_poll_does_not_affect_others(world):
     one = world(True, interval=100)
     gone = one.op.add("webs", "a")
     one.op.add("webs", "b")
@@ -525,8 +501,7 @@ def test_an_object_that_goes_while_it_waits_for_an_extra_poll_harms_no_other(wor
 
 
 @BOTH
-def test_the_end_of_a_run_of_what_is_gone_is_no_reason_to_poll(event_injector, registry, each, caplog):
-    """The object went while it was reconciled, and the poll has forgotten it by then."""
+def test_finished_reconcile_of_a_deleted_object_causes_no_poll(event_injector, registry, each, caplog):
     polled = []
 
     @opkit.reconcile(*PRIMARY, registry=registry)
@@ -550,8 +525,7 @@ def test_the_end_of_a_run_of_what_is_gone_is_no_reason_to_poll(event_injector, r
 
 
 @BOTH
-def test_a_run_that_ends_during_a_poll_is_looked_at_right_after_it(event_injector, registry, each):
-    """What that poll shows may be of before the run's end."""
+def test_reconcile_that_ends_during_a_poll_causes_another_poll(event_injector, registry, each):
     begun = []
 
     @opkit.reconcile(*PRIMARY, registry=registry)
@@ -579,8 +553,7 @@ def test_a_run_that_ends_during_a_poll_is_looked_at_right_after_it(event_injecto
 
 
 @pytest.mark.rule("12.5")
-def test_no_more_polls_at_once_than_runs_are_allowed(event_injector, registry, reconciled):
-    """`parallel.limit` holds for them too; the others wait for their place, and get it."""
+def test_concurrent_polls_respect_the_parallel_limit(event_injector, registry, reconciled):
     at_work, most, done = set(), [], []
 
     @opkit.poll(of=PRIMARY, interval=600, each=True, registry=registry)
@@ -600,8 +573,7 @@ def test_no_more_polls_at_once_than_runs_are_allowed(event_injector, registry, r
     assert max(most) == 2 and set(done) == set("abcde")
 
 
-def test_who_waits_for_a_place_keeps_it(event_injector, registry, reconciled):
-    """A run of an object whose poll is due already does not send it back to the end of the line."""
+def test_due_poll_keeps_its_place_in_the_queue(event_injector, registry, reconciled):
     polled = []
 
     @opkit.poll(of=PRIMARY, interval=10, each=True, registry=registry)
@@ -626,8 +598,7 @@ def test_who_waits_for_a_place_keeps_it(event_injector, registry, reconciled):
 
 @BOTH
 @pytest.mark.parametrize("interval", [700, 3600])
-def test_a_long_interval_is_kept_whether_the_poll_fails_or_not(world, each, interval):
-    """No pause is shorter than the interval."""
+def test_backoff_is_never_shorter_than_the_interval(world, each, interval):
     one = world(each, interval=interval)
     one.op.add("webs", "a")
     one.op.settle()
@@ -641,8 +612,7 @@ def test_a_long_interval_is_kept_whether_the_poll_fails_or_not(world, each, inte
 
 @pytest.mark.rule("12.6")
 @BOTH
-def test_a_poll_that_fails_for_days_is_called_every_ten_minutes(world, each):
-    """Its pauses grow to that and no further, and the service is back within one of them."""
+def test_poll_backoff_is_capped_at_ten_minutes(world, each):
     one = world(each, interval=10)
     one.down = {"*", "a"}
     one.op.add("webs", "a")
@@ -654,8 +624,7 @@ def test_a_poll_that_fails_for_days_is_called_every_ten_minutes(world, each):
 
 @pytest.mark.rule("12.4")
 @BOTH
-def test_a_change_is_run_when_the_first_poll_failed_after_the_run(event_injector, registry, each):
-    """It began after the run, and failed: what the run has left was never seen."""
+def test_failed_baseline_poll_causes_another_reconcile(event_injector, registry, each):
     values, runs, down = {}, [], [True]
 
     @opkit.reconcile(*PRIMARY, registry=registry)
@@ -683,8 +652,9 @@ def test_a_change_is_run_when_the_first_poll_failed_after_the_run(event_injector
 
 @pytest.mark.rule("12.5")
 @pytest.mark.parametrize("interval, takes", [(300, 200), (10, 50)], ids=["as-long-as-its-interval", "a-minute"])
-def test_a_poll_of_an_object_may_take_its_time(event_injector, registry, reconciled, interval, takes):
-    """A minute, or its interval if that is longer."""
+def test_per_object_poll_timeout_is_the_longer_of_a_minute_and_the_interval(
+    event_injector, registry, reconciled, interval, takes
+):
 
     @opkit.poll(of=PRIMARY, interval=interval, each=True, registry=registry)
     async def look(name):
@@ -696,8 +666,7 @@ def test_a_poll_of_an_object_may_take_its_time(event_injector, registry, reconci
     assert op._process.operator.polls() == {"look": "ok"}
 
 
-def test_an_object_that_goes_does_not_harm_the_poll_of_the_set(world):
-    """It is compared no more; the others are."""
+def test_deleted_object_does_not_affect_the_poll_of_the_others(world):
     one = world(False)
     gone = one.op.add("webs", "a")
     one.op.add("webs", "b")
@@ -709,8 +678,7 @@ def test_an_object_that_goes_does_not_harm_the_poll_of_the_set(world):
     assert one.values["b"] == "right" and one.op._process.operator.polls() == {"of_all": "ok"}
 
 
-def test_a_value_that_cannot_be_kept_concerns_no_other(event_injector, registry, reconciled, caplog):
-    """It is told of; the others of the set are compared as always."""
+def test_uncopyable_value_is_logged_and_does_not_affect_others(event_injector, registry, reconciled, caplog):
     state = {"a": 1, "b": (one for one in ()), "c": 1}
 
     @opkit.poll(of=PRIMARY, interval=60, registry=registry)
@@ -729,8 +697,7 @@ def test_a_value_that_cannot_be_kept_concerns_no_other(event_injector, registry,
 
 
 @pytest.mark.parametrize("strategy", list(opkit.WatchStrategy))
-def test_each_object_of_any_controller_is_polled(event_injector, registry, strategy):
-    """A controller for some and one for others share the poll; what none is for is not polled, though it is watched."""
+def test_objects_selected_by_any_controller_are_polled(event_injector, registry, strategy):
     polled = set()
 
     @opkit.reconcile(*PRIMARY, label_selector="side=left", registry=registry)
@@ -758,8 +725,7 @@ def test_each_object_of_any_controller_is_polled(event_injector, registry, strat
     assert polled == {"b"}
 
 
-def test_the_end_of_a_run_of_what_has_left_the_selector_is_no_reason_to_poll(event_injector, registry, caplog):
-    """The object is watched on, for another controller's sake, and the poll has forgotten it."""
+def test_finished_reconcile_of_an_unselected_object_causes_no_poll(event_injector, registry, caplog):
     polled = []
 
     @opkit.reconcile(*PRIMARY, label_selector="side=left", registry=registry)
@@ -785,8 +751,7 @@ def test_the_end_of_a_run_of_what_has_left_the_selector_is_no_reason_to_poll(eve
 
 
 @pytest.mark.parametrize("argument", ["web", "body", "name"])
-def test_a_poll_of_each_object_gets_what_handlers_get(event_injector, registry, reconciled, argument):
-    """The object by whatever name, or its parts."""
+def test_per_object_poll_gets_handler_arguments(event_injector, registry, reconciled, argument):
     given = []
     namespace = {"given": given}
     exec(f"async def look({argument}): given.append({argument})", namespace)

@@ -1,4 +1,4 @@
-"""Relations: which primaries a secondary object concerns."""
+"""Test mapping a secondary object to its primaries."""
 
 import pytest
 
@@ -21,8 +21,7 @@ OWNER = {"apiVersion": "example.com/v1", "kind": "Web", "name": "a", "uid": "u1"
         {"uid": ""},
     ],
 )
-def test_an_owner_is_of_the_kind_and_the_group_and_has_a_uid(difference):
-    """Whatever version it is named in."""
+def test_owner_must_match_kind_and_group_and_have_a_uid(difference):
     relate = owners(WEBS)
     older = {**OWNER, "apiVersion": "example.com/v1alpha1", "uid": "u2"}
     stranger = {**OWNER, **difference}
@@ -30,13 +29,11 @@ def test_an_owner_is_of_the_kind_and_the_group_and_has_a_uid(difference):
 
 
 @pytest.mark.parametrize("metadata", [{}, {"ownerReferences": None}, {"ownerReferences": []}])
-def test_an_object_without_owners_concerns_nobody(metadata):
-    """However it says so."""
+def test_object_without_owners_maps_to_nothing(metadata):
     assert list(owners(WEBS)({"metadata": metadata})) == []
 
 
-def test_an_owner_of_the_core_group_is_named_without_a_group():
-    """As in `v1`."""
+def test_core_group_owner_has_no_group_in_its_api_version():
     relate = owners(Resource("", "v1", "configmaps", kind="ConfigMap"))
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "a", "uid": "u1"}
     assert list(relate({"metadata": {"ownerReferences": [owner, {**owner, "apiVersion": "a.io/v1"}]}})) == ["u1"]
@@ -58,20 +55,17 @@ def test_an_owner_of_the_core_group_is_named_without_a_group():
         ({"a"}, [("ns", "a")]),
     ],
 )
-def test_a_mapper_names_its_primaries_in_many_ways(result, names):
-    """A pair of strings is one name in a namespace; any other collection holds names."""
+def test_mapper_may_return_names_pairs_or_collections(result, names):
     assert list(named(result, "ns", namespaced=True)) == names
 
 
 @pytest.mark.parametrize("result", ["a", ("other", "a"), (None, "a")])
-def test_a_primary_without_a_namespace_has_none_whatever_a_mapper_says(result):
-    """As its index is by name alone."""
+def test_namespace_is_ignored_for_cluster_scoped_primaries(result):
     assert list(named(result, "ns", namespaced=False)) == [(None, "a")]
 
 
 @pytest.mark.rule("13.2")
 @pytest.mark.parametrize("result", [1, True, b"a", {"a": "b"}, (1, "a"), [1], ["a", {"b": 1}]])
-def test_anything_else_is_refused(result):
-    """It would be a name by chance."""
+def test_other_mapper_results_are_rejected(result):
     with pytest.raises(TypeError, match=r"expected a pair|must return names"):
         list(named(result, "ns", namespaced=True))

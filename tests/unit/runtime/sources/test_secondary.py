@@ -1,4 +1,4 @@
-"""Secondary resources: owned ones, mapped ones, and what handlers see of them."""
+"""Test owned and mapped secondary resources, and what handlers see of them."""
 
 import types
 
@@ -39,7 +39,7 @@ def deployment(name, replicas=1):
 
 @pytest.fixture
 def owning(registry):
-    """An operator that keeps a Deployment for each object, as it was read from `secondary`."""
+    """Declare a controller that applies one Deployment per object; return what it reads from `secondary`."""
     seen = []
 
     @opkit.reconcile(*PRIMARY, owns=[DEPLOYMENTS], registry=registry)
@@ -50,8 +50,7 @@ def owning(registry):
     return seen
 
 
-def test_a_child_changed_by_hand_is_repaired_once(event_injector, registry, owning):
-    """Drift of an owned object leads to one run of its owner, which repairs it."""
+def test_externally_changed_child_is_repaired_in_one_reconcile(event_injector, registry, owning):
     op = event_injector(registry)
     op.add("webs", "a", spec={"replicas": 2})
     op.settle()
@@ -63,8 +62,7 @@ def test_a_child_changed_by_hand_is_repaired_once(event_injector, registry, owni
     assert op.calls()[-1].trigger == {opkit.Trigger.SECONDARY}
 
 
-def test_an_unrelated_object_causes_nothing(event_injector, registry, owning):
-    """Objects of the secondary resource that belong to nobody lead to no run."""
+def test_unowned_object_triggers_no_reconcile(event_injector, registry, owning):
     op = event_injector(registry)
     op.add("webs", "a", spec={})
     op.settle()
@@ -77,8 +75,7 @@ def test_an_unrelated_object_causes_nothing(event_injector, registry, owning):
 
 
 @pytest.mark.rule("13.4")
-def test_a_handlers_own_writes_of_its_children_cause_no_run(event_injector, registry, owning):
-    """Creating and updating an own child is an echo, not an event."""
+def test_own_writes_to_children_trigger_no_reconcile(event_injector, registry, owning):
     op = event_injector(registry)
     web = op.add("webs", "a", spec={"replicas": 1})
     op.settle()
@@ -89,8 +86,7 @@ def test_a_handlers_own_writes_of_its_children_cause_no_run(event_injector, regi
 
 
 @pytest.mark.rule("13.3")
-def test_a_deleted_child_is_made_again(event_injector, registry, owning):
-    """The end of an owned object leads to a run of its owner."""
+def test_deleted_child_is_recreated(event_injector, registry, owning):
     op = event_injector(registry)
     op.add("webs", "a", spec={})
     op.settle()
@@ -100,8 +96,7 @@ def test_a_deleted_child_is_made_again(event_injector, registry, owning):
 
 
 @pytest.mark.rule("13.5")
-def test_the_first_run_sees_the_children_that_are_there(event_injector, registry, owning):
-    """After a restart, primaries wait until their secondary objects are listed."""
+def test_first_reconcile_sees_existing_children(event_injector, registry, owning):
     op = event_injector(registry)
     op.add("webs", "a", spec={"replicas": 4})
     op.settle()
@@ -114,7 +109,6 @@ def test_the_first_run_sees_the_children_that_are_there(event_injector, registry
 @pytest.mark.rule("13.1")
 @pytest.mark.parametrize("is_controller", [True, False], ids=["controller", "plain-owner"])
 def test_any_owner_reference_counts(event_injector, registry, owning, is_controller):
-    """An owner reference leads back to the owner, whether it names the controller or not."""
     op = event_injector(registry)
     web = op.add("webs", "a", spec={})
     op.settle()
@@ -131,8 +125,7 @@ def test_any_owner_reference_counts(event_injector, registry, owning, is_control
 
 
 @pytest.mark.rule("13.1")
-def test_a_namesake_of_the_owner_is_not_the_owner(event_injector, registry, owning):
-    """Owner references count by UID: an object of the same name that came later is another one."""
+def test_owner_reference_matches_by_uid_not_name(event_injector, registry, owning):
     op = event_injector(registry)
     op.add("webs", "a", spec={})
     op.settle()
@@ -169,8 +162,7 @@ def mapping(registry, result, **filters):
         pytest.param(lambda body: "not-there", set(), id="an-unknown-name"),
     ],
 )
-def test_a_mapper_names_many_primaries_or_none(event_injector, registry, result, expected):
-    """What a mapper names is reconciled, and nothing else."""
+def test_mapper_result_selects_the_primaries_to_reconcile(event_injector, registry, result, expected):
     mapping(registry, result)
     op = event_injector(registry)
     for name in ("a", "b", "c"):
@@ -183,8 +175,7 @@ def test_a_mapper_names_many_primaries_or_none(event_injector, registry, result,
 
 
 @pytest.mark.rule("13.3")
-def test_a_mapper_is_asked_for_the_old_and_the_new_body(event_injector, registry):
-    """A secondary object that moves from one primary to another concerns both."""
+def test_update_reconciles_the_primaries_of_the_old_and_new_body(event_injector, registry):
     handler = mapping(registry, lambda body: body["data"]["for"])
     op = event_injector(registry)
     for name in ("a", "b", "c"):
@@ -199,8 +190,7 @@ def test_a_mapper_is_asked_for_the_old_and_the_new_body(event_injector, registry
 
 
 @pytest.mark.rule("2.18")
-def test_secondary_filters_have_no_defaults(event_injector, registry):
-    """Every update of a secondary object passes, if its own filters don't refuse it."""
+def test_default_filters_do_not_apply_to_secondaries(event_injector, registry):
     refuse = opkit.filter.update(lambda new, old: "quiet" not in new.labels)
     mapping(registry, lambda body: "a", on_update=refuse)
     op = event_injector(registry)
@@ -216,8 +206,7 @@ def test_secondary_filters_have_no_defaults(event_injector, registry):
     assert len(op.calls()) == before + 1
 
 
-def test_a_mapper_that_raises_harms_nobody(event_injector, registry, caplog):
-    """It is logged with the object's name, and the stream goes on."""
+def test_raising_mapper_is_logged_and_ignored(event_injector, registry, caplog):
     mapping(registry, lambda body: body["data"]["missing"])
     op = event_injector(registry)
     op.add("webs", "a")
@@ -228,8 +217,7 @@ def test_a_mapper_that_raises_harms_nobody(event_injector, registry, caplog):
 
 
 @pytest.mark.rule("13.5")
-def test_one_watch_however_many_controllers(event_injector, registry):
-    """Two controllers that own Deployments share one watch of them."""
+def test_controllers_share_one_secondary_watch(event_injector, registry):
     for number in (1, 2):
 
         async def reconcile(name):
@@ -245,14 +233,13 @@ def test_one_watch_however_many_controllers(event_injector, registry):
 
 @pytest.mark.rule("13.5")
 @pytest.mark.parametrize(
-    ("owned", "told"),
+    ("owned", "message"),
     [
         ([DEPLOYMENTS], "does not watch 'pods' as secondary; it watches: deployments"),
         ([], "reconcile watches no secondary resources; name them in owns=[...]"),
     ],
 )
-def test_asking_for_what_is_not_watched_says_what_is(event_injector, registry, owned, told):
-    """`secondary("pods")` without a watch of Pods is the author's mistake, and told as that."""
+def test_unwatched_secondary_raises_an_error_listing_the_watched_ones(event_injector, registry, owned, message):
 
     @opkit.reconcile(*PRIMARY, owns=owned, registry=registry)
     async def reconcile(secondary):
@@ -261,15 +248,14 @@ def test_asking_for_what_is_not_watched_says_what_is(event_injector, registry, o
     op = event_injector(registry)
     op.add("webs", "a")
     op.drain()
-    assert told in str(op.calls()[0].error)
+    assert message in str(op.calls()[0].error)
 
 
-# Writers, and members that are bad.
+# Cross-object writes and failing mappers.
 
 
 @pytest.mark.parametrize("way", ["mapper", "owners"])
-def test_a_primary_that_is_named_twice_is_named_once(event_injector, way):
-    """Two references to one object are common; the change after that must reach everybody it concerns."""
+def test_duplicate_references_to_a_primary_count_once(event_injector, way):
     registry, seen = opkit.Registry(), []
 
     @opkit.reconcile(*W, registry=registry, owns=[("v1", "configmaps")] if way == "owners" else [])
@@ -304,8 +290,7 @@ def test_a_primary_that_is_named_twice_is_named_once(event_injector, way):
 
 @pytest.mark.rule("7.7")
 @pytest.mark.parametrize("how", ["patch", "create", "delete-and-create"])
-def test_a_run_that_writes_another_primary_wakes_it(event_injector, how):
-    """For that one it is a change from outside, whoever wrote it; its own status is none."""
+def test_writing_another_primary_reconciles_it(event_injector, how):
     registry = opkit.Registry()
 
     @opkit.reconcile(*W, registry=registry)
@@ -333,8 +318,7 @@ def test_a_run_that_writes_another_primary_wakes_it(event_injector, how):
 
 @pytest.mark.rule("13.4")
 @pytest.mark.parametrize("owner", ["own", "other"])
-def test_a_child_of_another_primary_wakes_that_one(event_injector, owner):
-    """A run writes a child: its own object hears nothing of it, the object that the child belongs to does."""
+def test_writing_the_child_of_another_primary_reconciles_that_primary(event_injector, owner):
     registry = opkit.Registry()
 
     @opkit.reconcile(*W, owns=[("v1", "configmaps")], registry=registry)
@@ -357,8 +341,7 @@ def test_a_child_of_another_primary_wakes_that_one(event_injector, owner):
 
 @pytest.mark.rule("13.3")
 @pytest.mark.parametrize("bad", [5, {"a": 1}, ["a", 5], "raise"], ids=["number", "dict", "half-bad", "raises"])
-def test_a_mapper_that_fails_for_one_object_harms_no_other(event_injector, bad, caplog):
-    """It is told by name; the others of the same batch are mapped."""
+def test_mapper_failure_for_one_object_does_not_affect_the_batch(event_injector, bad, caplog):
     registry, seen = opkit.Registry(), []
 
     @opkit.reconcile(*W, registry=registry)
@@ -385,8 +368,7 @@ def test_a_mapper_that_fails_for_one_object_harms_no_other(event_injector, bad, 
 
 
 @pytest.mark.rule("13.4")
-def test_a_child_that_one_controller_writes_is_news_to_the_other(event_injector, registry):
-    """Both are for the same object: only the one whose own run has written knows of it."""
+def test_child_written_by_one_controller_triggers_the_other(event_injector, registry):
 
     seen, wanted = [], []
 
@@ -411,7 +393,7 @@ def test_a_child_that_one_controller_writes_is_news_to_the_other(event_injector,
 
 
 def widgets(store, asked):
-    """The dependents of a controller that writes down what it is asked for."""
+    """Return a Dependents whose controller appends its requests to `asked`."""
     controller = types.SimpleNamespace(full_name="c", name="c", refuse=asked.append, store=Store())
     controller.schedule_for_secondary = lambda uid, *source: asked.append((uid, 0.0, "SECONDARY"))
     return Dependents(
@@ -433,8 +415,7 @@ def widget(uid, version="1", owner="u", namespace="default"):
     return {"metadata": {"name": uid, "namespace": namespace, "uid": uid, "resourceVersion": version}, "owner": owner}
 
 
-def test_nothing_is_kept_of_secondary_objects_that_concern_nobody_any_more():
-    """Those that are gone, and those that name no primary any more."""
+def test_deleted_and_unrelated_secondaries_are_released():
     store, asked = Store(), []
     dependents = widgets(store, asked)
 
@@ -454,8 +435,7 @@ def test_nothing_is_kept_of_secondary_objects_that_concern_nobody_any_more():
 
 
 @pytest.mark.rule("13.7")
-def test_what_was_met_and_is_not_listed_concerns_its_primary():
-    """Once, and only where the list has looked; what a watch has shown tells of its end by itself."""
+def test_tracked_child_missing_from_a_list_reconciles_its_primary():
     store, asked = Store(), []
     dependents = widgets(store, asked)
     for change in store.apply(None, [("ADDED", widget("known"))]):
@@ -472,8 +452,7 @@ def test_what_was_met_and_is_not_listed_concerns_its_primary():
 
 
 @pytest.mark.rule("13.7")
-def test_what_was_listed_before_the_answer_came_is_looked_at_at_once():
-    """It may be gone by now, and no other list is to come."""
+def test_child_tracked_after_the_list_reconciles_its_primary_immediately():
     asked = []
     dependents = widgets(Store(), asked)
     dependents.track(widget("a"), is_late=True)
@@ -482,8 +461,7 @@ def test_what_was_listed_before_the_answer_came_is_looked_at_at_once():
     assert len(asked) == 1
 
 
-def test_not_all_that_was_ever_met_is_remembered():
-    """What ends while it is read is never shown."""
+def test_tracked_children_are_bounded():
     asked = []
     dependents = widgets(Store(), asked)
     for number in range(10_001):
@@ -493,8 +471,7 @@ def test_not_all_that_was_ever_met_is_remembered():
 
 
 @pytest.mark.rule("13.3")
-def test_a_mapper_that_raises_loses_no_relation(event_injector, registry):
-    """While it fails, those that a secondary object concerned before go on seeing it."""
+def test_raising_mapper_keeps_the_previous_relation(event_injector, registry):
     handler = mapping(registry, lambda body: body["data"]["for"])
     op = event_injector(registry)
     op.add("webs", "a")
@@ -507,8 +484,7 @@ def test_a_mapper_that_raises_loses_no_relation(event_injector, registry):
         assert len(op.calls()) == before + 1 and handler.seen == {"a": ["cm"]}
 
 
-def test_a_child_that_is_related_by_name_does_not_wake_its_writer(event_injector):
-    """As one that is related by its owner: the run that wrote it knows of it."""
+def test_own_write_to_a_mapped_child_triggers_no_reconcile(event_injector):
     registry = opkit.Registry()
 
     @opkit.reconcile(*W, registry=registry)
@@ -528,8 +504,7 @@ def test_a_child_that_is_related_by_name_does_not_wake_its_writer(event_injector
     assert [call.trigger for call in op.calls()][-1] == {opkit.Trigger.MODIFIED} and len(op.calls()) == 2
 
 
-def test_a_child_that_is_related_to_another_by_name_wakes_that_one(event_injector):
-    """A run knows of its own object only; a name that nobody has yet wakes nobody."""
+def test_write_to_a_shared_mapped_child_reconciles_the_other_primaries(event_injector):
     registry = opkit.Registry()
 
     @opkit.reconcile(*W, registry=registry)
@@ -555,8 +530,7 @@ def test_a_child_that_is_related_to_another_by_name_wakes_that_one(event_injecto
     ]
 
 
-def test_a_pair_may_name_a_primary_that_has_no_namespace(event_injector):
-    """Its secondary objects are found all the same."""
+def test_mapper_may_return_a_pair_for_a_cluster_scoped_primary(event_injector):
     registry, seen = opkit.Registry(), []
 
     @opkit.reconcile("v1", "namespaces", registry=registry)
@@ -576,8 +550,7 @@ def test_a_pair_may_name_a_primary_that_has_no_namespace(event_injector):
 
 
 @pytest.mark.parametrize("related", [True, False])
-def test_a_primary_that_is_served_later_sees_what_is_known_already(event_injector, related):
-    """Its secondary objects were listed for others, before there was any such primary."""
+def test_primary_crd_installed_later_sees_cached_secondaries(event_injector, related):
     registry, seen = opkit.Registry(), []
 
     @opkit.reconcile("v1", "configmaps", registry=registry)
@@ -638,8 +611,7 @@ async def search(cluster, name, owner):
 @pytest.mark.rule("13.7")
 @pytest.mark.parametrize("ensure", [apply, create, patch, look, search])
 @pytest.mark.parametrize("is_there", [True, False])
-def test_a_child_that_is_gone_before_a_watch_has_shown_it_is_made_again(event_injector, registry, ensure, is_there):
-    """The watch is away while a run goes by a child, and somebody deletes that: the next list shows nothing of it."""
+def test_child_deleted_before_its_watch_event_is_recreated(event_injector, registry, ensure, is_there):
 
     @opkit.reconcile(*PRIMARY, owns=[DEPLOYMENTS], registry=registry)
     async def reconcile(web, spec, cluster):
@@ -650,7 +622,7 @@ def test_a_child_that_is_gone_before_a_watch_has_shown_it_is_made_again(event_in
     op.add("webs", "a", spec={})
     op.settle()
     op.watch("deployments").hold()
-    if is_there:  # by a run whose answer was lost, perhaps
+    if is_there:  # for example, by a request whose response was lost
         owner = {"apiVersion": "example.com/v1", "kind": "Web", "name": "a", "uid": op.get("webs", "a").metadata.uid}
         op.add("deployments", "a", spec=deployment("a")["spec"], metadata={"ownerReferences": [owner]})
     op.modify(("webs", "a"), {"spec": {"n": 1}})

@@ -1,4 +1,4 @@
-"""The door to the server: what is not sent, and whose events are no news."""
+"""Test that no-op writes are skipped and that a controller's own writes do not trigger it."""
 
 import asyncio
 
@@ -11,8 +11,7 @@ BOTH = pytest.mark.parametrize("strategy", list(ReconcileStrategy))
 
 
 @BOTH
-def test_own_status_writes_wake_nobody_up(webapps, strategy):
-    """Under either strategy."""
+def test_own_status_write_triggers_no_reconcile(webapps, strategy):
 
     async def reconcile(patch, spec):
         patch.status["n"] = spec["n"]
@@ -29,8 +28,7 @@ def test_own_status_writes_wake_nobody_up(webapps, strategy):
 @pytest.mark.rule("7.6")
 @BOTH
 @pytest.mark.parametrize("way", ["patch", "status", "json", "replace", "apply"])
-def test_own_writes_in_any_way_wake_nobody_up(webapps, strategy, way):
-    """Metadata, status, whole bodies: they are all echoes."""
+def test_own_writes_of_any_verb_trigger_no_reconcile(webapps, strategy, way):
 
     async def reconcile(cluster, name, body):
         label = {"metadata": {"labels": {"a": "b"}}}
@@ -63,8 +61,7 @@ def test_own_writes_in_any_way_wake_nobody_up(webapps, strategy, way):
 
 
 @BOTH
-def test_own_writes_at_once_all_arrive_and_wake_nobody_up(webapps, strategy):
-    """Whichever of them is answered first."""
+def test_concurrent_own_writes_all_apply_and_trigger_no_reconcile(webapps, strategy):
 
     async def reconcile(cluster, name):
         await asyncio.gather(
@@ -83,8 +80,7 @@ def test_own_writes_at_once_all_arrive_and_wake_nobody_up(webapps, strategy):
 
 @pytest.mark.rule("7.7")
 @pytest.mark.parametrize("way", ["patch", "json", "replace", "apply"])
-def test_own_writes_in_any_way_are_news_to_other_controllers(registry, event_injector, way):
-    """They did not make them; who did is not woken."""
+def test_own_writes_of_any_verb_trigger_other_controllers(registry, event_injector, way):
 
     @opkit.reconcile("example.com", "v1", "webapps", controller="writer", registry=registry)
     async def writer(cluster, name, body, trigger):
@@ -117,8 +113,7 @@ def test_own_writes_in_any_way_are_news_to_other_controllers(registry, event_inj
 
 @pytest.mark.rule("7.6")
 @BOTH
-def test_somebody_elses_write_in_between_still_counts(webapps, strategy):
-    """Before our write, while its event is still on its way."""
+def test_concurrent_external_write_still_triggers_a_reconcile(webapps, strategy):
     seen = []
 
     async def reconcile(patch, spec):
@@ -136,13 +131,12 @@ def test_somebody_elses_write_in_between_still_counts(webapps, strategy):
 
 @pytest.mark.rule("7.6")
 @BOTH
-def test_somebody_elses_write_is_not_lost_with_the_list_that_skips_its_event(webapps, strategy):
-    """The list only shows what came last, which is ours: but not all that lies between."""
+def test_external_write_hidden_by_a_relist_still_triggers_a_reconcile(webapps, strategy):
     seen = []
 
     async def reconcile(patch, spec):
         seen.append(spec["n"])
-        patch["metadata"] = {"annotations": {"seen": str(spec["n"])}}  # a write of its own, before the status
+        patch["metadata"] = {"annotations": {"seen": str(spec["n"])}}  # a separate request, sent before the status
         patch.status["n"] = spec["n"]
 
     op = webapps(reconcile, strategy=strategy)
@@ -158,8 +152,7 @@ def test_somebody_elses_write_is_not_lost_with_the_list_that_skips_its_event(web
 
 
 @pytest.mark.rule("7.8")
-def test_a_write_that_turns_out_to_change_nothing_claims_no_foreign_event(webapps):
-    """The server answers it with the version of somebody else's change, whose event is no echo."""
+def test_no_op_write_does_not_suppress_an_external_event(webapps):
     seen = []
 
     async def reconcile(patch, body):
@@ -178,8 +171,7 @@ def test_a_write_that_turns_out_to_change_nothing_claims_no_foreign_event(webapp
 
 
 @pytest.mark.rule("7.4")
-def test_a_merge_patch_that_would_change_nothing_is_not_sent(webapps):
-    """Neither from `patch` nor from `cluster`; a null for what is not there neither."""
+def test_no_op_merge_patch_is_not_sent(webapps):
 
     async def reconcile(patch, cluster, name):
         patch.status["phase"] = "Ready"
@@ -194,8 +186,7 @@ def test_a_merge_patch_that_would_change_nothing_is_not_sent(webapps):
 
 
 @pytest.mark.rule("7.4")
-def test_a_skipped_write_still_gives_the_body(webapps):
-    """As the server would answer it."""
+def test_skipped_write_returns_the_cached_body(webapps):
     answers = []
 
     async def reconcile(cluster, name):
@@ -208,8 +199,7 @@ def test_a_skipped_write_still_gives_the_body(webapps):
 
 
 @pytest.mark.rule("7.1")
-def test_the_answer_to_an_own_write_is_what_the_next_run_sees(webapps):
-    """Before its event has come."""
+def test_next_reconcile_sees_the_write_response(webapps):
     seen = []
 
     async def reconcile(patch, status, requeue):
@@ -228,8 +218,7 @@ def test_the_answer_to_an_own_write_is_what_the_next_run_sees(webapps):
 
 @pytest.mark.rule("15.1")
 @pytest.mark.parametrize("sent, skipped", [(True, False), (False, True)], ids=["sent", "skipped"])
-def test_writes_stand_among_the_decisions(webapps, sent, skipped):
-    """Sent or not, and why not."""
+def test_writes_appear_in_the_decision_log(webapps, sent, skipped):
 
     async def reconcile(patch):
         patch.status["phase"] = "Ready"
@@ -242,8 +231,7 @@ def test_writes_stand_among_the_decisions(webapps, sent, skipped):
 
 
 @pytest.mark.rule("11.3")
-def test_a_process_that_does_not_lead_writes_nothing(webapps):
-    """Its own client refuses."""
+def test_write_after_leadership_loss_is_rejected(webapps):
     errors = []
 
     def reconcile(cluster, name):
@@ -262,8 +250,7 @@ def test_a_process_that_does_not_lead_writes_nothing(webapps):
     assert len(errors) == 1 and op.get("webapps", "shop").spec == {"n": 1}
 
 
-def test_a_patch_for_the_newest_version_that_changes_nothing_claims_no_foreign_event(webapps):
-    """What somebody else has made before it, and no stream has shown yet, is still their change."""
+def test_no_op_patch_with_a_current_version_does_not_suppress_an_external_event(webapps):
     labels = []
 
     async def reconcile(cluster, name, meta):
@@ -287,8 +274,7 @@ def test_a_patch_for_the_newest_version_that_changes_nothing_claims_no_foreign_e
 
 
 @pytest.mark.rule("7.8")
-def test_an_apply_that_changes_nothing_claims_no_foreign_event(webapps):
-    """The server answers it with the version of somebody else's change, which is no echo and no creation."""
+def test_no_op_apply_does_not_suppress_an_external_event(webapps):
     seen = []
 
     async def reconcile(cluster, name, body, meta):

@@ -1,4 +1,4 @@
-"""The door to the server, request by request: who is asked, what is sent, what is told, and whose echo it is."""
+"""Test the Writer request by request: preconditions, notifications and the origin of watch events."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ def webapp(uid="u1", version="1", name="shop", **fields):
 
 
 class Notes(Observer):
-    """Who is told of settled writes of a watched resource."""
+    """Record the completed writes of a watched resource."""
 
     def __init__(self):
         self.written = []
@@ -34,12 +34,12 @@ class Notes(Observer):
         self.written.append((uid, write.verb, sent))
 
 
-class Room(Observer):
-    """The door, a server behind it that answers in turn, and a watched resource that shows what it is told to."""
+class Harness(Observer):
+    """Wrap a Writer, and act as its API server, watched resource and observer."""
 
     def __init__(self, *answers, shown=(), looks=(), is_watched=True):
         self.answers, self.looks, self.shown = list(answers), list(looks), list(shown)
-        self.requests, self.told, self.begun, self.ended, self.met = [], [], [], [], []
+        self.requests, self.observed, self.begun, self.ended, self.met = [], [], [], [], []
         self.observer = Notes()
         self.notes = self.observer.written
         self.lead = LeaderState()
@@ -96,12 +96,12 @@ class Room(Observer):
     # The observer.
 
     def on_write(self, write):
-        self.told.append(write.verb)
+        self.observed.append(write.verb)
 
     def on_skipped_write(self, write):
-        self.told.append(f"skipped {write.verb}")
+        self.observed.append(f"skipped {write.verb}")
 
-    # What tests do.
+    # Test helpers.
 
     def send(self, patch, name="shop", **options):
         options.setdefault("origin", MINE)
@@ -111,7 +111,7 @@ class Room(Observer):
         return [body for verb, body in self.requests if verb != "get"]
 
     def echo_for(self):
-        """To whom the one write's event is no news; `None` if it is to everybody."""
+        """Return the origin recorded for the only write, or `None` if its event counts as external."""
         ((_, _, origin, _),) = self.ended
         return origin
 
@@ -121,28 +121,25 @@ LABELLED = webapp(version="2")
 LABELLED["metadata"]["labels"] = {"a": "b"}
 
 
-def test_a_write_is_announced_settled_and_noted():
-    """The store holds back its event until the answer is known."""
-    room = Room(LABELLED, shown=[webapp()])
-    assert room.send(LABEL) is LABELLED
-    assert room.begun == ["shop"] and room.ended == [("shop", LABELLED, MINE, False)]
-    assert room.told == ["patch"] and room.notes == [("u1", "patch", True)]
+def test_write_notifies_the_store_and_the_observers():
+    harness = Harness(LABELLED, shown=[webapp()])
+    assert harness.send(LABEL) is LABELLED
+    assert harness.begun == ["shop"] and harness.ended == [("shop", LABELLED, MINE, False)]
+    assert harness.observed == ["patch"] and harness.notes == [("u1", "patch", True)]
 
 
 @pytest.mark.parametrize("failure", [ApiError("no", status=500), asyncio.CancelledError()])
-def test_a_write_that_fails_holds_nothing_back(failure):
-    """Whatever ends it; and it is not noted as sent."""
-    room = Room(failure, shown=[webapp()])
+def test_failed_write_releases_buffered_events(failure):
+    harness = Harness(failure, shown=[webapp()])
     with pytest.raises(type(failure)):
-        room.send(LABEL)
-    assert room.ended == [("shop", None, MINE, False)] and not room.notes
+        harness.send(LABEL)
+    assert harness.ended == [("shop", None, MINE, False)] and not harness.notes
 
 
-def test_what_is_not_watched_is_written_all_the_same():
-    """Nobody is told but the observer."""
-    room = Room(LABELLED, is_watched=False)
-    assert room.send(LABEL, only=webapp()) is LABELLED
-    assert room.told == ["patch"] and not room.begun and not room.ended and not room.notes
+def test_unwatched_resource_can_be_written():
+    harness = Harness(LABELLED, is_watched=False)
+    assert harness.send(LABEL, only=webapp()) is LABELLED
+    assert harness.observed == ["patch"] and not harness.begun and not harness.ended and not harness.notes
 
 
 @pytest.mark.parametrize(
@@ -156,26 +153,24 @@ def test_what_is_not_watched_is_written_all_the_same():
         ("strategic", [LABELLED], True),
     ],
 )
-def test_a_patch_that_changes_nothing_is_kept_back(type, shown, is_sent):
-    """If all streams agree on that; other patches than merge patches are the server's to judge."""
-    room = Room(LABELLED, shown=shown)
-    assert room.send(LABEL, type=type) is LABELLED
-    assert room.sent() == ([LABEL] if is_sent else [])
-    assert room.told == (["patch"] if is_sent else ["skipped patch"])
-    assert room.notes == [("u1", "patch", is_sent)]
+def test_no_op_merge_patch_is_skipped_if_all_caches_agree(type, shown, is_sent):
+    harness = Harness(LABELLED, shown=shown)
+    assert harness.send(LABEL, type=type) is LABELLED
+    assert harness.sent() == ([LABEL] if is_sent else [])
+    assert harness.observed == (["patch"] if is_sent else ["skipped patch"])
+    assert harness.notes == [("u1", "patch", is_sent)]
 
 
 @pytest.mark.rule("11.3")
 @pytest.mark.parametrize("verb", ["patch", "create", "apply", "replace", "delete"])
-def test_who_does_not_lead_sends_nothing(verb):
-    """Nor is anything told or held back."""
-    room = Room(webapp(), shown=[webapp()])
-    room.lead.lose()
-    writes = room.writer
+def test_standby_sends_no_write(verb):
+    harness = Harness(webapp(), shown=[webapp()])
+    harness.lead.lose()
+    writes = harness.writer
     with pytest.raises(Forbidden):
         match verb:
             case "patch":
-                room.send(LABEL)
+                harness.send(LABEL)
             case "create":
                 asyncio.run(writes.create(WEBAPPS, webapp(), "ns"))
             case "apply":
@@ -184,10 +179,10 @@ def test_who_does_not_lead_sends_nothing(verb):
                 asyncio.run(writes.replace(WEBAPPS, "shop", "ns", webapp()))
             case "delete":
                 asyncio.run(writes.delete(WEBAPPS, "shop", "ns"))
-    assert not room.requests and not room.told and not room.begun
+    assert not harness.requests and not harness.observed and not harness.begun
 
 
-# For one very object.
+# UID preconditions.
 
 
 @pytest.mark.parametrize(
@@ -201,16 +196,16 @@ def test_who_does_not_lead_sends_nothing(verb):
         ([webapp("u2"), webapp("u3")], [], False),
     ],
 )
-def test_a_patch_for_one_object_is_not_sent_to_its_namesake(shown, looks, is_sent):
-    """Where streams disagree on who has the name, the server is asked, and only then."""
-    room = Room(LABELLED, shown=shown, looks=looks)
+def test_patch_is_not_sent_to_a_recreated_object(shown, looks, is_sent):
+    """The API server is consulted only when the caches disagree on the UID."""
+    harness = Harness(LABELLED, shown=shown, looks=looks)
     if is_sent:
-        assert room.send(LABEL, only=webapp("u1")) is LABELLED
+        assert harness.send(LABEL, only=webapp("u1")) is LABELLED
     else:
         with pytest.raises(ObjectGone):
-            room.send(LABEL, only=webapp("u1"))
-    assert bool(room.sent()) is is_sent
-    assert [verb for verb, _ in room.requests].count("get") == bool(looks)
+            harness.send(LABEL, only=webapp("u1"))
+    assert bool(harness.sent()) is is_sent
+    assert [verb for verb, _ in harness.requests].count("get") == bool(looks)
 
 
 @pytest.mark.rule("7.9")
@@ -224,38 +219,34 @@ def test_a_patch_for_one_object_is_not_sent_to_its_namesake(shown, looks, is_sen
         ([{"op": "x"}], None, [{"op": "test", "path": "/metadata/uid", "value": "u1"}, {"op": "x"}]),
     ],
 )
-def test_a_patch_for_one_object_is_tied_to_it(patch, subresource, fenced):
-    """By what the server compares there."""
-    room = Room(webapp(version="2"))
-    room.send(patch, type="json", subresource=subresource, only=webapp())
-    assert room.sent() == [fenced]
+def test_patch_carries_a_uid_or_version_precondition(patch, subresource, fenced):
+    harness = Harness(webapp(version="2"))
+    harness.send(patch, type="json", subresource=subresource, only=webapp())
+    assert harness.sent() == [fenced]
 
 
 @pytest.mark.parametrize(("patch", "subresource"), [(LABEL, None), ([{"op": "x"}], None), (LABEL, "status")])
-def test_where_nothing_tells_objects_apart_the_patch_goes_as_it_is(patch, subresource):
-    """Some servers give neither UIDs nor versions."""
+def test_patch_has_no_precondition_without_uid_and_version(patch, subresource):
     nameless = {"metadata": {"name": "shop", "namespace": "ns"}}
-    room = Room(nameless)
-    room.send(patch, type="json", subresource=subresource, only=nameless)
-    assert room.sent() == [patch]
+    harness = Harness(nameless)
+    harness.send(patch, type="json", subresource=subresource, only=nameless)
+    assert harness.sent() == [patch]
 
 
 @pytest.mark.parametrize(
     ("shown", "version"), [([webapp(version="5")], "5"), ([webapp("u2", "9"), webapp(version="5")], "5"), ([], "1")]
 )
-def test_the_newest_version_that_is_known_of_the_object_is_meant(shown, version):
-    """Which may be newer than what a handler has seen; never that of a namesake."""
-    room = Room(webapp(version="6"), shown=shown, looks=[webapp()])
-    room.send({"status": 1}, subresource="status", only=webapp())
-    assert room.sent()[0]["metadata"] == {"resourceVersion": version}
+def test_precondition_uses_the_latest_known_version_of_the_same_uid(shown, version):
+    harness = Harness(webapp(version="6"), shown=shown, looks=[webapp()])
+    harness.send({"status": 1}, subresource="status", only=webapp())
+    assert harness.sent()[0]["metadata"] == {"resourceVersion": version}
 
 
 @pytest.mark.parametrize("status", [409, 422])
-def test_a_refusal_of_an_old_version_is_followed_by_one_for_the_new(status):
-    """As long as it is the same object."""
-    room = Room(ApiError(status=status), LABELLED, looks=[webapp(version="2")])
-    assert room.send({"status": 1}, subresource="status", only=webapp()) is LABELLED
-    assert [body["metadata"]["resourceVersion"] for body in room.sent()] == ["1", "2"]
+def test_stale_version_is_retried_with_the_fresh_one(status):
+    harness = Harness(ApiError(status=status), LABELLED, looks=[webapp(version="2")])
+    assert harness.send({"status": 1}, subresource="status", only=webapp()) is LABELLED
+    assert [body["metadata"]["resourceVersion"] for body in harness.sent()] == ["1", "2"]
 
 
 @pytest.mark.parametrize(
@@ -267,38 +258,34 @@ def test_a_refusal_of_an_old_version_is_followed_by_one_for_the_new(status):
         (ApiError("no", status=422), [NO_PATH], 1),
     ],
 )
-def test_a_refusal_that_is_about_the_patch_itself_is_given_as_it_is(refusal, looks, gets):
-    """Also where one may not look whether it is; and it is not tried again."""
-    room = Room(refusal, LABELLED, looks=looks)
+def test_error_unrelated_to_the_version_is_raised_without_a_retry(refusal, looks, gets):
+    harness = Harness(refusal, LABELLED, looks=looks)
     with pytest.raises(ApiError) as raised:
-        room.send(LABEL, only=webapp())
+        harness.send(LABEL, only=webapp())
     assert raised.value is refusal
-    assert [verb for verb, _ in room.requests] == ["patch"] + ["get"] * gets
+    assert [verb for verb, _ in harness.requests] == ["patch"] + ["get"] * gets
 
 
 @pytest.mark.parametrize("look", [GONE, webapp("u2", "2")], ids=["gone", "replaced"])
-def test_an_object_that_ended_while_it_was_patched_is_gone(look):
-    """The patch was refused since it was not for its namesake."""
-    room = Room(ApiError(status=409), LABELLED, looks=[look])
+def test_object_deleted_during_the_patch_raises_object_gone(look):
+    harness = Harness(ApiError(status=409), LABELLED, looks=[look])
     with pytest.raises(ObjectGone):
-        room.send(LABEL, only=webapp())
-    assert len(room.sent()) == 1
+        harness.send(LABEL, only=webapp())
+    assert len(harness.sent()) == 1
 
 
 @pytest.mark.rule("7.9")
 def test_a_patch_is_tried_ten_times():
-    """An object that changes faster than that is left to the caller's backoff."""
-    room = Room(*[ApiError(status=409)] * 20, looks=[webapp(version=str(number)) for number in range(2, 30)])
+    harness = Harness(*[ApiError(status=409)] * 20, looks=[webapp(version=str(number)) for number in range(2, 30)])
     with pytest.raises(ApiError):
-        room.send(LABEL, only=webapp())
-    assert len(room.sent()) == 10
+        harness.send(LABEL, only=webapp())
+    assert len(harness.sent()) == 10
 
 
-def test_a_look_at_an_object_tells_whether_it_is_still_the_same():
-    """A missing path is an error, and no end of the object."""
+def test_fresh_raises_object_gone_only_for_a_deleted_or_recreated_object():
 
     def fresh(look):
-        return asyncio.run(Room(looks=[look]).writer.fresh(WEBAPPS, webapp()))
+        return asyncio.run(Harness(looks=[look]).writer.fresh(WEBAPPS, webapp()))
 
     assert fresh(now := webapp(version="2")) is now
     for look in (GONE, webapp("u2")):
@@ -309,7 +296,7 @@ def test_a_look_at_an_object_tells_whether_it_is_still_the_same():
     assert raised.value is NO_PATH
 
 
-# Echoes.
+# Origins of watch events.
 
 
 @pytest.mark.parametrize(
@@ -322,21 +309,19 @@ def test_a_look_at_an_object_tells_whether_it_is_still_the_same():
         ([webapp("u2", spec={"n": 1})], True),
     ],
 )
-def test_an_answer_with_more_than_was_written_is_no_echo(shown, is_ours):
-    """Somebody else has written in between: all streams that know the object have to agree on that."""
-    room = Room(LABELLED, shown=shown)
-    room.send([{"op": "add", "path": "/metadata/labels", "value": {"a": "b"}}], type="json")
-    assert room.echo_for() == (MINE if is_ours else None)
+def test_response_with_additional_changes_counts_as_external(shown, is_ours):
+    harness = Harness(LABELLED, shown=shown)
+    harness.send([{"op": "add", "path": "/metadata/labels", "value": {"a": "b"}}], type="json")
+    assert harness.echo_for() == (MINE if is_ours else None)
 
 
-def test_a_patch_that_left_the_version_it_was_made_for_is_no_echo():
-    """Nothing has changed by it."""
-    room = Room(LABELLED, LABELLED)
-    room.send({"metadata": {"resourceVersion": "2", "labels": {"a": "b"}}})
-    assert room.echo_for() is None
-    room.ended.clear()
-    room.send({"metadata": {"resourceVersion": "1", "labels": {"a": "b"}}})
-    assert room.echo_for() == MINE
+def test_patch_that_does_not_change_the_version_has_no_origin():
+    harness = Harness(LABELLED, LABELLED)
+    harness.send({"metadata": {"resourceVersion": "2", "labels": {"a": "b"}}})
+    assert harness.echo_for() is None
+    harness.ended.clear()
+    harness.send({"metadata": {"resourceVersion": "1", "labels": {"a": "b"}}})
+    assert harness.echo_for() == MINE
 
 
 @pytest.mark.parametrize(
@@ -344,54 +329,48 @@ def test_a_patch_that_left_the_version_it_was_made_for_is_no_echo():
     [("1", "status", True), ("0", "status", False), ("1", None, False)],
     ids=["of the known state", "of a state that no stream has shown", "of the object"],
 )
-def test_a_status_for_the_known_version_is_an_echo_whatever_the_server_makes_of_it(known, subresource, is_ours):
-    """Nobody else can have written in between, and a status is all that it can change."""
+def test_status_patch_of_the_cached_version_is_ours_despite_defaulting(known, subresource, is_ours):
     answer = webapp(version="2", status={"phase": "Ready", "by": "server"})
-    room = Room(answer, shown=[webapp(version=known)])
-    room.send({"metadata": {"resourceVersion": "1"}, "status": {"phase": "Ready"}}, subresource=subresource)
-    assert room.echo_for() == (MINE if is_ours else None)
+    harness = Harness(answer, shown=[webapp(version=known)])
+    harness.send({"metadata": {"resourceVersion": "1"}, "status": {"phase": "Ready"}}, subresource=subresource)
+    assert harness.echo_for() == (MINE if is_ours else None)
 
 
-def test_what_was_created_is_the_creators_echo():
-    """Whatever the server has added to it."""
-    room = Room(created := webapp(spec={"n": 1}))
-    asyncio.run(room.writer.create(WEBAPPS, webapp(), "ns", origin=MINE))
-    assert room.ended == [("shop", created, MINE, True)]
+def test_create_is_attributed_to_its_creator():
+    harness = Harness(created := webapp(spec={"n": 1}))
+    asyncio.run(harness.writer.create(WEBAPPS, webapp(), "ns", origin=MINE))
+    assert harness.ended == [("shop", created, MINE, True)]
 
 
 @pytest.mark.parametrize("is_known", [False, True])
-def test_what_is_created_without_a_name_is_an_echo_unless_it_was_seen_before(is_known):
-    """The server makes the name, so its event can't be held back."""
+def test_create_with_generate_name_is_ours_unless_already_cached(is_known):
     created = webapp(name="shop-x7")
-    room = Room(created, shown=[created] if is_known else [])
-    asyncio.run(room.writer.create(WEBAPPS, {"metadata": {"generateName": "shop-"}}, "ns", origin=MINE))
-    assert room.ended == ([] if is_known else [("shop-x7", created, MINE, True)])
-    assert room.begun == ([] if is_known else ["shop-x7"])
-    assert room.notes == [("u1", "create", True)]
+    harness = Harness(created, shown=[created] if is_known else [])
+    asyncio.run(harness.writer.create(WEBAPPS, {"metadata": {"generateName": "shop-"}}, "ns", origin=MINE))
+    assert harness.ended == ([] if is_known else [("shop-x7", created, MINE, True)])
+    assert harness.begun == ([] if is_known else ["shop-x7"])
+    assert harness.notes == [("u1", "create", True)]
 
 
-def test_an_answer_without_a_name_is_no_object():
-    """Some servers answer with a status of theirs."""
-    room = Room({"kind": "Status"}, {"kind": "Status"})
-    asyncio.run(room.writer.create(WEBAPPS, {"metadata": {"generateName": "shop-"}}, "ns"))
-    asyncio.run(room.writer.delete(WEBAPPS, "shop", "ns"))
-    assert not room.begun and not room.notes
+def test_status_response_is_not_treated_as_an_object():
+    harness = Harness({"kind": "Status"}, {"kind": "Status"})
+    asyncio.run(harness.writer.create(WEBAPPS, {"metadata": {"generateName": "shop-"}}, "ns"))
+    asyncio.run(harness.writer.delete(WEBAPPS, "shop", "ns"))
+    assert not harness.begun and not harness.notes
 
 
 @pytest.mark.parametrize("is_known", [False, True])
-def test_an_apply_creates_what_is_not_known(is_known):
-    """Its event is an echo then, whatever else the server has made of it."""
+def test_apply_of_an_uncached_object_counts_as_a_create(is_known):
     body = webapp(spec={"n": 1})
-    room = Room(body, shown=[webapp(spec={"n": 2}, other=1)] if is_known else [])
-    asyncio.run(room.writer.apply(WEBAPPS, "shop", "ns", LABEL, manager="me", origin=MINE))
-    assert room.ended == [("shop", body, None if is_known else MINE, not is_known)]
+    harness = Harness(body, shown=[webapp(spec={"n": 2}, other=1)] if is_known else [])
+    asyncio.run(harness.writer.apply(WEBAPPS, "shop", "ns", LABEL, manager="me", origin=MINE))
+    assert harness.ended == [("shop", body, None if is_known else MINE, not is_known)]
 
 
-def test_an_apply_of_what_is_not_watched_is_sent():
-    """Nobody knows whether it creates."""
-    room = Room(webapp(), is_watched=False)
-    asyncio.run(room.writer.apply(WEBAPPS, "shop", "ns", LABEL, manager="me"))
-    assert room.sent() == [LABEL]
+def test_apply_of_an_unwatched_resource_is_sent():
+    harness = Harness(webapp(), is_watched=False)
+    asyncio.run(harness.writer.apply(WEBAPPS, "shop", "ns", LABEL, manager="me"))
+    assert harness.sent() == [LABEL]
 
 
 @pytest.mark.parametrize(
@@ -404,61 +383,56 @@ def test_an_apply_of_what_is_not_watched_is_sent():
         ("create", ApiError("no", status=500), []),
     ],
 )
-def test_what_an_answer_shows_is_met(verb, answer, met):
-    """Also that an object is there already: whoever writes goes by that."""
-    room = Room(answer)
+def test_objects_in_write_responses_are_tracked(verb, answer, met):
+    harness = Harness(answer)
 
     async def send():
         if verb == "create":
-            await room.writer.create(WEBAPPS, webapp(), "ns")
+            await harness.writer.create(WEBAPPS, webapp(), "ns")
         elif verb == "replace":
-            await room.writer.replace(WEBAPPS, "shop", "ns", webapp())
+            await harness.writer.replace(WEBAPPS, "shop", "ns", webapp())
         else:
-            await room.writer.apply(WEBAPPS, "shop", "ns", webapp(), manager="m")
+            await harness.writer.apply(WEBAPPS, "shop", "ns", webapp(), manager="m")
 
     with contextlib.suppress(ApiError):
         asyncio.run(send())
-    assert [raw["metadata"]["uid"] for raw in room.met] == met
+    assert [raw["metadata"]["uid"] for raw in harness.met] == met
 
 
 @pytest.mark.parametrize("is_watched", [True, False])
-def test_what_is_read_for_the_author_is_met(is_watched):
-    """Where anybody watches it."""
-    room, found = Room(is_watched=is_watched), [webapp(), webapp("u2")]
+def test_read_objects_are_tracked_if_watched(is_watched):
+    harness, found = Harness(is_watched=is_watched), [webapp(), webapp("u2")]
 
     async def look():
         return found
 
-    assert asyncio.run(room.writer.read(WEBAPPS, look)) is found
-    assert room.met == (found if is_watched else [])
+    assert asyncio.run(harness.writer.read(WEBAPPS, look)) is found
+    assert harness.met == (found if is_watched else [])
 
 
-def test_a_deletion_concerns_everybody():
-    """Its event is nobody's echo. It is told, and noted."""
-    room = Room(webapp(), shown=[webapp()])
-    asyncio.run(room.writer.delete(WEBAPPS, "shop", "ns", uid="u1"))
-    assert room.sent() == ["u1"] and not room.begun
-    assert room.told == ["delete"] and room.notes == [("u1", "delete", True)]
+def test_delete_is_observed_but_its_event_is_never_suppressed():
+    harness = Harness(webapp(), shown=[webapp()])
+    asyncio.run(harness.writer.delete(WEBAPPS, "shop", "ns", uid="u1"))
+    assert harness.sent() == ["u1"] and not harness.begun
+    assert harness.observed == ["delete"] and harness.notes == [("u1", "delete", True)]
 
 
 @pytest.mark.parametrize("verb", ["patch", "replace", "apply", "create"])
-def test_who_writes_in_nobodys_name_writes_for_everyone(verb):
-    """The event is no news to any controller."""
-    room = Room(LABELLED)
+def test_write_without_an_origin_is_suppressed_for_all_controllers(verb):
+    harness = Harness(LABELLED)
     match verb:
         case "patch":
-            asyncio.run(room.writer.patch(WEBAPPS, "shop", "ns", LABEL))
+            asyncio.run(harness.writer.patch(WEBAPPS, "shop", "ns", LABEL))
         case "create":
-            asyncio.run(room.writer.create(WEBAPPS, webapp(), "ns"))
+            asyncio.run(harness.writer.create(WEBAPPS, webapp(), "ns"))
         case "replace":
-            asyncio.run(room.writer.replace(WEBAPPS, "shop", "ns", webapp()))
+            asyncio.run(harness.writer.replace(WEBAPPS, "shop", "ns", webapp()))
         case "apply":
-            asyncio.run(room.writer.apply(WEBAPPS, "shop", "ns", LABEL, manager="me"))
-    assert room.echo_for() == EVERYONE
+            asyncio.run(harness.writer.apply(WEBAPPS, "shop", "ns", LABEL, manager="me"))
+    assert harness.echo_for() == EVERYONE
 
 
 @pytest.mark.rule("7.11")
-def test_a_field_managers_name_is_as_long_as_servers_allow():
-    """Longer ones are cut."""
+def test_field_manager_is_truncated_to_128_characters():
     assert field_manager("shop", "webs") == "shop/webs"
     assert len(field_manager("shop", "w" * 200)) == 128
