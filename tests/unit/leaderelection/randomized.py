@@ -1,4 +1,4 @@
-"""Random histories of a world of Leases: what goes wrong, in any order, and what has to be whole again after it."""
+"""Inject random faults into the Lease simulation, and check that it recovers."""
 
 import sys
 
@@ -12,8 +12,8 @@ from tests.unit.leaderelection.world import World
 SLOTS = 16
 
 
-def keepers(times, place=None):
-    """Makes electors that compete for one Lease."""
+def lease_locks(times, place=None):
+    """Return a factory for electors that compete for one Lease."""
 
     def make(chance):
         name = f"pod_{chance.getrandbits(40):010x}"
@@ -23,7 +23,7 @@ def keepers(times, place=None):
 
 
 def members(times, slots=SLOTS):
-    """Makes members of one ring, each in a pod of its own."""
+    """Return a factory for ring members, each in its own Pod."""
 
     def make(chance):
         pod = f"pod-{chance.getrandbits(24):06x}"
@@ -46,12 +46,12 @@ def is_of_ring(body):
 
 
 class History:
-    """One history: disturbances for a while, then peace."""
+    """Run one scenario: a period of random faults, then recovery."""
 
     def __init__(self, seed, *, ring, drift=0.15, seconds=300.0, times=None):
         self.world = World(seed, drift=drift)
         self._ring = ring
-        self._make = (members if ring else keepers)(times or Times())
+        self._make = (members if ring else lease_locks)(times or Times())
         self._chance = self.world.random
         self._until = seconds
         for _ in range(4 if ring else 3):
@@ -94,7 +94,7 @@ class History:
     def _outage(self):
         if self._chance.random() < 0.5:
             self.world.cut_all()
-        self.world.server.is_down = True  # connections may survive it
+        self.world.server.is_down = True  # connections may survive the outage
         self.world.at(self._chance.choice([3, 12, 20, 70]), setattr, self.world.server, "is_down", False)
 
     def _kill(self):
@@ -109,14 +109,14 @@ class History:
         pass
 
     def _delete(self):
-        """Somebody deletes a Lease by hand."""
+        """Delete a random Lease."""
         if self.world.server.bodies and not self.world.server.is_down:
             name = self._chance.choice(sorted(self.world.server.bodies))
             self.world.server.write("DELETED", name, self.world.server.bodies[name])
-            self.world.tell()
+            self.world.notify_watches()
 
     def _edit(self):
-        """Somebody edits a Lease by hand: its holder, a label, or the map."""
+        """Edit a random Lease's holder, metadata or shard map."""
         bodies = self.world.server.bodies
         if not bodies or self.world.server.is_down:
             return
@@ -130,10 +130,10 @@ class History:
         else:
             body = {**body, "spec": {**(body.get("spec") or {}), "holderIdentity": "somebody"}}
         self.world.server.write("MODIFIED", name, body)
-        self.world.tell()
+        self.world.notify_watches()
 
     def run(self):
-        """Play it; the seconds after the last disturbance until everything is served again. Raises `Overlap`."""
+        """Run the scenario and return the seconds that recovery took. Raise `Overlap` on shared ownership."""
         self.world.run(self._until)
         self.world.server.is_down = False
         for process in self.world.processes:
@@ -154,7 +154,7 @@ class History:
 
 
 def main(kind, first, last):
-    """Play many, and tell what went wrong, and how soon all was served again."""
+    """Run a range of seeds, and print failures and recovery times."""
     took = []
     for seed in range(int(first), int(last)):
         try:

@@ -1,4 +1,4 @@
-"""The campaign: what is sent for a Lease, and when, whatever the API server makes of it."""
+"""Test which Lease requests the election loop sends, and when."""
 
 import asyncio
 import contextlib
@@ -24,7 +24,7 @@ START = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
 
 
 class Server(SimulatedCluster):
-    """Writes down what is asked for, and when."""
+    """Record the time and verb of each request."""
 
     def __init__(self, store, now):
         super().__init__(store)
@@ -44,12 +44,12 @@ class Server(SimulatedCluster):
         return await super()._request(verb, resource, subresource, request)
 
     def times(self, *verbs, since=0.0):
-        """When one of these was asked for."""
+        """Return the times of the requests with these verbs."""
         return [at for at, verb in self.asked if verb in verbs and at >= since]
 
 
 class Field:
-    """A loop in virtual time, a server, and those who campaign there."""
+    """Run election loops against a simulated server in virtual time."""
 
     def __init__(self):
         self.loop = VirtualLoop()
@@ -57,22 +57,22 @@ class Field:
         store = Store(self.clock.wall, random.Random(0))
         self.server = Server(store, self.loop.time)
         self.leases = store.endpoint("coordination.k8s.io", "v1", "leases")
-        self.told = {}
+        self.reported = {}
         self.last_calls = []
 
     def enter(self, identity="a", **options):
-        """One more who wants the Lease."""
-        told = self.told[identity] = []
+        """Start an election loop for a new candidate."""
+        reported = self.reported[identity] = []
 
         async def make():
-            keeper = LeaseLock("op", "default", identity, times=TIMES, random=random.Random(identity))
+            lock = LeaseLock("op", "default", identity, times=TIMES, random=random.Random(identity))
             return ElectionLoop(
-                keeper,
+                lock,
                 LeaseClient(self.server, "default", field_selector="metadata.name=op"),
                 times=TIMES,
                 clock=self.clock,
                 random=random.Random(identity),
-                announce=lambda status: told.append((self.loop.time(), status)),
+                announce=lambda status: reported.append((self.loop.time(), status)),
                 last_call=lambda: self.last_calls.append(self.loop.time()),
                 **options,
             )
@@ -85,8 +85,8 @@ class Field:
         return campaign
 
     def states(self, identity="a"):
-        """What was announced, without repetitions."""
-        states = [status.state for _, status in self.told[identity]]
+        """Return the announced states without consecutive duplicates."""
+        states = [status.state for _, status in self.reported[identity]]
         return [state for number, state in enumerate(states) if number == 0 or state is not states[number - 1]]
 
     def advance(self, seconds):
@@ -101,7 +101,7 @@ class Field:
 
 @pytest.fixture
 def field():
-    """With a Lease that is free."""
+    """Yield an election with a free Lease."""
     field = Field()
     field.put()
     yield field
@@ -116,8 +116,7 @@ def gaps(times):
     return [after - before for before, after in itertools.pairwise(times)]
 
 
-def test_a_free_lease_is_taken_and_renewed_once_a_period(field):
-    """By one request each, and never two replicas at the same moments."""
+def test_free_lease_is_acquired_and_renewed_once_per_period(field):
     field.enter()
     field.advance(60)
     assert field.states() == [ElectionState.STANDBY, ElectionState.LEADING]
@@ -128,8 +127,7 @@ def test_a_free_lease_is_taken_and_renewed_once_a_period(field):
 
 @pytest.mark.rule("11.12")
 @pytest.mark.parametrize("status", [0, 429, 500])
-def test_a_server_that_fails_is_asked_once_a_period(field, status, caplog):
-    """It has trouble enough. People are told once, and once more when it is over."""
+def test_failing_server_is_retried_once_per_period(field, status, caplog):
     caplog.set_level("INFO")
     field.enter()
     field.advance(5)
@@ -146,13 +144,12 @@ def test_a_server_that_fails_is_asked_once_a_period(field, status, caplog):
         ElectionState.SUSPECT,
         ElectionState.LEADING,
     ]
-    told = [record.message for record in caplog.records if "the Leases in" in record.message]
-    assert len(told) == 2 and "retrying every 2 s" in told[0] and "has recovered" in told[1]
+    reported = [record.message for record in caplog.records if "the Leases in" in record.message]
+    assert len(reported) == 2 and "retrying every 2 s" in reported[0] and "has recovered" in reported[1]
 
 
 @pytest.mark.rule("11.12")
-def test_who_stands_by_asks_as_rarely(field):
-    """And looks at the Lease before it takes it: its holder was as blind."""
+def test_standby_does_not_take_over_after_a_shared_outage(field):
     field.enter("a")
     field.advance(1)
     field.enter("b")
@@ -165,8 +162,7 @@ def test_who_stands_by_asks_as_rarely(field):
     assert all(gap >= TIMES.period for gap in gaps(field.server.times("get", since=begin)))
 
 
-def test_refusals_that_belong_to_an_election_are_no_trouble(field, caplog):
-    """Somebody was faster, or the Lease is gone."""
+def test_lost_races_and_deleted_leases_are_not_logged(field, caplog):
     for identity in "abcd":
         field.enter(identity)
     field.advance(5)
@@ -176,8 +172,7 @@ def test_refusals_that_belong_to_an_election_are_no_trouble(field, caplog):
     assert not caplog.records
 
 
-def test_without_the_right_to_watch_the_lease_is_read(field, caplog):
-    """Once a period, which is as good, and a little later."""
+def test_lease_is_polled_without_watch_permission(field, caplog):
     field.server.faults.fail("list", "leases").times(10, status=403)
     leader = field.enter("a")
     field.advance(5)
@@ -193,8 +188,7 @@ def test_without_the_right_to_watch_the_lease_is_read(field, caplog):
     assert field.states("b") == [ElectionState.STANDBY, ElectionState.LEADING]
 
 
-def test_the_right_to_watch_may_come_later(field):
-    """It is tried again after some minutes."""
+def test_watch_is_retried_after_permission_is_granted(field):
     field.server.faults.fail("list", "leases").times(1, status=403)
     field.enter()
     field.advance(400)
@@ -203,8 +197,7 @@ def test_the_right_to_watch_may_come_later(field):
     assert field.server.times("get", since=begin) == [] and len(field.server.times("watch")) == 1
 
 
-def test_a_watch_that_ends_goes_on_where_it_was(field):
-    """Servers end each after some minutes, or at once if they are busy: nothing is listed again for that."""
+def test_ended_watch_resumes_without_a_relist(field):
     field.server.ends_watches = True
     field.enter()
     field.advance(100)
@@ -214,8 +207,7 @@ def test_a_watch_that_ends_goes_on_where_it_was(field):
     assert field.states() == [ElectionState.STANDBY, ElectionState.LEADING]
 
 
-def test_a_watch_whose_version_is_forgotten_begins_with_a_list(field):
-    """What has happened in between is in that."""
+def test_expired_resource_version_causes_a_relist(field):
     field.enter("a")
     field.advance(1)
     field.enter("b")
@@ -229,8 +221,7 @@ def test_a_watch_whose_version_is_forgotten_begins_with_a_list(field):
     ]
 
 
-def test_an_answer_that_is_too_late_counts_as_lost(field):
-    """What the Lease shows is what counts: the write was carried out."""
+def test_timed_out_renewal_is_confirmed_by_the_watch(field):
     field.enter()
     field.advance(5)
     field.server.faults.fail("update", "leases").delay(TIMES.timeout + 1)
@@ -238,20 +229,19 @@ def test_an_answer_that_is_too_late_counts_as_lost(field):
     assert field.states() == [ElectionState.STANDBY, ElectionState.LEADING]
 
 
-def test_a_holder_without_renewals_is_in_doubt_by_the_clock(field):
-    """Nothing has to happen for that. The last call comes a second before the end of the Lease."""
+def test_leader_without_renewals_is_suspended_at_the_deadline(field):
+    """The last call comes one second before the Lease expires."""
     field.enter()
     field.advance(5)
     renewed = field.server.times("update")[-1]
     field.server.faults.fail("*").unreachable(1000)
     field.advance(30)
-    moment, status = field.told["a"][-1]
+    moment, status = field.reported["a"][-1]
     assert status.state is ElectionState.SUSPECT and moment == pytest.approx(renewed + TIMES.deadline)
     assert field.last_calls == [pytest.approx(renewed + TIMES.duration - 1)]
 
 
-def test_who_is_sure_again_gets_no_last_call(field):
-    """It may work on."""
+def test_recovered_leader_gets_no_last_call(field):
     field.enter()
     field.advance(5)
     field.server.faults.fail("*").unreachable(5)
@@ -259,15 +249,14 @@ def test_who_is_sure_again_gets_no_last_call(field):
     assert ElectionState.SUSPECT in field.states() and field.last_calls == []
 
 
-def test_an_operator_that_does_not_turn_is_not_renewed(field):
-    """Somebody else has to lead then."""
+def test_unresponsive_operator_does_not_renew(field):
     is_alive = True
     field.enter(is_alive=lambda: is_alive)
     field.advance(5)
     is_alive = False
     renewed = field.server.times("update")[-1]
     field.advance(30)
-    assert field.told["a"][-1][0] == pytest.approx(renewed + TIMES.deadline)
+    assert field.reported["a"][-1][0] == pytest.approx(renewed + TIMES.deadline)
     assert field.states()[-1] is ElectionState.SUSPECT and field.last_calls == [
         pytest.approx(renewed + TIMES.duration - 1)
     ]
@@ -277,8 +266,7 @@ def test_an_operator_that_does_not_turn_is_not_renewed(field):
     assert field.states()[-1] is ElectionState.LEADING
 
 
-def test_a_campaign_ends_when_the_lease_is_given_back(field):
-    """Which is written, and leaves nothing running."""
+def test_loop_ends_after_releasing_the_lease(field):
     campaign = field.enter()
     field.advance(5)
     campaign.act(lambda elector, now: elector.leave())
@@ -290,8 +278,7 @@ def test_a_campaign_ends_when_the_lease_is_given_back(field):
 
 
 @pytest.mark.rule("11.8")
-def test_a_lease_that_can_not_be_given_back_holds_up_nobody(field):
-    """Three tries of a second."""
+def test_failed_release_does_not_block_shutdown(field):
     campaign = field.enter()
     field.advance(5)
     field.server.faults.fail("*").delay(100, 1000)
@@ -300,11 +287,11 @@ def test_a_lease_that_can_not_be_given_back_holds_up_nobody(field):
     assert campaign.running.done() and field.lease()["spec"]["holderIdentity"] == "a"
 
 
-# Rights.
+# RBAC.
 
 
 class Reviews:
-    """A server that answers reviews."""
+    """Respond to SelfSubjectAccessReviews."""
 
     def __init__(self, missing=(), error=None):
         self.missing, self.error, self.asked = missing, error, []
@@ -324,13 +311,12 @@ def reviewed(server):
     return [(one["verb"], one.get("name")) for one in server.asked]
 
 
-def test_each_right_is_reviewed_for_the_one_lease():
-    """But creating, which no rule can allow for a name."""
+def test_access_review_names_the_lease_except_for_create():
+    """RBAC cannot restrict `create` by name."""
     assert reviewed(Reviews()) == [("get", "op"), ("create", None), ("update", "op")]
 
 
-def test_what_is_missing_is_told_with_the_rule_to_add():
-    """As it stands in a Role."""
+def test_missing_permission_error_includes_the_rule_to_add():
     rule = r"\{apiGroups: \[coordination.k8s.io\], resources: \[leases\], verbs: \[get, create, update, list, watch\]\}"
     with pytest.raises(
         StartupError,
@@ -340,12 +326,10 @@ def test_what_is_missing_is_told_with_the_rule_to_add():
 
 
 @pytest.mark.parametrize("status", [403, 404])
-def test_who_may_not_ask_finds_out_by_trying(status):
-    """Some clusters have no reviews."""
+def test_unavailable_access_review_is_skipped(status):
     assert len(reviewed(Reviews(error=ApiError.of(status)))) == 3
 
 
-def test_no_answer_is_no_refusal():
-    """The caller asks again."""
+def test_unreachable_server_fails_the_access_review():
     with pytest.raises(ApiError):
         reviewed(Reviews(error=ApiError.of(0)))

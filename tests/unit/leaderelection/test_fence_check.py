@@ -1,4 +1,4 @@
-"""Whether the fence lets the right process write. What a real one says is in `tests/kube/test_fence.py`."""
+"""Test the check that the write fence admits the leader. The e2e tier tests a real fence."""
 
 import datetime
 import random
@@ -20,7 +20,7 @@ def cluster():
 
 
 def asked(cluster):
-    """What `refusal` gives, and after how many seconds."""
+    """Return the result of `refusal` and the seconds it took."""
     loop = VirtualLoop()
     task = loop.create_task(refusal(cluster, "web", "default"))
     task.add_done_callback(lambda _: took.append(loop.time()))
@@ -30,8 +30,7 @@ def asked(cluster):
     return task.result(), *took
 
 
-def test_without_a_fence_nothing_is_refused(cluster):
-    """Nor is anything changed: neither with the Lease nor without it."""
+def test_check_passes_and_changes_nothing_without_a_fence(cluster):
     before = cluster.store.version
     assert asked(cluster) == (None, 0)
     assert cluster.store.version == before
@@ -41,20 +40,17 @@ def test_without_a_fence_nothing_is_refused(cluster):
 
 
 @pytest.mark.parametrize(("status", "message"), [(403, "cannot create resource"), (500, ""), (0, "")])
-def test_what_does_not_come_from_the_fence_tells_nothing(cluster, status, message):
-    """A missing right, a server in trouble, no answer."""
+def test_errors_unrelated_to_the_fence_are_ignored(cluster, status, message):
     cluster.faults.fail("create", "leases").times(100, status, message=message)
     assert asked(cluster) == (None, 0)
 
 
-def test_a_server_may_hear_late_of_a_new_holder(cluster):
-    """What it says in the first moments doesn't count."""
+def test_brief_rejection_after_a_leader_change_is_retried(cluster):
     cluster.faults.fail("create", "leases").times(3, 403, message=REFUSED)
     assert asked(cluster) == (None, 1.5)
 
 
-def test_a_fence_that_goes_on_to_refuse_is_told(cluster):
-    """In its own words."""
+def test_persistent_rejection_is_returned(cluster):
     cluster.faults.fail("create", "leases").times(100, 403, message=REFUSED)
     error, took = asked(cluster)
     assert error.message == REFUSED and took == 3

@@ -1,4 +1,4 @@
-"""One Lease and those who want it: who works, and what it takes to be certain of that."""
+"""Test that the lease lock grants leadership to at most one replica."""
 
 import itertools
 
@@ -6,18 +6,18 @@ import pytest
 
 from opkit._leaderelection.elector import ElectionState, Times
 from opkit.errors import ApiError
-from tests.unit.leaderelection.randomized import keepers
+from tests.unit.leaderelection.randomized import lease_locks
 from tests.unit.leaderelection.world import START, World
 
 TIMES = Times()
 
 
-class Town(World):
-    """Some replicas without bad luck, of which the first one leads."""
+class Replicas(World):
+    """Simulate replicas on a reliable network, with the first one as leader."""
 
     def __init__(self, number=2, place=None):
         super().__init__(slow=0)
-        self.make = keepers(TIMES, place)
+        self.make = lease_locks(TIMES, place)
         self.join(self.make)
         self.run(20)
         for _ in range(number - 1):
@@ -37,14 +37,14 @@ class Town(World):
 
     def edit(self, **spec):
         self.server.write("MODIFIED", "op", {**self.lease, "spec": {**self.lease["spec"], **spec}})
-        self.tell()
+        self.notify_watches()
 
     def delete(self):
         self.server.write("DELETED", "op", self.lease)
-        self.tell()
+        self.notify_watches()
 
     def wait_for(self, condition, seconds=60.0):
-        """The seconds until it is so."""
+        """Run until the condition holds, and return the seconds elapsed."""
         since = self.now
         while not condition():
             assert self.now < since + seconds, "in vain"
@@ -57,33 +57,32 @@ class Town(World):
 
 @pytest.fixture
 def replica_group():
-    return Town()
+    return Replicas()
 
 
-# What is owned.
+# Ownership of the record.
 
 
-def test_a_name_in_the_lease_proves_nothing(replica_group):
-    """A second process of the same name, or somebody's edit: the record is not ours."""
+def test_matching_holder_name_does_not_prove_ownership(replica_group):
     first = replica_group.leader
     replica_group.edit(renewTime="2030-01-01T00:00:00.000000Z")
     replica_group.run(0.2)
     assert first.status().state is ElectionState.STANDBY
 
 
-def test_who_finds_another_holder_has_lost_at_once_and_takes_nothing_back(replica_group):
+def test_changed_holder_ends_leadership_immediately(replica_group):
     replica_group.edit(holderIdentity="somebody")
     replica_group.run(0.2)
     assert replica_group.leader is None
     assert replica_group.wait_for(lambda: replica_group.leader) == pytest.approx(TIMES.duration, abs=1)
 
 
-def test_labels_and_fields_of_others_survive_and_do_no_harm(replica_group):
+def test_foreign_labels_and_fields_are_preserved(replica_group):
     first, epoch = replica_group.leader, replica_group.leader.status().epoch
     body = {**replica_group.lease, "spec": {**replica_group.lease["spec"], "strategy": "OldestEmulationVersion"}}
     body["metadata"] = {**body["metadata"], "labels": {"team": "a"}}
     replica_group.server.write("MODIFIED", "op", body)
-    replica_group.tell()
+    replica_group.notify_watches()
     replica_group.run(10)
     assert replica_group.leader is first
     assert first.status().epoch == epoch
@@ -91,7 +90,7 @@ def test_labels_and_fields_of_others_survive_and_do_no_harm(replica_group):
     assert replica_group.lease["spec"]["strategy"] == "OldestEmulationVersion"
 
 
-def test_a_write_whose_answer_was_lost_is_known_again(replica_group):
+def test_write_with_a_lost_response_is_recognized_as_ours(replica_group):
     first, epoch = replica_group.leader, replica_group.leader.status().epoch
     replica_group.cut(first, requests=False)
     replica_group.run(TIMES.period * 1.2)
@@ -101,23 +100,23 @@ def test_a_write_whose_answer_was_lost_is_known_again(replica_group):
     assert first.status().epoch == epoch
 
 
-# For how long.
+# Deadlines.
 
 
 @pytest.mark.rule("11.6")
-def test_a_renewal_counts_from_its_sending_however_late_the_answer_is():
-    keeper = keepers(TIMES)(World().random)
-    keeper.listed([], 0)
-    (request,) = keeper.tick(due := keeper.due(), START)
-    keeper.on_response(request, {**request.body, "metadata": {"name": "op", "resourceVersion": "1"}}, due + 0.9)
-    assert keeper.status(due + 0.9).valid_until == due + TIMES.deadline
-    assert keeper.status(due + 0.9).lease_end == due + TIMES.duration
-    (renewal,) = keeper.tick(due := keeper.due(), START)
-    keeper.on_response(renewal, {**renewal.body, "metadata": {"name": "op", "resourceVersion": "2"}}, due + 4.9)
-    assert keeper.status(due + 4.9).valid_until == due + TIMES.deadline
+def test_renewal_is_valid_from_the_time_it_was_sent():
+    lock = lease_locks(TIMES)(World().random)
+    lock.listed([], 0)
+    (request,) = lock.tick(due := lock.due(), START)
+    lock.on_response(request, {**request.body, "metadata": {"name": "op", "resourceVersion": "1"}}, due + 0.9)
+    assert lock.status(due + 0.9).valid_until == due + TIMES.deadline
+    assert lock.status(due + 0.9).lease_end == due + TIMES.duration
+    (renewal,) = lock.tick(due := lock.due(), START)
+    lock.on_response(renewal, {**renewal.body, "metadata": {"name": "op", "resourceVersion": "2"}}, due + 4.9)
+    assert lock.status(due + 4.9).valid_until == due + TIMES.deadline
 
 
-def test_a_process_that_was_stopped_knows_by_its_clock_that_it_may_do_nothing(replica_group):
+def test_paused_leader_is_suspended_by_its_own_clock(replica_group):
     first = replica_group.leader
     first.pause(60)
     replica_group.run(59.9)
@@ -128,8 +127,8 @@ def test_a_process_that_was_stopped_knows_by_its_clock_that_it_may_do_nothing(re
 
 
 @pytest.mark.parametrize("seconds", [12, 40, 120])
-def test_an_outage_of_the_server_suspends_the_leader_and_gives_nobody_else_the_lead(seconds):
-    replica_group = Town(3)
+def test_server_outage_suspends_the_leader_without_a_failover(seconds):
+    replica_group = Replicas(3)
     first, epoch = replica_group.leader, replica_group.leader.status().epoch
     replica_group.cut_all()
     replica_group.run(seconds)
@@ -141,7 +140,7 @@ def test_an_outage_of_the_server_suspends_the_leader_and_gives_nobody_else_the_l
 
 
 @pytest.mark.rule("11.6")
-def test_who_is_cut_off_stops_before_another_one_begins(replica_group):
+def test_partitioned_leader_stops_before_another_starts(replica_group):
     first = replica_group.leader
     replica_group.cut(first)
     assert replica_group.wait_for(lambda: not replica_group.leader) <= TIMES.deadline
@@ -151,17 +150,17 @@ def test_who_is_cut_off_stops_before_another_one_begins(replica_group):
     assert first.status().state is ElectionState.STANDBY
 
 
-# Who is next.
+# Succession.
 
 
-def test_a_lease_that_is_given_back_is_taken_at_once(replica_group):
+def test_released_lease_is_acquired_immediately(replica_group):
     first = replica_group.leader
     first.stop()
     assert replica_group.wait_for(lambda: replica_group.leader is replica_group.processes[1]) < 0.3
     assert first.status().state is ElectionState.STOPPED
 
 
-def test_a_holder_that_is_silent_is_succeeded_after_the_time_that_its_own_record_says(replica_group):
+def test_takeover_waits_for_the_duration_in_the_record(replica_group):
     replica_group.edit(holderIdentity="somebody", leaseDurationSeconds=40)
     replica_group.run(39)
     assert replica_group.leader is None
@@ -169,21 +168,21 @@ def test_a_holder_that_is_silent_is_succeeded_after_the_time_that_its_own_record
     assert replica_group.leader
 
 
-def test_who_starts_again_in_its_container_succeeds_itself_at_once():
-    replica_group = Town(1, place="uid-of-a-pod/operator")
+def test_restarted_container_reacquires_immediately():
+    replica_group = Replicas(1, place="uid-of-a-pod/operator")
     replica_group.leader.kill()
     replica_group.join(replica_group.make)
     assert replica_group.wait_for(lambda: replica_group.leader) < 0.3
 
 
-def test_who_starts_elsewhere_waits_for_the_whole_duration():
-    replica_group = Town(1, place="uid-of-a-pod/operator")
+def test_other_pod_waits_for_the_whole_duration():
+    replica_group = Replicas(1, place="uid-of-a-pod/operator")
     replica_group.leader.kill()
-    replica_group.join(keepers(TIMES, "uid-of-another-pod/operator"))
+    replica_group.join(lease_locks(TIMES, "uid-of-another-pod/operator"))
     assert replica_group.wait_for(lambda: replica_group.leader) >= TIMES.duration
 
 
-def test_each_turn_is_counted_and_has_a_greater_term(replica_group):
+def test_each_transition_increments_the_count_and_the_term(replica_group):
     terms = [replica_group.leader.status().term]
     transitions = replica_group.lease["spec"]["leaseTransitions"]
     replica_group.join(replica_group.make)
@@ -198,24 +197,24 @@ def test_each_turn_is_counted_and_has_a_greater_term(replica_group):
     assert terms == sorted(set(terms))
 
 
-def test_the_lease_of_a_ring_is_not_taken_before_its_last_member_has_left(replica_group):
+def test_lease_with_a_shard_map_is_not_acquired(replica_group):
     bare = replica_group.lease["metadata"]
     replica_group.server.write(
         "MODIFIED", "op", {**replica_group.lease, "metadata": {**bare, "annotations": {"opkit/map": "{}"}}, "spec": {}}
     )
-    replica_group.tell()
+    replica_group.notify_watches()
     replica_group.run(600)
     assert replica_group.leader is None
     replica_group.server.write("MODIFIED", "op", {**replica_group.lease, "metadata": bare})
-    replica_group.tell()
+    replica_group.notify_watches()
     replica_group.run(0.3)
     assert replica_group.leader
 
 
-# A Lease that vanishes.
+# Deleted Leases.
 
 
-def test_a_leader_whose_lease_is_deleted_creates_it_anew_and_goes_on(replica_group):
+def test_leader_recreates_its_deleted_lease_and_continues(replica_group):
     first, epoch = replica_group.leader, replica_group.leader.status().epoch
     replica_group.delete()
     replica_group.run(0.3)
@@ -223,7 +222,7 @@ def test_a_leader_whose_lease_is_deleted_creates_it_anew_and_goes_on(replica_gro
     assert first.status().epoch == epoch
 
 
-def test_a_lease_that_vanishes_is_not_free(replica_group):
+def test_deleted_lease_is_not_acquired_before_it_expires(replica_group):
     first = replica_group.leader
     replica_group.cut(first)
     replica_group.delete()
@@ -234,27 +233,27 @@ def test_a_lease_that_vanishes_is_not_free(replica_group):
     assert replica_group.leader is replica_group.processes[1]
 
 
-def test_a_creation_that_is_carried_out_late_does_not_count():
-    keeper = keepers(TIMES)(World().random)
-    keeper.listed([], 0)
-    (request,) = keeper.tick(due := keeper.due(), START)
-    keeper.on_response(request, ApiError.of(0), due + 5)
-    keeper.saw("ADDED", {**request.body, "metadata": {"name": "op", "resourceVersion": "9"}}, due + 6)
-    assert keeper.status(due + 6).state is ElectionState.STANDBY
-    assert keeper.due() >= due + 6 + TIMES.duration
+def test_late_create_does_not_grant_leadership():
+    lock = lease_locks(TIMES)(World().random)
+    lock.listed([], 0)
+    (request,) = lock.tick(due := lock.due(), START)
+    lock.on_response(request, ApiError.of(0), due + 5)
+    lock.saw("ADDED", {**request.body, "metadata": {"name": "op", "resourceVersion": "9"}}, due + 6)
+    assert lock.status(due + 6).state is ElectionState.STANDBY
+    assert lock.due() >= due + 6 + TIMES.duration
 
 
 # Requests.
 
 
 def requests_of(process):
-    """Whatever it sends from now on, with the times."""
+    """Return a list that records the process's future requests and their times."""
     sent, send = [], process._send
     process._send = lambda request: (sent.append((process.world.now, request)), send(request))
     return sent
 
 
-def test_while_the_server_fails_it_is_asked_no_more_than_once_in_a_period(replica_group):
+def test_failing_server_is_retried_at_most_once_per_period(replica_group):
     sent = requests_of(replica_group.leader)
     replica_group.server.carry_out = lambda request: ApiError.of(500)
     replica_group.run(60)
@@ -263,14 +262,14 @@ def test_while_the_server_fails_it_is_asked_no_more_than_once_in_a_period(replic
     assert min(later - earlier for earlier, later in itertools.pairwise(times)) >= TIMES.period
 
 
-def test_refusals_without_end_are_no_reason_to_ask_without_end(replica_group):
+def test_endless_conflicts_do_not_busy_loop(replica_group):
     sent = requests_of(replica_group.leader)
     replica_group.server.carry_out = lambda request: replica_group.lease if request.verb == "get" else ApiError.of(409)
     replica_group.run(60)
     assert len(sent) < 70
 
 
-def test_without_the_right_to_write_the_lead_is_lost_by_itself_and_tried_on(replica_group):
+def test_missing_write_permission_suspends_leadership_and_is_retried(replica_group):
     first, carry_out = replica_group.leader, replica_group.server.carry_out
     sent = requests_of(first)
     replica_group.server.carry_out = lambda request: ApiError.of(403)
@@ -282,7 +281,7 @@ def test_without_the_right_to_write_the_lead_is_lost_by_itself_and_tried_on(repl
     assert replica_group.leader
 
 
-def test_giving_back_ends_soon_whether_it_works_or_not(replica_group):
+def test_release_gives_up_after_three_short_attempts(replica_group):
     first = replica_group.leader
     replica_group.server.is_down = True
     sent = requests_of(first)
@@ -291,8 +290,8 @@ def test_giving_back_ends_soon_whether_it_works_or_not(replica_group):
     assert [request.timeout for _, request in sent] == [1, 1, 1]
 
 
-def test_who_gives_back_never_takes_what_somebody_else_has():
-    replica_group = Town(1)
+def test_release_does_not_overwrite_another_holder():
+    replica_group = Replicas(1)
     first = replica_group.leader
     replica_group.edit(holderIdentity="somebody")
     first.stop()
@@ -300,7 +299,7 @@ def test_who_gives_back_never_takes_what_somebody_else_has():
     assert replica_group.lease["spec"]["holderIdentity"] == "somebody"
 
 
-def test_who_is_about_to_stop_keeps_its_lease_and_takes_none(replica_group):
+def test_stopping_replica_renews_but_does_not_acquire(replica_group):
     first, second = replica_group.processes
     second.stop(drain=60)
     first.stop(drain=30)

@@ -1,4 +1,4 @@
-"""Whatever happens in whatever order: nobody works without a renewal that was carried out and is young enough."""
+"""Test that a replica leads only with a recent, confirmed renewal, under any order of events."""
 
 import datetime
 import random
@@ -14,48 +14,48 @@ from tests.unit.leaderelection.world import START, Leases
 
 TIMES = Times()
 
-# More requests than that at one moment would go on for ever.
+# More requests than this at one instant indicate a busy loop.
 MOST_AT_ONCE = 8
 
 
 class Fates(RuleBasedStateMachine):
-    """One keeper, whose requests and news have any fate."""
+    """Drive one lease lock whose requests and watch events may be delayed, lost or rejected."""
 
     def __init__(self):
         super().__init__()
         self.now = 1000.0
         self.server = Leases()
-        self.keeper = LeaseLock("op", "default", "pod_1", times=TIMES, random=random.Random(1))
+        self.lock = LeaseLock("op", "default", "pod_1", times=TIMES, random=random.Random(1))
         self.open = []
-        """Requests without an answer, and what the server has made of them, if they have arrived."""
+        """Requests in flight, each with the server's response once it has arrived there."""
         self.lost = []
-        """Requests that were given up, and may still be on their way."""
+        """Abandoned requests that may still reach the server."""
         self.sent = {}
-        """When each renewal was sent, by what it wrote."""
+        """The send time of each renewal, by its holder and renew time."""
         self.proven = []
-        """When those were sent of which the keeper knows that they were carried out, since it was the holder."""
+        """The send times of the renewals confirmed to the lock since it became the holder."""
         self.newest = 0
         self.shown = 0
         self.at_once = 0
-        self.keeper.listed([], self.now)
+        self.lock.listed([], self.now)
         self.renew()
 
-    # The keeper.
+    # The lease lock.
 
     @rule()
     def renew(self):
-        """Everything goes well for once."""
+        """Complete one renewal without faults."""
         self.wait_until_due()
         self.tick()
         if self.open and self.open[-1][1] is None:
             request, _ = self.open.pop()
             answer = self.server.carry_out(request)
             self.learn(answer)
-            self.keeper.on_response(request, answer, self.now)
+            self.lock.on_response(request, answer, self.now)
 
     @rule()
     def tick(self):
-        for request in self.keeper.tick(self.now, START + datetime.timedelta(seconds=self.now)):
+        for request in self.lock.tick(self.now, START + datetime.timedelta(seconds=self.now)):
             self.open.append([request, None])
             self.at_once += 1
             if request.body is not None:
@@ -63,14 +63,14 @@ class Fates(RuleBasedStateMachine):
 
     @rule(seconds=st.one_of(st.floats(0.001, 3), st.sampled_from([5, 10, 15, 16, 60])))
     def wait(self, seconds):
-        """It may be stopped for as long, too."""
+        """Advance time without ticking, as in a process pause."""
         self.now += seconds
         self.at_once = 0
 
     @rule()
     def wait_until_due(self):
-        if self.now < self.keeper.due() < float("inf"):
-            self.now, self.at_once = self.keeper.due(), 0
+        if self.now < self.lock.due() < float("inf"):
+            self.now, self.at_once = self.lock.due(), 0
 
     # Its requests.
 
@@ -83,7 +83,7 @@ class Fates(RuleBasedStateMachine):
     @precondition(lambda self: self.lost)
     @rule()
     def arrive_late(self):
-        """Long after it was given up."""
+        """Deliver an abandoned request to the server."""
         self.server.carry_out(self.lost.pop())
 
     @precondition(lambda self: any(answer is not None for _, answer in self.open))
@@ -92,7 +92,7 @@ class Fates(RuleBasedStateMachine):
         entry = next(one for one in self.open if one[1] is not None)
         self.open.remove(entry)
         self.learn(entry[1])
-        self.keeper.on_response(*entry, self.now)
+        self.lock.on_response(*entry, self.now)
 
     @precondition(lambda self: self.open)
     @rule(status=st.sampled_from([0, 0, 403, 409, 404, 429, 500, 503]))
@@ -101,8 +101,8 @@ class Fates(RuleBasedStateMachine):
         if answer is None and not 400 <= status < 500:
             self.lost.append(request)
         elif isinstance(answer, dict):
-            status = 0  # a server does not refuse what it has carried out
-        self.keeper.on_response(request, ApiError.of(status), self.now)
+            status = 0  # a server does not reject a request that it has applied
+        self.lock.on_response(request, ApiError.of(status), self.now)
 
     # The watch.
 
@@ -112,17 +112,17 @@ class Fates(RuleBasedStateMachine):
         type_, body = self.server.log[self.shown]
         self.shown += 1
         self.learn(body)
-        self.keeper.saw(type_, body, self.now)
+        self.lock.saw(type_, body, self.now)
 
     @rule()
-    def list_anew(self):
-        self.keeper.on_watch_error(self.now)
+    def relist(self):
+        self.lock.on_watch_error(self.now)
         self.shown = len(self.server.log)
         for body in self.server.bodies.values():
             self.learn(body)
-        self.keeper.listed([*self.server.bodies.values()], self.now)
+        self.lock.listed([*self.server.bodies.values()], self.now)
 
-    # The others.
+    # External changes.
 
     @precondition(lambda self: self.server.bodies)
     @rule(holder=st.sampled_from(["pod_1", "pod_2", ""]))
@@ -141,15 +141,15 @@ class Fates(RuleBasedStateMachine):
     @precondition(lambda self: self.now > 1100)
     @rule()
     def stop(self):
-        self.keeper.release()
+        self.lock.release()
 
-    # What holds.
+    # Invariants.
 
     def mark(self, body):
         return body["spec"]["holderIdentity"], body["spec"]["renewTime"]
 
     def learn(self, body):
-        """The keeper is told this: one of its own writes, or somebody else's in its place."""
+        """Track a body that the lock observes: ours confirms a renewal, and any other voids them all."""
         if not isinstance(body, dict) or int(body["metadata"]["resourceVersion"]) < self.newest:
             return
         self.newest = int(body["metadata"]["resourceVersion"])
@@ -160,7 +160,7 @@ class Fates(RuleBasedStateMachine):
 
     @invariant()
     def works_only_after_a_young_renewal(self):
-        status = self.keeper.status(self.now)
+        status = self.lock.status(self.now)
         if status.state is ElectionState.LEADING:
             assert self.proven
             assert self.now < status.valid_until <= max(self.proven) + TIMES.deadline

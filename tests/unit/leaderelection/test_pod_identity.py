@@ -1,4 +1,4 @@
-"""Where a process runs, and what tells it from all others."""
+"""Test how a process finds its Pod and builds a unique identity."""
 
 import random
 
@@ -16,19 +16,17 @@ from opkit._leaderelection.pod_identity import PodIdentity
         ({"POD_NAME": "op-0", "CONTAINER_NAME": "main", "POD_NAMESPACE": ""}, "op-0", None, None),
     ],
 )
-def test_a_process_is_found_by_its_environment(environment, pod, place, namespace):
-    """A name proves nothing, since a StatefulSet gives it again: only UID and container together are one place."""
+def test_pod_identity_is_read_from_the_environment(environment, pod, place, namespace):
+    """A StatefulSet reuses Pod names, so only the Pod UID and container name identify a container."""
     here = PodIdentity.here(environment)
     assert (here.pod, here.place, here.namespace) == (pod, place, namespace)
 
 
-def test_outside_of_a_pod_the_machine_has_a_name():
-    """It is never empty."""
+def test_name_is_not_empty_outside_a_pod():
     assert PodIdentity.here({}).pod
 
 
-def test_no_two_processes_have_one_identity():
-    """Whatever names they were given."""
+def test_identities_are_unique_even_with_equal_names():
     here, chance = PodIdentity("op-0"), random.Random(0)
     names = {here.identity(chance, name) for name in [None, None, "me", "me"]}
     assert len(names) == 4 and {name.partition("_")[0] for name in names} == {"op-0", "me"}

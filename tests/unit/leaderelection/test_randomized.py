@@ -1,7 +1,7 @@
 """
-Whatever goes wrong, and in whatever order: never do two work on the same, and afterwards all is served again.
+Test that ownership never overlaps and always recovers under random faults.
 
-`python -m tests.unit.leaderelection.randomized ring 0 2000` plays more of them, by the numbers of their seeds.
+Run more seeds with `python -m tests.unit.leaderelection.randomized ring 0 2000`.
 """
 
 import pytest

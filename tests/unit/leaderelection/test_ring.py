@@ -1,4 +1,4 @@
-"""Members with parts of the objects: how these change hands."""
+"""Test how shards move between the members of a ring."""
 
 import json
 
@@ -6,14 +6,14 @@ import pytest
 
 from opkit._core.sharding import read
 from opkit._leaderelection.elector import ElectionState, Times
-from tests.unit.leaderelection.randomized import SLOTS, is_of_ring, keepers, members
+from tests.unit.leaderelection.randomized import SLOTS, is_of_ring, lease_locks, members
 from tests.unit.leaderelection.world import World
 
 TIMES = Times()
 
 
-class Town(World):
-    """Some members without bad luck, who share all slots."""
+class Replicas(World):
+    """Simulate members that share all shards on a reliable network."""
 
     def __init__(self, number=3):
         super().__init__(slow=0)
@@ -25,7 +25,7 @@ class Town(World):
         return self.join(make, shows=is_of_ring, **options)
 
     def until_whole(self, seconds=60.0):
-        """The seconds until each slot has an owner, and everybody has a part."""
+        """Run until every shard has an owner and every member has shards; return the seconds elapsed."""
         since = self.now
         while sum(map(len, self.parts())) < SLOTS or not all(one.work() for one in self.living()):
             assert self.now < since + seconds, "never whole"
@@ -43,30 +43,30 @@ class Town(World):
         body = self.server.bodies[name]
         noted = {**body["metadata"].get("annotations", {}), **annotations}
         self.server.write("MODIFIED", name, {**body, "metadata": {**body["metadata"], "annotations": noted}})
-        self.tell()
+        self.notify_watches()
 
     def delete(self, name):
         self.server.write("DELETED", name, self.server.bodies[name])
-        self.tell()
+        self.notify_watches()
 
 
 @pytest.fixture
 def replica_group():
-    return Town()
+    return Replicas()
 
 
-# Who comes and goes.
+# Joining and leaving.
 
 
-def test_all_slots_are_shared_evenly():
-    replica_group = Town(1)
+def test_shards_are_distributed_evenly():
+    replica_group = Replicas(1)
     for _ in range(3):
         replica_group.add()
     assert replica_group.until_whole() < 7
     assert sorted(map(len, replica_group.parts())) == [4, 4, 4, 4]
 
 
-def test_a_newcomer_gets_its_part_while_the_others_go_on_with_theirs(replica_group):
+def test_new_member_gets_shards_without_interrupting_the_others(replica_group):
     before = replica_group.parts()
     kept = [frozenset(part) for part in before]
     newcomer = replica_group.add()
@@ -77,7 +77,7 @@ def test_a_newcomer_gets_its_part_while_the_others_go_on_with_theirs(replica_gro
     assert sum(map(len, kept)) == SLOTS - 4
 
 
-def test_who_leaves_hands_over_at_once(replica_group):
+def test_leaving_member_hands_over_immediately(replica_group):
     replica_group.processes[0].stop(drain=2)
     assert replica_group.until_whole() < 2
     replica_group.run(3)
@@ -85,12 +85,12 @@ def test_who_leaves_hands_over_at_once(replica_group):
     assert len(replica_group.map.members) == 2
 
 
-def test_the_part_of_a_dead_member_is_taken_after_its_lease_has_ended(replica_group):
+def test_shards_of_a_dead_member_move_after_its_lease_expires(replica_group):
     replica_group.processes[0].kill()
     assert TIMES.duration - TIMES.period * 1.2 <= replica_group.until_whole() < TIMES.duration + 2
 
 
-def test_who_was_taken_for_dead_has_nothing_and_joins_as_somebody_else(replica_group):
+def test_member_presumed_dead_rejoins_with_a_new_identity(replica_group):
     first = replica_group.processes[0]
     identity = first.status().identity
     first.pause(60)
@@ -100,7 +100,7 @@ def test_who_was_taken_for_dead_has_nothing_and_joins_as_somebody_else(replica_g
     assert first.status().identity != identity
 
 
-def test_an_outage_of_the_server_changes_no_parts(replica_group):
+def test_server_outage_moves_no_shards(replica_group):
     before = replica_group.parts()
     replica_group.cut_all()
     replica_group.run(40)
@@ -110,8 +110,8 @@ def test_an_outage_of_the_server_changes_no_parts(replica_group):
     assert replica_group.parts() == before
 
 
-def test_a_long_run_delays_its_own_slot_only():
-    replica_group = Town(1)
+def test_long_reconcile_delays_only_its_own_shard():
+    replica_group = Replicas(1)
     replica_group.processes[0].drains = (20.0,)
     replica_group.processes[0]._do(lambda: None)
     newcomer = replica_group.add()
@@ -125,11 +125,11 @@ def test_a_long_run_delays_its_own_slot_only():
     assert len(newcomer.work()) == SLOTS / 2
 
 
-# The map.
+# The shard map.
 
 
 @pytest.mark.parametrize("text", ["{}", "nonsense"])
-def test_a_map_that_was_edited_is_written_anew_and_nothing_moves(replica_group, text):
+def test_edited_shard_map_is_rewritten_without_moving_shards(replica_group, text):
     before = replica_group.parts()
     replica_group.note("op", **{"opkit/map": text})
     replica_group.run(3)
@@ -137,7 +137,7 @@ def test_a_map_that_was_edited_is_written_anew_and_nothing_moves(replica_group, 
     assert replica_group.parts() == before
 
 
-def test_a_map_in_which_a_slot_has_two_owners_is_not_followed(replica_group):
+def test_shard_map_with_duplicate_owners_is_ignored(replica_group):
     before = replica_group.parts()
     given = json.loads(replica_group.server.bodies["op"]["metadata"]["annotations"]["opkit/map"])
     for member in given["members"].values():
@@ -147,7 +147,7 @@ def test_a_map_in_which_a_slot_has_two_owners_is_not_followed(replica_group):
     assert replica_group.parts() == before
 
 
-def test_leases_that_are_deleted_come_back_and_nothing_moves(replica_group):
+def test_deleted_leases_are_recreated_without_moving_shards(replica_group):
     before = replica_group.parts()
     for name in sorted(replica_group.server.bodies):
         replica_group.delete(name)
@@ -156,7 +156,7 @@ def test_leases_that_are_deleted_come_back_and_nothing_moves(replica_group):
         assert replica_group.parts() == before
 
 
-def test_members_that_share_in_another_way_wait_until_the_others_have_gone(replica_group):
+def test_member_with_a_different_layout_waits_for_the_others_to_leave(replica_group):
     other = replica_group.add(members(TIMES, slots=SLOTS * 2))
     replica_group.run(30)
     assert not other.work()
@@ -166,8 +166,8 @@ def test_members_that_share_in_another_way_wait_until_the_others_have_gone(repli
     assert len(other.work()) == SLOTS * 2
 
 
-def test_a_resource_that_only_some_serve_is_shared_by_those():
-    replica_group = Town(2)
+def test_resource_is_sharded_only_among_members_that_serve_it():
+    replica_group = Replicas(2)
     other = replica_group.add(serves=("others.example.com",))
     replica_group.run(10)
     assert len(replica_group.map.members[other.elector.member].slots) >= SLOTS // 3
@@ -175,12 +175,12 @@ def test_a_resource_that_only_some_serve_is_shared_by_those():
     assert sum(map(len, replica_group.parts())) == SLOTS
 
 
-# From a ring to one leader, and back.
+# Switching between sharding and a single leader.
 
 
 @pytest.mark.parametrize("drains", [(0, 0, 0), (0, 3, 6)])
-def test_one_leader_follows_when_the_last_member_has_left(replica_group, drains):
-    single = replica_group.join(keepers(TIMES))
+def test_single_leader_starts_when_the_last_member_has_left(replica_group, drains):
+    single = replica_group.join(lease_locks(TIMES))
     replica_group.run(60)
     assert not single.work()
     for process, drain in zip(replica_group.processes, drains, strict=False):
@@ -189,8 +189,8 @@ def test_one_leader_follows_when_the_last_member_has_left(replica_group, drains)
     assert single.work()
 
 
-def test_one_leader_follows_a_ring_that_was_killed_when_its_leases_are_deleted(replica_group):
-    single = replica_group.join(keepers(TIMES))
+def test_single_leader_replaces_a_killed_ring_once_its_leases_are_deleted(replica_group):
+    single = replica_group.join(lease_locks(TIMES))
     for process in replica_group.processes[:3]:
         process.kill()
     replica_group.run(60)
@@ -202,9 +202,9 @@ def test_one_leader_follows_a_ring_that_was_killed_when_its_leases_are_deleted(r
     assert single.work()
 
 
-def test_leases_that_are_deleted_while_a_ring_works_are_no_leave_for_one_leader(replica_group):
+def test_deleting_the_leases_of_a_live_ring_does_not_admit_a_single_leader(replica_group):
     before = replica_group.parts()
-    single = replica_group.join(keepers(TIMES))
+    single = replica_group.join(lease_locks(TIMES))
     for name in sorted(replica_group.server.bodies):
         replica_group.delete(name)
     replica_group.run(60)
@@ -212,9 +212,9 @@ def test_leases_that_are_deleted_while_a_ring_works_are_no_leave_for_one_leader(
     assert replica_group.parts()[:3] == before
 
 
-def test_a_ring_follows_when_the_one_leader_has_left():
+def test_ring_starts_when_the_single_leader_has_left():
     replica_group = World(slow=0)
-    single = replica_group.join(keepers(TIMES))
+    single = replica_group.join(lease_locks(TIMES))
     replica_group.run(20)
     assert single.work()
     member = replica_group.join(members(TIMES), shows=is_of_ring)
@@ -225,10 +225,10 @@ def test_a_ring_follows_when_the_one_leader_has_left():
     assert member.work()
 
 
-# The dead.
+# Lease cleanup.
 
 
-def test_leases_of_those_who_have_left_are_deleted_after_an_hour(replica_group):
+def test_leases_of_departed_members_are_deleted_after_an_hour(replica_group):
     name = replica_group.processes[0].elector.member
     replica_group.processes[0].stop()
     replica_group.run(3500)

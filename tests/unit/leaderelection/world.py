@@ -1,8 +1,8 @@
 """
-A world of Leases: processes with clocks of their own, a network between them and one server, and what goes wrong.
+Simulate processes with independent clocks that compete for Leases over an unreliable network.
 
-Discrete events, no event loop: a history of several minutes takes milliseconds. Whatever happens, the judge looks at
-who may work on what; two at once is an `Overlap`.
+The simulation uses discrete events instead of an event loop, so several minutes take milliseconds. It checks ownership
+after every step and raises `Overlap` if two processes own the same work.
 """
 
 import dataclasses
@@ -20,11 +20,11 @@ RESOURCE = "webs.example.com"
 
 
 class Overlap(AssertionError):
-    """Two processes may work on the same at the same time."""
+    """Two processes own the same work at the same time."""
 
 
 class Leases:
-    """The server: objects with versions, and everything that has happened to them in order."""
+    """Store versioned Leases and a log of their changes."""
 
     def __init__(self):
         self.bodies = {}
@@ -44,7 +44,7 @@ class Leases:
         return stored
 
     def carry_out(self, request):
-        """What a server makes of a request: the body, or an error."""
+        """Apply a request and return the body or an error."""
         known = self.bodies.get(request.name)
         if request.verb == "create":
             if known is not None:
@@ -62,7 +62,7 @@ class Leases:
 
 
 class World:
-    """Time, the server, and all processes that there ever were."""
+    """Hold the clock, the server and every process started so far."""
 
     def __init__(self, seed=0, *, latency=0.02, slow=0.02, drift=0.0):
         self.now = 0.0
@@ -83,30 +83,30 @@ class World:
             function(*args)
         self.now = end
 
-    def tell(self):
-        """Something was written: whoever watches hears of it."""
+    def notify_watches(self):
+        """Deliver new changes to all watches."""
         for process in self.processes:
             process.pump()
 
     def cut_all(self):
-        """The server is away, and all connections to it end."""
+        """Take the server down and end all its connections."""
         self.server.is_down = True
-        self.tell()
+        self.notify_watches()
 
     def latency(self):
-        """Mostly short, and now and then seconds."""
+        """Return a random latency: usually short, occasionally seconds."""
         chance = self.random
         return chance.expovariate(1 / self._latency) + (chance.random() < self._slow) * chance.uniform(0, 4)
 
     def join(self, make, **options):
-        """One more process: `make(random)` gives its elector."""
+        """Start a process whose elector is `make(random)`."""
         rate = self.random.uniform(1 - self._drift, 1 + self._drift)
         process = Process(self, make(random.Random(self.random.random())), rate, **options)
         self.processes.append(process)
         return process
 
-    def judge(self, process):
-        """Look whether this process may work on what another one may work on, if it has got something more."""
+    def check_overlap(self, process):
+        """Raise `Overlap` if the process has gained work that another process owns."""
         before, process.worked = process.worked, process.work()
         if not (gained := process.worked - before):
             return
@@ -120,17 +120,17 @@ class World:
 
 @dataclasses.dataclass(eq=False)
 class Process:
-    """One process with an elector, and with what the operator around it would do."""
+    """Run one elector and simulate the operator around it."""
 
     world: World
     elector: object
     rate: float = 1.0
     shows: object = staticmethod(lambda body: True)
-    """Which Leases its watch shows."""
+    """The predicate for the Leases that its watch delivers."""
     drains: tuple = (0.0,)
-    """How long a run may go on in a slot that is lost."""
+    """The possible durations of a reconcile that is still running in a lost shard."""
     serves: tuple = (RESOURCE,)
-    """What it has handlers for."""
+    """The resources that it has handlers for."""
     is_alive: bool = True
     is_paused: bool = False
     is_stopping: bool = False
@@ -149,7 +149,7 @@ class Process:
         self._turn_number = 0
         self._running = {}
         self.worked = frozenset()
-        """What it may work on, as it was judged last."""
+        """The work that it owned at the last overlap check."""
         self._connect()
 
     def __str__(self):
@@ -167,7 +167,7 @@ class Process:
         return self.elector.status(self.now)
 
     def work(self):
-        """What it may work on at this moment: everything, slots, or nothing."""
+        """Return the work that it owns now: everything, some shards, or nothing."""
         if not self.is_alive or self.is_paused:
             return frozenset()
         status = self.status()
@@ -177,7 +177,7 @@ class Process:
             return frozenset({"everything"})
         return frozenset(self._running) | status.shares.get(RESOURCE, frozenset())
 
-    # What goes wrong.
+    # Faults.
 
     def kill(self):
         self.is_alive = False
@@ -190,7 +190,7 @@ class Process:
         if not self.is_paused:
             return
         self.is_paused = False
-        self.world.judge(self)
+        self.world.check_overlap(self)
         backlog, self._backlog = self._backlog, []
         for function, args in backlog:
             self._do(function, *args)
@@ -203,7 +203,7 @@ class Process:
     # The process itself.
 
     def _do(self, function, *args):
-        """Let the process do something; later, if it is paused."""
+        """Run a function in the process, or defer it while the process is paused."""
         if not self.is_alive:
             return
         if self.is_paused:
@@ -213,14 +213,14 @@ class Process:
         self._turn()
 
     def _turn(self):
-        """What follows from what has happened."""
+        """Send due requests, check for overlap and schedule the next wakeup."""
         self._act(self.status())
         for request in self.elector.tick(self.now, START + datetime.timedelta(seconds=self.world.now)):
             self._send(request)
         status = self.status()
         if status.state is ElectionState.STOPPED:
             self.is_alive = False
-        self.world.judge(self)
+        self.world.check_overlap(self)
         due = min(self.elector.due(), status.valid_until if status.valid_until > self.now else float("inf"))
         if due < float("inf") and due != self._wake:
             self._wake = due
@@ -232,12 +232,12 @@ class Process:
             self._do(lambda: None)
 
     def _act(self, status):
-        """What the operator does when something is taken from it: it lets runs end, and says so."""
+        """Let reconciles in lost shards finish, and report when they have."""
         held = status.shares.get(RESOURCE, frozenset()) if status.shares else frozenset()
         lost, self._held = self._held - held, held
         if status.epoch != self._turn_number:
             self._turn_number = status.epoch
-            self._running.clear()  # whatever ran in the turn before has ended with it
+            self._running.clear()  # reconciles end with their leadership epoch
         for slot in sorted(lost):
             if drain := self.world.random.choice(self.drains):
                 self._running[slot] = True
@@ -261,12 +261,12 @@ class Process:
 
     def _arrive(self, request):
         if self.cuts_requests or self.world.server.is_down:
-            # What a kernel has in its buffers may arrive long after whoever sent it has given up.
+            # A request buffered by the kernel can arrive long after its sender has timed out.
             if self.world.random.random() < 0.3:
                 self.world.at(self.world.random.uniform(0, 30), self._arrive, request)
             return
         answer = self.world.server.carry_out(request)
-        self.world.tell()
+        self.world.notify_watches()
         if not self.cuts_replies:
             self.world.at(self.world.latency() / 2, self._do, self._answer, request, answer)
 
@@ -276,7 +276,7 @@ class Process:
             self.elector.on_response(request, answer, self.now)
 
     def _connect(self):
-        """Begin to watch: a list first."""
+        """Start a watch with an initial list."""
         if self.is_cut:
             self.world.at(2.0, self._connect)
             return
@@ -290,7 +290,7 @@ class Process:
         self.pump()
 
     def pump(self):
-        """Let the watch bring what has happened since, in order."""
+        """Schedule the delivery of pending watch events, in order."""
         if self._is_pumping or not self._is_watching:
             return
         self._is_pumping = True

@@ -1,4 +1,4 @@
-"""Replicas that keep their own objects only: they do the same, with less memory."""
+"""Test sharded replicas that cache only their own objects (`warm=False`)."""
 
 import asyncio
 import itertools
@@ -20,31 +20,31 @@ COUNT = 48
 
 
 def cold(**options):
-    """Settings for a ring whose replicas keep nothing of each other."""
+    """Return sharding settings with partial caches."""
     return scoped(warm=False, **options)
 
 
 def kept(replica, resource="webapps"):
-    """The names of the objects that a replica has in memory."""
-    room = replica.operator._internals.resource(resource)
-    return {name for store in room.stores.values() for _, name in store.names()}
+    """Return the names of the objects in a replica's cache."""
+    served = replica.operator._internals.resource(resource)
+    return {name for store in served.stores.values() for _, name in store.names()}
 
 
 def own(replica_group, replica):
-    """The names of the objects that a replica may work on."""
+    """Return the names of the objects that a replica owns."""
     mine = {uid for uid, found in owners(replica_group).items() if found == [replica]}
     return {one.name for one in replica_group.list("webapps") if one.uid in mine}
 
 
 def adopt(replica_group, child, web):
-    """Make an object the child of another one."""
+    """Add an owner reference for `web` to the ConfigMap `child`."""
     owner = {"apiVersion": web["apiVersion"], "kind": web["kind"], "name": web.name, "uid": web.uid}
     replica_group.modify(("configmaps", child), {"metadata": {"ownerReferences": [owner]}})
 
 
 @pytest.fixture(params=Sharding, ids=lambda one: one.value)
 def ring(replicas, request):
-    """A town of such replicas, whose API server may know of shards: `town = ring(registry)`."""
+    """Return a factory for a group of such replicas, for each level of server-side sharding support."""
 
     def make(handlers=None, n=3, count=COUNT, **options):
         replica_group = replicas(handlers or registry(), n=n, settings=cold(**options))
@@ -58,12 +58,11 @@ def ring(replicas, request):
     return make
 
 
-# What is in memory.
+# Cache contents.
 
 
 @pytest.mark.rule("11.11")
-def test_a_replica_keeps_its_own_objects_only(ring):
-    """Those of the others never stay, whether they were there or come later."""
+def test_replica_caches_only_its_own_objects(ring):
     replica_group = ring()
     for number in range(COUNT, 2 * COUNT):
         replica_group.add("webapps", f"web-{number}", spec={"n": 1})
@@ -76,21 +75,19 @@ def test_a_replica_keeps_its_own_objects_only(ring):
     assert {len(found) for found in calls(replica_group).values()} == {2}
 
 
-def test_who_shares_with_nobody_keeps_everything(ring):
-    """There is nobody else who would."""
+def test_single_replica_caches_everything(ring):
     replica_group = ring(n=1)
     assert len(kept(replica_group[0])) == COUNT
 
 
-def test_who_has_an_object_can_be_found_out(ring):
-    """From any replica: the API server knows its UID. Of what is in memory, nobody else's is."""
+def test_any_replica_can_look_up_the_owner_of_an_object(ring):
     replica_group = ring(count=12)
     for one in replica_group.list("webapps"):
         (owner,) = owners(replica_group)[one.uid]
         other = next(replica for replica in replica_group if replica is not owner)
-        room, leading = other.operator._internals.resource("webapps"), other.operator._internals.manager.leading
+        served, leading = other.operator._internals.resource("webapps"), other.operator._internals.manager.leading
         assert other.operator.owner("webapps", one.name, "default") is None
-        seeking = other.loop.create_task(leading.seek(room, one.name, "default"))
+        seeking = other.loop.create_task(leading.seek(served, one.name, "default"))
         replica_group.advance(1)
         assert seeking.result().process == owner.operator.leadership().identity
         explaining = other.loop.create_task(explained(other.operator, "webapps", "default", one.name))
@@ -99,16 +96,15 @@ def test_who_has_an_object_can_be_found_out(ring):
             explaining.result()
 
 
-# Objects change hands.
+# Handover.
 
 
 @pytest.mark.rule("11.11")
-def test_what_goes_to_another_replica_goes_without_a_word(ring):
-    """It was not deleted: no delete handler is called, neither there nor here."""
+def test_handover_does_not_call_delete_handlers(ring):
     handlers, gone = registry(), []
 
     @opkit.delete(*WEBAPPS, controller="webs", registry=handlers)
-    async def farewell(name):
+    async def on_delete(name):
         gone.append(name)
 
     replica_group = ring(handlers, n=1)
@@ -126,8 +122,7 @@ def test_what_goes_to_another_replica_goes_without_a_word(ring):
 
 
 @pytest.mark.rule("11.11")
-def test_what_is_taken_is_reconciled_once(ring):
-    """Though a list and a watch may both show it; what stays is not run again."""
+def test_moved_object_is_reconciled_once(ring):
     replica_group = ring()
     before = owners(replica_group)
     new = replica_group.join()
@@ -139,8 +134,7 @@ def test_what_is_taken_is_reconciled_once(ring):
     assert {len(calls(replica_group)[name]) for name in names} == {2}
 
 
-def test_what_changes_on_its_way_is_not_missed(ring):
-    """Nor what is deleted then, or added."""
+def test_changes_during_handover_are_not_missed(ring):
     specs = {}
 
     async def webs(name, spec):
@@ -160,8 +154,7 @@ def test_what_changes_on_its_way_is_not_missed(ring):
     }
 
 
-def test_a_run_goes_on_with_what_it_knows(ring):
-    """Its object and the children stay in memory until it ends, and go then."""
+def test_object_and_children_stay_cached_until_the_reconcile_ends(ring):
     ends = {}
 
     async def webs(name, spec, cluster, secondary):
@@ -188,11 +181,10 @@ def test_a_run_goes_on_with_what_it_knows(ring):
     assert kept(replica_group[0], "configmaps") == {f"of-{name}" for name in own(replica_group, replica_group[0])}
 
 
-# What belongs to them.
+# Secondary objects.
 
 
-def test_children_are_where_their_owners_are(ring):
-    """Whatever their own UIDs are. Those of nobody are nowhere."""
+def test_children_are_cached_with_their_owners(ring):
     replica_group = ring(registry(owns=[CONFIGMAPS]))
     for one in replica_group.list("webapps"):
         replica_group.add("configmaps", f"of-{one.name}")
@@ -207,8 +199,7 @@ def test_children_are_where_their_owners_are(ring):
 
 
 @pytest.mark.rule("11.11")
-def test_whoever_takes_an_object_knows_its_children(ring):
-    """From the first run on, or it would make them again. However long it takes to list them."""
+def test_new_owner_sees_children_from_its_first_reconcile(ring):
     seen = []
 
     async def webs(name, secondary):
@@ -228,8 +219,7 @@ def test_whoever_takes_an_object_knows_its_children(ring):
     assert len(seen) >= 24 and all(children == [f"of-{name}"] for name, children in seen)
 
 
-def test_a_child_that_loses_its_owner_is_news_to_it(ring):
-    """And is not kept any longer than that."""
+def test_orphaned_child_reconciles_its_former_owner_and_is_evicted(ring):
     replica_group = ring(registry(owns=[CONFIGMAPS]), count=3)
     web = replica_group.list("webapps")[0]
     replica_group.add("configmaps", "child")
@@ -242,8 +232,7 @@ def test_a_child_that_loses_its_owner_is_news_to_it(ring):
     assert not any(kept(replica, "configmaps") for replica in replica_group)
 
 
-def test_what_a_mapper_looks_at_is_kept_whole(ring):
-    """Only its content tells whom it concerns."""
+def test_mapped_secondaries_are_cached_on_every_replica(ring):
     handlers = registry()
 
     @opkit.secondary(*CONFIGMAPS, of=WEBAPPS, registry=handlers)
@@ -259,11 +248,10 @@ def test_what_a_mapper_looks_at_is_kept_whole(ring):
     assert {len(found) - before[name] for name, found in calls(replica_group).items()} == {1}
 
 
-# What the server does of it.
+# Server-side sharding.
 
 
-def test_the_server_is_asked_for_no_more_than_is_kept(ring, request, caplog):
-    """It says whether it heeds that; what comes is looked through in any case."""
+def test_server_side_sharding_is_requested_and_reported(ring, request, caplog):
     with caplog.at_level(logging.INFO, "opkit.stream"):
         replica_group = ring()
     streams = [stream for replica in replica_group for stream in replica.operator.streams()]
@@ -278,8 +266,7 @@ def test_the_server_is_asked_for_no_more_than_is_kept(ring, request, caplog):
     assert len([one for one in caplog.messages if word in one]) == 3
 
 
-def test_a_server_that_refuses_shards_is_asked_for_everything(replicas, monkeypatch):
-    """Once is enough."""
+def test_rejected_shard_selector_falls_back_to_a_full_watch(replicas, monkeypatch):
     replica_group = replicas(registry(), n=2, settings=cold())
     refused = []
 
@@ -301,8 +288,7 @@ def test_a_server_that_refuses_shards_is_asked_for_everything(replicas, monkeypa
 
 
 @pytest.mark.parametrize("by", ["namespace", lambda namespace, name, uid: name])
-def test_only_uids_are_told_to_the_server(replicas, by):
-    """It has no idea of other keys."""
+def test_shard_selector_is_sent_only_when_sharding_by_uid(replicas, by):
     replica_group = replicas(registry(), n=2, settings=cold(scope=opkit.Shards(by=by)))
     replica_group.store.sharding = Sharding.ON
     replica_group.add("leases", "op")
@@ -313,12 +299,12 @@ def test_only_uids_are_told_to_the_server(replicas, by):
     assert {stream.shards for replica in replica_group for stream in replica.operator.streams()} == {None}
 
 
-# Whatever happens.
+# Randomized faults.
 
 
 @pytest.mark.opkit_interleavings(3)
 def test_nobody_overlaps_and_nothing_is_left_alone(replicas):
-    """Two minutes of trouble, with API servers that can't agree on shards."""
+    """Check for no overlap and eventual convergence after two minutes of faults and changing sharding support."""
     handlers = operator()
 
     @opkit.reconcile(*WEBAPPS, controller="family", owns=[CONFIGMAPS], registry=handlers)
@@ -346,6 +332,6 @@ def test_nobody_overlaps_and_nothing_is_left_alone(replicas):
     suffixes = ("", "-slow", "-thread", "-own")
     assert len(wanted) == len(webs)
     assert {f"{name}{suffix}": n for name, n in wanted.items() for suffix in suffixes}.items() <= copies.items()
-    replica_group.advance(60)  # whoever was taken for dead keeps what it had until it takes part again
+    replica_group.advance(60)  # a replica presumed dead keeps its cache until it rejoins
     for replica in replica_group:
         assert kept(replica) == own(replica_group, replica)

@@ -1,4 +1,4 @@
-"""Electors of the author's own: what they say is what the operator does."""
+"""Test leader election with a custom elector."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ WEBAPPS = ("example.com", "v1", "webapps")
 
 
 class Elector:
-    """Does what a test tells it: each call runs the next of these, and later ones wait."""
+    """Run the next scripted coroutine on each call, and block once they are used up."""
 
     def __init__(self, *parts):
         self.parts = list(parts)
@@ -28,7 +28,7 @@ class Elector:
 
 @pytest.fixture
 def elected(replicas):
-    """An operator with one object whose runs are counted, and an elector."""
+    """Return a factory for an operator with one object and a scripted elector."""
 
     def make(*parts, run=None):
         registry, seen, elector = opkit.Registry(), [], Elector(*parts)
@@ -49,13 +49,12 @@ def elected(replicas):
     return make
 
 
-def test_nothing_runs_until_the_lead_is_gained(elected):
-    """And each time that it is, everything is reconciled."""
+def test_each_gain_of_leadership_reconciles_everything(elected):
     replica_group, elector, seen = elected()
     assert seen == []
     elector.lead.gain()
     replica_group.advance(1)
-    elector.lead.gain()  # again: it is the same turn
+    elector.lead.gain()  # still the same leadership epoch
     replica_group.advance(1)
     assert len(seen) == 1
     elector.lead.lose()
@@ -68,8 +67,7 @@ def test_nothing_runs_until_the_lead_is_gained(elected):
     assert len(seen) == 2
 
 
-def test_a_lead_until_a_time_ends_by_itself(elected):
-    """Whatever keeps the elector from telling so; until it says a later one."""
+def test_leadership_expires_at_its_deadline(elected):
 
     async def forgets(lead):
         for _ in range(2):
@@ -86,8 +84,7 @@ def test_a_lead_until_a_time_ends_by_itself(elected):
     assert len(seen) == 1 and not replica_group[0].leads
 
 
-def test_an_elector_that_ends_loses_the_lead_and_is_called_again(elected, caplog):
-    """By an error, or without one."""
+def test_elector_that_ends_loses_leadership_and_is_restarted(elected, caplog):
 
     async def fails(lead):
         lead.gain()
@@ -105,8 +102,7 @@ def test_an_elector_that_ends_loses_the_lead_and_is_called_again(elected, caplog
     )
 
 
-def test_the_lead_is_renewed_while_the_operator_stops(elected):
-    """What runs may end, and write, until it is at rest; then the elector is cancelled."""
+def test_leadership_is_renewed_during_shutdown(elected):
 
     async def renews(lead):
         while True:
@@ -124,8 +120,7 @@ def test_the_lead_is_renewed_while_the_operator_stops(elected):
 
 
 @pytest.mark.parametrize("way", ["raises", "returns", "hangs"])
-def test_an_elector_that_ends_badly_holds_up_nobody(elected, way):
-    """It has had its chance to give back what it holds."""
+def test_misbehaving_elector_does_not_block_shutdown(elected, way):
 
     async def ends(lead):
         lead.gain()
@@ -141,11 +136,10 @@ def test_an_elector_that_ends_badly_holds_up_nobody(elected, way):
     replica_group[0].stop()
     replica_group.advance(10)
     assert not replica_group[0].is_running and elector.calls == 1
-    replica_group.advance(20)  # until the last of them has given up
+    replica_group.advance(20)  # let the hanging elector finish
 
 
-def test_who_stops_gains_nothing(elected):
-    """Though its elector says so."""
+def test_stopping_replica_does_not_gain_leadership(elected):
 
     async def slow(name, cluster):
         await asyncio.sleep(10)

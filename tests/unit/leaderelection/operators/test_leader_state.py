@@ -1,4 +1,4 @@
-"""What a process does that does not lead, also with what it comes to know of only then."""
+"""Test what a standby does, and what it catches up on as the leader."""
 
 import asyncio
 
@@ -18,7 +18,7 @@ def registry():
 
 @pytest.fixture
 def seen(registry):
-    """What a handler has seen of `spec.n`, run by run."""
+    """Declare a handler, and return the values of `spec.n` that it reconciles."""
     seen = []
 
     @opkit.reconcile(*PRIMARY, registry=registry)
@@ -29,8 +29,7 @@ def seen(registry):
 
 
 @pytest.mark.rule("11.2")
-def test_a_resource_that_is_served_later_is_not_run_without_the_lead(event_injector, registry):
-    """Its definition comes while another process leads: its objects wait for the lead."""
+def test_standby_does_not_reconcile_a_newly_installed_crd(event_injector, registry):
     seen = []
 
     @opkit.reconcile(*PRIMARY, registry=registry)
@@ -59,8 +58,7 @@ def test_a_resource_that_is_served_later_is_not_run_without_the_lead(event_injec
 
 @pytest.mark.rule("11.2")
 @pytest.mark.parametrize("each", [True, False])
-def test_nothing_is_polled_without_the_lead(event_injector, registry, each):
-    """The poll goes on when the lead is back; what has changed meanwhile costs at most a spare run."""
+def test_standby_does_not_poll(event_injector, registry, each):
     polled, runs, state = [], [], {"a": 1}
 
     @opkit.reconcile(*PRIMARY, registry=registry)
@@ -91,8 +89,7 @@ def test_nothing_is_polled_without_the_lead(event_injector, registry, each):
 
 @pytest.mark.rule("8.12")
 @pytest.mark.parametrize("strategy", ["per-controller", "shared"])
-def test_what_leaves_while_standing_by_keeps_no_finalizer(event_injector, registry, strategy):
-    """It is found when the lead is back, also if it was known before, and nothing is run on it."""
+def test_selector_exit_during_standby_is_handled_on_becoming_leader(event_injector, registry, strategy):
     cleaned = []
 
     @opkit.reconcile(*PRIMARY, label_selector="on=yes", registry=registry)
@@ -126,8 +123,7 @@ def test_what_leaves_while_standing_by_keeps_no_finalizer(event_injector, regist
 
 
 @pytest.mark.rule("11.4")
-def test_what_was_refused_while_standing_by_is_run_once(event_injector, registry, seen):
-    """Changes come back with the lead, as one run of the last state, and not once more with the next event."""
+def test_changes_during_standby_are_reconciled_once(event_injector, registry, seen):
     op = event_injector(registry)
     web = op.add("webs", "a", spec={"n": 1})
     op.settle()
@@ -145,8 +141,7 @@ def test_what_was_refused_while_standing_by_is_run_once(event_injector, registry
     assert seen == [1, 3]
 
 
-def test_a_list_that_ends_while_the_first_run_begins_brings_nothing_back(event_injector, registry, seen):
-    """What was refused before the lead came is in that run."""
+def test_list_that_ends_as_the_first_reconcile_starts_causes_no_second_one(event_injector, registry, seen):
     op = event_injector(registry)
     op.lose_leadership()
     op.add("webs", "a", spec={"n": 1})
@@ -155,15 +150,14 @@ def test_a_list_that_ends_while_the_first_run_begins_brings_nothing_back(event_i
     (served,) = operator._watches
     (controller,) = served.controllers
     operator.gain_lead()
-    # After the turn in which the queue gives out the request, and before the first line of its run.
+    # Runs after the request is dequeued and before its reconcile starts.
     op._loop.call_soon(controller.offer_lost)
     op.settle()
     assert seen == [1]
 
 
 @pytest.mark.rule("11.2")
-def test_no_event_is_posted_without_the_lead(event_injector, registry):
-    """The process that leads tells of its own work."""
+def test_standby_posts_no_events(event_injector, registry):
 
     @opkit.reconcile(*PRIMARY, registry=registry)
     async def reconcile(event, stopping):
@@ -182,8 +176,7 @@ def test_no_event_is_posted_without_the_lead(event_injector, registry):
 
 
 @pytest.mark.rule("6.10", "11.3")
-def test_a_run_that_ends_with_the_lead_is_no_failure_of_its_handler(event_injector, registry, outcomes):
-    """It was cancelled by opkit: no failure, no retry, and it runs again once the lead is back."""
+def test_reconcile_cancelled_by_leadership_loss_is_not_a_failure(event_injector, registry, outcomes):
 
     @opkit.reconcile(*PRIMARY, registry=registry)
     async def reconcile():
@@ -202,8 +195,7 @@ def test_a_run_that_ends_with_the_lead_is_no_failure_of_its_handler(event_inject
 
 
 @pytest.mark.rule("11.3")
-def test_nothing_is_deleted_without_the_lead(event_injector, registry):
-    """A deletion passes the fence of all writes: by a handler that goes on although it was cancelled."""
+def test_delete_is_rejected_after_leadership_loss(event_injector, registry):
     refused = []
 
     @opkit.reconcile(*PRIMARY, registry=registry)
@@ -225,8 +217,7 @@ def test_nothing_is_deleted_without_the_lead(event_injector, registry):
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
-def test_nobody_is_called_once_the_time_is_over(event_injector, registry, is_deleted):
-    """It ends while a run waits for the answer to its patch, and nobody has said so yet: the clock is enough."""
+def test_no_handler_is_called_after_the_leadership_deadline(event_injector, registry, is_deleted):
     called = []
 
     @opkit.reconcile(*PRIMARY, registry=registry)

@@ -1,4 +1,4 @@
-"""Replicas in histories that nobody would think of: no overlap, and nothing is left alone."""
+"""Test that replicas never overlap and always converge under random faults."""
 
 import asyncio
 import itertools
@@ -17,7 +17,7 @@ def copy_of(name, n, suffix=""):
 
 
 def operator():
-    """One of each kind of handler."""
+    """Return a registry with one handler of each kind."""
     registry = opkit.Registry()
 
     @opkit.reconcile(*WEBAPPS, controller="quick", registry=registry)
@@ -57,18 +57,18 @@ def operator():
 @pytest.mark.rule("11.9")
 @pytest.mark.opkit_interleavings(3)
 def test_nobody_overlaps_and_nothing_is_left_alone(replicas):
-    """Two minutes of trouble; then what is there is as the handlers want it, and what was deleted is cleaned up."""
+    """Check a single leader for no overlap and eventual convergence after two minutes of faults."""
     play(replicas, "single")
 
 
 @pytest.mark.opkit_interleavings(3)
 def test_nobody_overlaps_where_all_share_the_objects(replicas):
-    """The same, with several replicas at work."""
+    """Check the same for sharded replicas."""
     play(replicas, "scoped")
 
 
 def play(replicas, mode):
-    """One history."""
+    """Run one randomized scenario and check the final state."""
     settings = opkit.Settings()
     settings.leader_election.mode, settings.leader_election.lease_name = mode, "op"
     replica_group = replicas(operator(), settings=settings)

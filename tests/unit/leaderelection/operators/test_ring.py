@@ -1,4 +1,4 @@
-"""Several replicas share the objects: what becomes of that when they come and go, and when something fails."""
+"""Test sharding across replicas as they join, leave and fail."""
 
 import asyncio
 import collections
@@ -15,7 +15,7 @@ COUNT = 48
 
 
 def scoped(**options):
-    """Settings for a ring of the name `op`."""
+    """Return sharding settings with the Lease name `op`."""
     settings = opkit.Settings()
     election = settings.leader_election
     election.mode, election.lease_name = "scoped", "op"
@@ -25,10 +25,10 @@ def scoped(**options):
 
 
 def registry(function=None, resource=WEBAPPS, **options):
-    """An operator of webapps with one handler."""
+    """Return a registry with one handler for webapps."""
 
     async def nothing():
-        """Content with everything."""
+        """Succeed without doing anything."""
 
     registry = opkit.Registry()
     opkit.reconcile(*resource, registry=registry, controller="webs", **options)(function or nothing)
@@ -37,11 +37,7 @@ def registry(function=None, resource=WEBAPPS, **options):
 
 @pytest.fixture(params=[True, False], ids=["warm", "cold"])
 def ring(replicas, request):
-    """
-    A town whose replicas have shared its objects: `town = ring(registry)`.
-
-    It makes no difference whether they keep those of the others.
-    """
+    """Return a factory for a settled group of sharded replicas, with full or partial caches."""
 
     def make(handlers=None, n=3, settings=None, count=COUNT):
         settings = settings or scoped()
@@ -57,7 +53,7 @@ def ring(replicas, request):
 
 
 def owners(replica_group):
-    """Which replicas may work on each object."""
+    """Return the replicas that own each object, by UID."""
     webs = [one.uid for one in replica_group.list("webapps")]
     return {
         uid: [replica for replica in replica_group if replica.is_running and replica.may_work_on(uid)] for uid in webs
@@ -65,17 +61,17 @@ def owners(replica_group):
 
 
 def is_whole(replica_group):
-    """Whether each object has one replica."""
+    """Return whether each object has exactly one owner."""
     return all(len(found) == 1 for found in owners(replica_group).values())
 
 
 def parts(replica_group):
-    """How many objects each replica has."""
+    """Return the number of objects per replica."""
     return collections.Counter(replica.name for found in owners(replica_group).values() for replica in found)
 
 
 def calls(replica_group):
-    """By whom each object was reconciled, in order."""
+    """Return the replicas that reconciled each object, in order."""
     found = collections.defaultdict(list)
     for replica in replica_group:
         for call in replica.calls():
@@ -84,7 +80,7 @@ def calls(replica_group):
 
 
 def web_of(replica_group, replica):
-    """The name of an object that this replica has."""
+    """Return the name of an object that the replica owns."""
     uids = {uid for uid, found in owners(replica_group).items() if found == [replica]}
     return next(one.name for one in replica_group.list("webapps") if one.uid in uids)
 
@@ -93,12 +89,11 @@ def touch(replica_group, name, n=2):
     replica_group.modify(("webapps", name), {"spec": {"n": n}})
 
 
-# Who has what.
+# Shard assignment.
 
 
 @pytest.mark.rule("11.9")
-def test_each_object_has_one_replica(ring):
-    """And each replica as many parts as the others, but for one."""
+def test_each_object_has_one_owner_and_shards_are_balanced(ring):
     replica_group = ring()
     assert is_whole(replica_group) and set(map(len, calls(replica_group).values())) == {1}
     slots = [replica.operator.leadership().slots for replica in replica_group]
@@ -106,8 +101,7 @@ def test_each_object_has_one_replica(ring):
 
 
 @pytest.mark.rule("11.10")
-def test_a_new_replica_takes_its_part_and_no_more(ring):
-    """Within two seconds; what stays where it is is not run again."""
+def test_new_replica_takes_only_its_share(ring):
     replica_group = ring()
     before = owners(replica_group)
     new = replica_group.join()
@@ -119,8 +113,7 @@ def test_a_new_replica_takes_its_part_and_no_more(ring):
     assert sum(map(len, calls(replica_group).values())) == COUNT + len(moved)
 
 
-def test_a_replica_that_stops_gives_its_part_to_the_others(ring):
-    """At once, and nothing else moves."""
+def test_stopping_replica_hands_over_its_shards_immediately(ring):
     replica_group = ring()
     leaver = replica_group[0]
     before = owners(replica_group)
@@ -130,8 +123,7 @@ def test_a_replica_that_stops_gives_its_part_to_the_others(ring):
 
 
 @pytest.mark.rule("11.18")
-def test_a_replica_that_is_killed_is_missed_after_its_lease(ring):
-    """The others go on meanwhile."""
+def test_shards_of_a_killed_replica_move_after_its_lease_expires(ring):
     replica_group = ring()
     victim, rest = replica_group[0], replica_group[1]
     theirs, orphan = web_of(replica_group, rest), web_of(replica_group, victim)
@@ -144,8 +136,7 @@ def test_a_replica_that_is_killed_is_missed_after_its_lease(ring):
     replica_group.check_served()
 
 
-def test_all_are_killed_at_once(ring):
-    """Whoever comes has everything, when the Leases of the dead have run out."""
+def test_new_replica_takes_over_after_all_are_killed(ring):
     replica_group = ring()
     for replica in list(replica_group):
         replica.kill()
@@ -153,20 +144,18 @@ def test_all_are_killed_at_once(ring):
     assert until(replica_group, lambda: is_whole(replica_group), step=0.5) < 25
 
 
-def test_containers_that_are_started_again_go_on_at_once(ring):
-    """In the same pod, their predecessors are surely gone."""
+def test_restarted_containers_resume_immediately(ring):
     replica_group = ring()
     for replica in replica_group:
         replica.restart()
     assert until(replica_group, lambda: is_whole(replica_group)) < 4
 
 
-# Objects change hands.
+# Handover.
 
 
 @pytest.mark.rule("11.9")
-def test_a_run_ends_where_it_began(ring):
-    """Its part of the objects waits for it, and no other does."""
+def test_shard_is_not_handed_over_during_a_reconcile(ring):
     ended = asyncio.Event()
 
     async def webs(name, spec):
@@ -178,7 +167,7 @@ def test_a_run_ends_where_it_began(ring):
     only = replica_group[0]
     for one in replica_group.list("webapps"):
         touch(replica_group, one.name)
-    replica_group.advance(0.1)  # as many as are allowed at once have begun
+    replica_group.advance(0.1)  # reconciles have started up to the parallel limit
     busy = {pending.key for pending in only.operator.pending() if pending.running}
     new = replica_group.join()
     until(replica_group, lambda: parts(replica_group)[new.name] > 0)
@@ -189,8 +178,7 @@ def test_a_run_ends_where_it_began(ring):
 
 
 @pytest.mark.rule("11.10")
-def test_a_run_that_takes_too_long_is_cancelled_for_the_next_owner(ring, caplog):
-    """After the grace for it; that one begins anew, with the first attempt."""
+def test_long_reconcile_is_cancelled_and_restarted_by_the_next_owner(ring, caplog):
     attempts = []
 
     async def webs(name, spec, attempt, memo):
@@ -204,30 +192,28 @@ def test_a_run_that_takes_too_long_is_cancelled_for_the_next_owner(ring, caplog)
     (owner,) = next(iter(owners(replica_group).values()))
     touch(replica_group, "web-0")
     replica_group.advance(0.1)
-    owner.operator.stop()  # asked to go: its part is another's as soon as nothing runs in it
+    owner.operator.stop()  # its shards move as soon as they are idle
     replica_group.advance(60)
     replica_group.check_served()
     assert attempts[-1] == (2, 1, None)
 
 
-def test_a_thread_holds_up_its_own_part_only(ring, caplog):
-    """It is told to stop, and named as long as it does not."""
+def test_handover_completes_with_an_idle_sync_handler(ring, caplog):
     release = threading.Event()
-    told = []
+    received = []
 
     def webs(name, spec, stopping):
         if spec["n"] == 2:
-            told.append(stopping)
+            received.append(stopping)
 
     replica_group = ring(registry(webs), n=1)
     release.set()
     replica_group.join()
     until(replica_group, lambda: is_whole(replica_group) and len(parts(replica_group)) == 2)
-    assert not told
+    assert not received
 
 
-def test_objects_stay_together_by_namespace(ring):
-    """All of one namespace are with one replica."""
+def test_sharding_by_namespace_keeps_a_namespace_on_one_replica(ring):
     replica_group = ring(settings=scoped(scope=opkit.Shards(by="namespace")), count=0)
     for number in range(24):
         replica_group.add("webapps", f"web-{number % 3}", namespace=f"team-{number // 3}")
@@ -238,8 +224,7 @@ def test_objects_stay_together_by_namespace(ring):
     assert set(map(len, where.values())) == {1} and len(set.union(*where.values())) > 1
 
 
-def test_objects_stay_together_by_a_function(ring):
-    """Whatever it gives for an object is what it is divided by."""
+def test_sharding_by_function_keeps_equal_keys_on_one_replica(ring):
 
     def by(namespace, name, uid):
         return name.split("-")[0]
@@ -255,14 +240,14 @@ def test_objects_stay_together_by_a_function(ring):
 
 
 class ByLabel:
-    """An agreement of the author's own: objects name their replica, and somebody may rename them all at once."""
+    """Implement a custom scope that owns objects by a label value."""
 
     def __init__(self, names):
         self.names = names
-        self.told = []
+        self.received = []
 
     async def run(self, changed):
-        self.told.append(changed)
+        self.received.append(changed)
         await asyncio.Event().wait()
 
     def owns(self, body):
@@ -272,8 +257,7 @@ class ByLabel:
         return None
 
 
-def test_an_agreement_of_the_authors_own(event_injector):
-    """What it gives is reconciled once, what it takes is let go of, and nothing else happens."""
+def test_custom_scope_decides_which_objects_are_reconciled(event_injector):
     scope = ByLabel({"us"})
     settings = opkit.Settings()
     settings.leader_election.mode, settings.leader_election.scope = "scoped", scope
@@ -283,18 +267,17 @@ def test_an_agreement_of_the_authors_own(event_injector):
     op.settle()
     assert sorted(call.name for call in op.calls()) == ["a", "c"]
     scope.names = {"them"}
-    scope.told[0]()
+    scope.received[0]()
     op.settle()
     op.modify(("webapps", "a"), {"spec": {"n": 2}})
     op.settle()
     assert sorted(call.name for call in op.calls()) == ["a", "b", "c"]
 
 
-# What the others may ask for.
+# Triggers, secondaries and polls.
 
 
-def test_a_trigger_for_an_object_elsewhere_is_refused(ring):
-    """Only the one that has the object runs it."""
+def test_trigger_is_rejected_by_a_replica_that_does_not_own_the_object(ring):
     replica_group = ring()
     name = web_of(replica_group, replica_group[0])
     here, there = (replica.operator._internals.resource("webapps") for replica in (replica_group[0], replica_group[1]))
@@ -302,8 +285,7 @@ def test_a_trigger_for_an_object_elsewhere_is_refused(ring):
     assert not there.trigger(name, "default", 0, None, opkit.Trigger.MANUAL)
 
 
-def test_each_replica_knows_who_has_an_object(replicas):
-    """`explain` says so, too."""
+def test_every_replica_knows_the_owner_of_an_object(replicas):
     replica_group = replicas(registry(), settings=scoped())
     replica_group.add("leases", "op")
     replica_group.add("webapps", "shop")
@@ -314,8 +296,7 @@ def test_each_replica_knows_who_has_an_object(replicas):
     }
 
 
-def test_children_run_their_owner_wherever_it_is(ring):
-    """Each replica sees all of them."""
+def test_child_triggers_its_primary_on_the_owning_replica(ring):
     handlers = registry(owns=[("", "v1", "configmaps")])
     replica_group = ring(handlers, count=6)
     for one in replica_group.list("webapps"):
@@ -326,8 +307,7 @@ def test_children_run_their_owner_wherever_it_is(ring):
     assert all(len(found) == 2 and len(set(found)) == 1 for found in calls(replica_group).values())
 
 
-def test_each_is_polled_by_its_replica(ring):
-    """And by nobody else."""
+def test_object_is_polled_only_by_its_owner(ring):
     polled = collections.Counter()
     handlers = registry()
 
@@ -342,12 +322,11 @@ def test_each_is_polled_by_its_replica(ring):
     assert {name: polled[name] - count for name, count in before.items()} == dict.fromkeys(before, 1)
 
 
-# What fails.
+# Failures.
 
 
 @pytest.mark.rule("11.18")
-def test_a_replica_that_is_cut_off_is_missed_after_its_lease(ring):
-    """It stops by its own clock before, and takes part again when it is back. The others never pause."""
+def test_partitioned_replica_loses_its_shards_and_rejoins(ring):
     replica_group = ring()
     lost = replica_group[0]
     orphan, theirs = web_of(replica_group, lost), web_of(replica_group, replica_group[1])
@@ -365,8 +344,7 @@ def test_a_replica_that_is_cut_off_is_missed_after_its_lease(ring):
 
 
 @pytest.mark.rule("11.18")
-def test_an_outage_of_the_api_moves_nothing(ring):
-    """Nobody can be missed while nobody can tell so."""
+def test_api_outage_moves_no_shards(ring):
     replica_group = ring()
     before = owners(replica_group)
     replica_group.api.down(60)
@@ -377,8 +355,7 @@ def test_an_outage_of_the_api_moves_nothing(ring):
 
 
 @pytest.mark.rule("11.18")
-def test_a_replica_that_wakes_takes_part_as_another_process(ring):
-    """Its objects have been others' for long."""
+def test_paused_replica_rejoins_with_a_new_identity(ring):
     replica_group = ring()
     name = replica_group[0].operator.leadership().identity
     replica_group[0].pause(60)
@@ -390,8 +367,7 @@ def test_a_replica_that_wakes_takes_part_as_another_process(ring):
     assert replica_group[0].operator.leadership().identity != name
 
 
-def test_a_thread_that_wakes_writes_nothing(ring):
-    """Though its replica takes part again at once: somebody else has had the object meanwhile."""
+def test_thread_resumed_after_a_pause_cannot_write(ring):
 
     def webs(name, spec, cluster):
         if spec["n"] == 2:
@@ -411,8 +387,8 @@ def test_a_thread_that_wakes_writes_nothing(ring):
 
 @pytest.mark.rule("11.16")
 @pytest.mark.parametrize("which", ["op", "op-pod-0", "all"])
-def test_leases_that_are_deleted_are_made_anew(ring, which):
-    """Nobody works on an object of another meanwhile; that is what the judge looks at."""
+def test_deleted_leases_are_recreated(ring, which):
+    """The replica group's overlap checker verifies exclusive ownership meanwhile."""
     replica_group = ring()
     names = [one.name for one in replica_group.list("leases")] if which == "all" else [which]
     for name in names:
@@ -423,8 +399,7 @@ def test_leases_that_are_deleted_are_made_anew(ring, which):
 
 
 @pytest.mark.rule("11.16")
-def test_a_member_that_is_given_away_by_hand_joins_anew(ring):
-    """Whoever stands in its Lease is respected."""
+def test_replica_rejoins_after_its_lease_holder_is_edited(ring):
     replica_group = ring()
     replica_group.lease("op-pod-0").edit(holderIdentity="somebody")
     replica_group.advance(60)
@@ -433,8 +408,7 @@ def test_a_member_that_is_given_away_by_hand_joins_anew(ring):
 
 
 @pytest.mark.rule("11.16")
-def test_a_map_that_was_edited_by_hand_is_written_anew(ring):
-    """Nobody takes anything by a map in which a part is missing."""
+def test_edited_shard_map_is_rewritten(ring):
     replica_group = ring()
     before = owners(replica_group)
     replica_group.modify(("leases", "op"), {"metadata": {"annotations": {"opkit/map": "{}"}}})
@@ -444,8 +418,7 @@ def test_a_map_that_was_edited_by_hand_is_written_anew(ring):
 
 
 @pytest.mark.rule("11.18")
-def test_replicas_that_divide_otherwise_wait(replicas):
-    """Until the old ones are gone: what they agree on is not what we do."""
+def test_replica_with_a_different_shard_layout_waits_for_the_old_ones(replicas):
     replica_group = replicas(registry(), n=2, settings=scoped())
     replica_group.add("leases", "op")
     replica_group.add("webapps", "web")
@@ -460,8 +433,7 @@ def test_replicas_that_divide_otherwise_wait(replicas):
 
 
 @pytest.mark.rule("11.18")
-def test_what_old_replicas_have_no_handlers_for_is_done_by_the_new_ones(replicas):
-    """While an operator is rolled out, both versions share a ring."""
+def test_new_replicas_handle_resources_unknown_to_old_replicas(replicas):
     replica_group = replicas(registry(), n=2, settings=scoped())
     replica_group.add("leases", "op")
     for number in range(12):
@@ -483,8 +455,7 @@ def test_what_old_replicas_have_no_handlers_for_is_done_by_the_new_ones(replicas
 
 
 @pytest.mark.rule("11.9")
-def test_somebody_elses_change_is_never_lost_on_its_way(ring):
-    """Changes while parts are on their way to another replica: the next owner looks at everything anew."""
+def test_changes_during_handover_are_not_lost(ring):
     replica_group = ring()
     for number in range(5):
         replica_group.join() if number % 2 else other(replica_group, replica_group[-1]).stop()

@@ -1,4 +1,4 @@
-"""One replica of several works: what becomes of that when processes, networks, servers and Leases fail."""
+"""Test single-leader election under process, network, API server and Lease failures."""
 
 import asyncio
 
@@ -11,12 +11,12 @@ from opkit.errors import LeadershipLost, StartupError
 WEBAPPS = ("example.com", "v1", "webapps")
 SHOP = ("webapps", "shop")
 
-# What a Lease promises, and for how long its holder works without renewing it.
+# The default lease duration and renew deadline.
 DURATION, DEADLINE = 15.0, 10.0
 
 
 def single(**options):
-    """Settings for an election by the Lease `op`."""
+    """Return leader election settings with the Lease name `op`."""
     settings = opkit.Settings()
     election = settings.leader_election
     election.mode, election.lease_name = "single", "op"
@@ -26,25 +26,25 @@ def single(**options):
 
 
 def operator(function, **options):
-    """An operator of webapps with one handler."""
+    """Return a registry with one handler for webapps."""
     registry = opkit.Registry()
     opkit.reconcile(*WEBAPPS, registry=registry, **options)(function)
     return registry
 
 
 async def copies(name, spec, cluster):
-    """One write for each run."""
+    """Copy `spec.n` to a ConfigMap."""
     data = {"n": str(spec["n"])}
     await cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data})
 
 
 async def noop():
-    """Content with everything."""
+    """Succeed without doing anything."""
 
 
 @pytest.fixture
 def led(replicas):
-    """A town with one object whose Lease was free, so that somebody leads at once: `town = led(registry)`."""
+    """Return a factory for a replica group with one object and an elected leader."""
 
     def make(registry=None, n=2, settings=None):
         replica_group = replicas(registry or operator(copies), n=n, settings=settings or single())
@@ -66,12 +66,12 @@ def copied(replica_group):
 
 
 def other(replica_group, replica):
-    """Somebody else."""
+    """Return a different replica."""
     return next(one for one in replica_group if one is not replica)
 
 
 def until(replica_group, is_so, within=100.0, step=0.05):
-    """The seconds until something is so."""
+    """Advance time until the condition holds, and return the seconds elapsed."""
     begin = replica_group.now
     while not is_so():
         assert replica_group.now - begin < within, f"not within {within:g} s\n{replica_group.timeline(40)}"
@@ -80,24 +80,22 @@ def until(replica_group, is_so, within=100.0, step=0.05):
 
 
 def runs(replica_group):
-    """Who has run how often."""
+    """Return the number of handler calls per replica."""
     return {replica.name: len(replica.calls()) for replica in replica_group}
 
 
-# Who works.
+# Election.
 
 
 @pytest.mark.rule("11.1")
-def test_one_works_and_the_others_know_everything(led):
-    """They have listed it, and run nothing."""
+def test_only_the_leader_reconciles_but_all_replicas_cache(led):
     replica_group = led(n=3)
     replica_group.settle()
     assert sorted(runs(replica_group).values()) == [0, 0, 1]
     assert all(replica.operator.knows("webapps", "shop", "default") for replica in replica_group)
 
 
-def test_the_lease_names_process_and_term(led):
-    """With something that no other process has; each term counts, and its number rises, by a deletion too."""
+def test_lease_records_a_unique_identity_and_an_increasing_term(led):
     replica_group = led()
     terms, names = [], []
     for number in range(3):
@@ -121,8 +119,7 @@ def test_the_lease_names_process_and_term(led):
     assert terms == sorted(set(terms)) and len(set(names)) == 3
 
 
-def test_a_given_name_is_made_unique_too(led):
-    """Two replicas that were given one name are still two."""
+def test_configured_identity_gets_a_unique_suffix(led):
     replica_group = led(settings=single(identity="the-one"))
     replica_group.settle()
     names = {replica.operator.leadership().identity for replica in replica_group}
@@ -130,23 +127,22 @@ def test_a_given_name_is_made_unique_too(led):
     assert sorted(runs(replica_group).values()) == [0, 1]
 
 
-def test_a_new_lease_is_made_by_one(replicas):
-    """Nobody can know whether it was there a moment ago, so it takes as long as after a crash."""
+def test_missing_lease_is_created_by_one_replica_after_the_lease_duration(replicas):
+    """A missing Lease may have been deleted while its holder is still running."""
     replica_group = replicas(operator(copies), n=3, settings=single())
     replica_group.add(*SHOP, spec={"n": 1})
     replica_group.settle()
     assert replica_group.now < DURATION + 1 and sorted(runs(replica_group).values()) == [0, 0, 1]
 
 
-# Standing by.
+# Standbys.
 
 
-def test_a_standby_neither_polls_nor_posts_nor_triggers(led):
-    """It would do it a second time."""
+def test_standby_neither_polls_nor_posts_events_nor_accepts_triggers(led):
     polled, registry = [], opkit.Registry()
 
     @opkit.reconcile(*WEBAPPS, registry=registry)
-    async def tells(event):
+    async def posts(event):
         event("Seen", "It was seen.")
 
     @opkit.poll(of=WEBAPPS, interval=10, each=True, registry=registry)
@@ -164,8 +160,7 @@ def test_a_standby_neither_polls_nor_posts_nor_triggers(led):
     assert [event["count"] for event in replica_group.list("events")] == [2]
 
 
-def test_a_standby_writes_nothing_into_the_lease(led):
-    """It watches, and only the leader renews."""
+def test_standby_sends_no_lease_requests(led):
     replica_group = led()
     stats = other(replica_group, replica_group.leader).operator._internals.counters.lease
     before = sum(stats.renewals.counts), stats.looks
@@ -173,11 +168,10 @@ def test_a_standby_writes_nothing_into_the_lease(led):
     assert (sum(stats.renewals.counts), stats.looks) == before
 
 
-# Changes of the leader.
+# Failover.
 
 
-def test_a_leader_that_stops_is_followed_at_once(led):
-    """As in each rolling upgrade: its Lease is given back, and nobody has to wait for its end."""
+def test_graceful_shutdown_fails_over_immediately(led):
     replica_group = led()
     leader = replica_group.leader
     replica_group.settle()
@@ -189,8 +183,7 @@ def test_a_leader_that_stops_is_followed_at_once(led):
 
 
 @pytest.mark.rule("11.8")
-def test_a_leader_that_stops_works_to_the_end_and_lets_go_then(led):
-    """It renews the Lease for as long as runs and shutdown handlers take, and writes until then."""
+def test_leader_releases_the_lease_only_after_its_handlers_finish(led):
     moments, registry = [], opkit.Registry()
 
     @opkit.reconcile(*WEBAPPS, registry=registry)
@@ -214,8 +207,7 @@ def test_a_leader_that_stops_works_to_the_end_and_lets_go_then(led):
 
 
 @pytest.mark.rule("11.8")
-def test_who_stops_takes_nothing_any_more(led):
-    """Though the Lease becomes free while its runs end."""
+def test_stopping_standby_does_not_acquire_the_lease(led):
     replica_group = led()
     leader = replica_group.leader
     standby = other(replica_group, leader)
@@ -225,8 +217,7 @@ def test_who_stops_takes_nothing_any_more(led):
     assert replica_group.leader is None and not standby.is_running
 
 
-def test_a_leader_that_is_killed_is_followed_at_the_end_of_its_lease(led):
-    """By one, within half a second."""
+def test_killed_leader_is_replaced_when_its_lease_expires(led):
     replica_group = led(n=3)
     replica_group.settle()
     replica_group.leader.kill()
@@ -234,8 +225,7 @@ def test_a_leader_that_is_killed_is_followed_at_the_end_of_its_lease(led):
 
 
 @pytest.mark.rule("11.15")
-def test_a_container_that_is_started_again_leads_at_once(led):
-    """Nobody else can be in its pod, so its predecessor is dead."""
+def test_restarted_container_regains_leadership_immediately(led):
     replica_group = led(n=3)
     leader = replica_group.leader
     replica_group.advance(30)
@@ -244,8 +234,7 @@ def test_a_container_that_is_started_again_leads_at_once(led):
     assert replica_group.leader is leader
 
 
-def test_all_are_killed_at_once(led):
-    """Who comes back first in the pod of the last leader leads; any other has to wait."""
+def test_only_the_pod_of_the_last_leader_resumes_at_once_after_all_are_killed(led):
     replica_group = led(n=3)
     leader = replica_group.leader
     for replica in replica_group:
@@ -260,8 +249,7 @@ def test_all_are_killed_at_once(led):
 
 
 @pytest.mark.parametrize(("duration", "deadline", "period"), [(3, 2, 0.5), (60, 40, 5)])
-def test_the_times_can_be_set(led, duration, deadline, period):
-    """All of them."""
+def test_lease_timings_are_configurable(led, duration, deadline, period):
     replica_group = led(settings=single(lease_duration=duration, renew_deadline=deadline, retry_period=period))
     replica_group.advance(duration)
     assert replica_group.get("leases", "op").spec["leaseDurationSeconds"] == duration
@@ -271,12 +259,11 @@ def test_the_times_can_be_set(led, duration, deadline, period):
     assert until(replica_group, lambda: replica_group.leader) < duration - deadline + 1
 
 
-# The leader is cut off.
+# Network partitions and outages.
 
 
 @pytest.mark.rule("11.6")
-def test_a_leader_that_hears_nothing_stops_by_its_own_clock(led):
-    """Nobody has to tell it, and the others wait for longer."""
+def test_partitioned_leader_stops_at_the_renew_deadline(led):
     replica_group = led()
     replica_group.advance(30)
     leader = replica_group.leader
@@ -291,8 +278,7 @@ def test_a_leader_that_hears_nothing_stops_by_its_own_clock(led):
     assert replica_group.leader is not leader and leader.operator.leadership().state == "standby"
 
 
-def test_requeues_of_a_former_leader_end_with_its_lead(led):
-    """After a partition there is one who works, and never both or none."""
+def test_requeues_stop_with_leadership(led):
 
     async def again(name, spec, cluster):
         await copies(name, spec, cluster)
@@ -308,8 +294,7 @@ def test_requeues_of_a_former_leader_end_with_its_lead(led):
     assert runs(replica_group)[follower.name] >= count[follower.name] + 58
 
 
-def test_answers_that_are_lost_cost_no_lead(led):
-    """The Lease shows a renewal of ours that nobody has answered: so nobody else can have led."""
+def test_lost_renewal_responses_do_not_end_leadership(led):
     replica_group = led()
     replica_group.advance(30)
     leader = replica_group.leader
@@ -321,8 +306,7 @@ def test_answers_that_are_lost_cost_no_lead(led):
 
 @pytest.mark.rule("11.7")
 @pytest.mark.parametrize("seconds", [3, 8, 12, 60])
-def test_an_outage_of_the_api_ends_no_process_and_repeats_no_run(led, seconds):
-    """The same leader goes on: nobody can have led without a server."""
+def test_api_outage_restarts_no_process_and_repeats_no_reconcile(led, seconds):
     replica_group = led(n=3)
     replica_group.add("webapps", "other", spec={"n": 1})
     replica_group.settle()
@@ -342,8 +326,7 @@ def test_an_outage_of_the_api_ends_no_process_and_repeats_no_run(led, seconds):
 
 
 @pytest.mark.rule("11.12")
-def test_somebody_leads_again_after_each_outage(led):
-    """However long, and however many."""
+def test_leader_is_elected_after_every_outage(led):
     replica_group = led()
     for number, seconds in enumerate([1, 14, 15, 16, 40, 300, 9, 11], 2):
         replica_group.api.down(seconds)
@@ -352,8 +335,7 @@ def test_somebody_leads_again_after_each_outage(led):
         assert copied(replica_group) == str(number)
 
 
-def test_a_renewal_that_is_answered_late_costs_nothing(led):
-    """Somebody's webhook may hold up each of them for seconds."""
+def test_slow_renewal_does_not_end_leadership(led):
     replica_group = led()
     leader = replica_group.leader
     term = leader.operator.leadership().term
@@ -362,12 +344,11 @@ def test_a_renewal_that_is_answered_late_costs_nothing(led):
     assert replica_group.leader is leader and leader.operator.leadership().term == term
 
 
-# While the lead is in doubt.
+# Suspended leadership.
 
 
 @pytest.mark.rule("11.7")
-def test_an_interrupted_run_goes_on_with_its_attempt(led):
-    """It has not failed: it was opkit that cancelled it."""
+def test_interrupted_reconcile_keeps_its_attempt_number(led):
     attempts = []
 
     async def slow(attempt):
@@ -389,8 +370,7 @@ def test_an_interrupted_run_goes_on_with_its_attempt(led):
 
 
 @pytest.mark.rule("11.7")
-def test_what_waits_keeps_its_time(led):
-    """A date that an author has asked for is no reason to run earlier, or never."""
+def test_pending_requeue_keeps_its_due_time(led):
     times = []
 
     async def dated():
@@ -404,8 +384,7 @@ def test_what_waits_keeps_its_time(led):
 
 
 @pytest.mark.rule("11.13")
-def test_a_thread_is_told_to_stop(led):
-    """Nothing can cancel it, so it is asked; and a read that will not be answered does not hold it up."""
+def test_sync_handler_is_signaled_to_stop(led):
     ended = []
 
     def looks(stopping, cluster, name):
@@ -424,11 +403,10 @@ def test_a_thread_is_told_to_stop(led):
     assert ended == [(True, "NotLeading")] and leader.process is process
     assert [str(call.outcome) for call in leader.calls()][:1] == ["cancelled"]
     for replica in replica_group:
-        replica.kill()  # it would go on for as long as it may
+        replica.kill()  # the handler loops for as long as its replica leads
 
 
-def test_a_write_of_a_thread_is_taken_back_with_the_lead(led):
-    """It waits for its answer, and would arrive when the network is whole again and somebody else leads."""
+def test_pending_write_of_a_thread_is_cancelled_on_leadership_loss(led):
 
     def writes(name, spec, cluster):
         data = {"n": str(spec["n"])}
@@ -448,8 +426,7 @@ def test_a_write_of_a_thread_is_taken_back_with_the_lead(led):
     )
 
 
-def test_nothing_is_written_while_in_doubt(led):
-    """What goes on although it was cancelled learns that it may try again later."""
+def test_writes_are_rejected_while_leadership_is_suspended(led):
     refused = []
 
     async def stubborn(name, spec, cluster):
@@ -470,9 +447,8 @@ def test_nothing_is_written_while_in_doubt(led):
     assert [status for status, _ in refused] == [0] and not replica_group.exists("configmaps", "shop")
 
 
-def test_a_delete_handler_that_was_owed_is_called_after_the_doubt(led):
-    """The object is gone, and nobody else will ever tell."""
-    told, registry = [], opkit.Registry()
+def test_pending_delete_handlers_run_when_leadership_resumes(led):
+    deleted, registry = [], opkit.Registry()
 
     @opkit.reconcile(*WEBAPPS, registry=registry)
     async def reconcile():
@@ -481,7 +457,7 @@ def test_a_delete_handler_that_was_owed_is_called_after_the_doubt(led):
     @opkit.delete(*WEBAPPS, registry=registry)
     async def gone(name):
         await asyncio.sleep(5)
-        told.append(name)
+        deleted.append(name)
 
     replica_group = led(registry)
     leader = replica_group.leader
@@ -489,16 +465,15 @@ def test_a_delete_handler_that_was_owed_is_called_after_the_doubt(led):
     replica_group.settle()
     replica_group.delete(SHOP)
     replica_group.advance(0.1)
-    leader.cut(12)  # in the middle of it
+    leader.cut(12)  # during the delete handler
     replica_group.advance(0.1)
-    replica_group.delete(("webapps", "second"))  # told only afterwards
+    replica_group.delete(("webapps", "second"))  # observed only after the partition
     replica_group.settle()
-    assert replica_group.leader is leader and sorted(told) == ["second", "shop"]
+    assert replica_group.leader is leader and sorted(deleted) == ["second", "shop"]
 
 
 @pytest.mark.rule("11.13")
-def test_what_does_not_end_is_ended_before_another_begins(led):
-    """Its process leaves, and is started again as a standby."""
+def test_process_with_a_stuck_handler_exits_before_failover(led):
 
     async def stubborn():
         for _ in range(3):
@@ -517,12 +492,11 @@ def test_what_does_not_end_is_ended_before_another_begins(led):
     assert until(replica_group, lambda: replica_group.leader) > 0.5
     assert replica_group.leader is not leader and leader.is_running and leader.process is not process
     for replica in replica_group:
-        replica.kill()  # so that nothing stubborn is left
+        replica.kill()  # end the stuck handlers
 
 
 @pytest.mark.rule("11.13")
-def test_who_embeds_an_operator_is_told_of_what_does_not_end(event_injector):
-    """At once: `run` raises, before another replica begins."""
+def test_embedded_operator_raises_leadership_lost_for_a_stuck_handler(event_injector):
 
     async def stubborn():
         for _ in range(3):
@@ -541,12 +515,11 @@ def test_who_embeds_an_operator_is_told_of_what_does_not_end(event_injector):
     assert op.now < DURATION + 2.5
 
 
-# The process stands still, or its clocks are wrong.
+# Process pauses and clock errors.
 
 
 @pytest.mark.rule("11.6")
-def test_a_leader_that_wakes_writes_nothing(led):
-    """The clock says it before anybody else could."""
+def test_resumed_former_leader_writes_nothing(led):
     refused = []
 
     async def slow(name, spec, cluster):
@@ -567,8 +540,7 @@ def test_a_leader_that_wakes_writes_nothing(led):
     assert len(leader.calls()) == 1 and str(leader.calls()[0].outcome) != "success"
 
 
-def test_a_leader_that_wakes_calls_nobody(led):
-    """Its run had begun, and waited for the answer to its finalizer: the handler is somebody else's to call by now."""
+def test_resumed_former_leader_calls_no_handler(led):
     registry = operator(copies)
     opkit.finalizer(*WEBAPPS, registry=registry)(noop)
     replica_group = led(registry)
@@ -586,8 +558,7 @@ def test_a_leader_that_wakes_calls_nobody(led):
     replica_group.check_served()
 
 
-def test_a_leader_that_wakes_polls_nothing(led):
-    """What was due while it stood still is somebody else's too."""
+def test_resumed_former_leader_does_not_poll(led):
     looks, registry = [], operator(copies)
 
     @opkit.poll(of=WEBAPPS, interval=30, each=True, registry=registry)
@@ -607,8 +578,7 @@ def test_a_leader_that_wakes_polls_nothing(led):
 
 
 @pytest.mark.rule("11.6")
-def test_the_time_of_day_does_not_matter(led):
-    """Whoever is two hours ahead or behind."""
+def test_wall_clock_skew_does_not_affect_the_election(led):
     replica_group = led(n=3)
     leader, standbys = replica_group.leader, [one for one in replica_group if one is not replica_group.leader]
     for replica, seconds in zip([leader, *standbys], [-7200, 7200, 3600], strict=True):
@@ -621,8 +591,7 @@ def test_the_time_of_day_does_not_matter(led):
 
 
 @pytest.mark.rule("11.6")
-def test_clocks_may_run_at_other_rates(led):
-    """A slow leader still stops before a fast standby begins."""
+def test_clock_drift_causes_no_overlap(led):
     replica_group = led()
     leader = replica_group.leader
     leader.drift(0.86)
@@ -636,12 +605,11 @@ def test_clocks_may_run_at_other_rates(led):
     assert copied(replica_group) == "59"
 
 
-# Somebody has the Lease in hand.
+# External changes to the Lease.
 
 
 @pytest.mark.rule("11.16")
-def test_a_lease_that_is_deleted_is_made_anew_by_its_holder(led):
-    """In a moment, and nothing is run again."""
+def test_deleted_lease_is_recreated_by_its_holder(led):
     replica_group = led(n=3)
     replica_group.settle()
     leader, term = replica_group.leader, replica_group.leader.operator.leadership().term
@@ -652,8 +620,7 @@ def test_a_lease_that_is_deleted_is_made_anew_by_its_holder(led):
     assert leader.operator.leadership().term == term and sum(runs(replica_group).values()) == 1
 
 
-def test_a_lease_that_vanishes_with_its_holder_is_not_free(led):
-    """Who has seen a holder waits for as long as that may live."""
+def test_lease_deleted_during_a_partition_is_not_acquired_early(led):
     replica_group = led(n=3)
     replica_group.settle()
     leader = replica_group.leader
@@ -664,8 +631,7 @@ def test_a_lease_that_vanishes_with_its_holder_is_not_free(led):
 
 
 @pytest.mark.rule("11.16")
-def test_another_holder_by_hand_is_respected(led):
-    """At once, and for as long as the Lease says."""
+def test_manually_set_holder_is_respected(led):
     replica_group = led()
     leader = replica_group.leader
     replica_group.lease("op").edit(holderIdentity="me")
@@ -673,8 +639,7 @@ def test_another_holder_by_hand_is_respected(led):
     assert until(replica_group, lambda: replica_group.leader) == pytest.approx(DURATION, abs=0.7)
 
 
-def test_another_duration_by_hand_is_that_of_the_others(led):
-    """The holder can't know what they have made of it, and lets go."""
+def test_edited_lease_duration_ends_leadership_and_is_respected(led):
     replica_group = led()
     leader = replica_group.leader
     replica_group.lease("op").edit(leaseDurationSeconds=40)
@@ -685,8 +650,7 @@ def test_another_duration_by_hand_is_that_of_the_others(led):
     assert leader.is_running
 
 
-def test_labels_by_hand_do_no_harm(led):
-    """And are kept, as all that others have written there."""
+def test_added_labels_and_annotations_are_preserved(led):
     replica_group = led()
     leader, term = replica_group.leader, replica_group.leader.operator.leadership().term
     for number in range(5):
@@ -696,8 +660,7 @@ def test_labels_by_hand_do_no_harm(led):
     assert leader.operator.leadership().term == term and (meta["labels"], meta["annotations"]["b"]) == ({"a": "4"}, "c")
 
 
-def test_a_stranger_with_the_same_lease_keeps_it(replicas, caplog):
-    """As long as it renews: then nobody of ours works, and people are told who does."""
+def test_foreign_holder_keeps_the_lease_while_it_renews(replicas, caplog):
     replica_group = replicas(operator(copies), settings=single())
     replica_group.add("leases", "op", spec={"holderIdentity": "stranger", "leaseDurationSeconds": 15})
     for number in range(20):
@@ -709,20 +672,19 @@ def test_a_stranger_with_the_same_lease_keeps_it(replicas, caplog):
     until(replica_group, lambda: replica_group.leader, within=DURATION + 1)
 
 
-def test_two_replicas_of_one_name_are_told_apart_and_warned_of(led, caplog):
-    """Only one works. Whoever looks at the Lease could not tell which."""
+def test_duplicate_replica_name_is_logged(led, caplog):
     replica_group = led(settings=single(identity="shop"))
     replica_group.advance(2 * DURATION + 1)
     holder = replica_group.leader.operator.leadership().identity
     assert f"{holder} still holds the Lease, and has the same name as this replica, shop" in caplog.text
 
 
-# Rights.
+# RBAC.
 
 
 @pytest.fixture
 def rights(monkeypatch):
-    """Verbs that nobody has for Leases, as the server's reviews tell it."""
+    """Return the set of Lease verbs that access reviews deny."""
     missing = set()
 
     async def review(cluster, resource, body, namespace=None, **options):
@@ -737,8 +699,7 @@ def rights(monkeypatch):
 
 
 @pytest.mark.rule("11.17")
-def test_missing_rights_end_the_start_with_the_rule_to_add(replicas, rights):
-    """Nobody wants to learn of them when the leader has died."""
+def test_missing_rbac_permissions_abort_startup_with_the_rule_to_add(replicas, rights):
     rights |= {"create", "update"}
     replica_group = replicas(operator(copies), n=1, settings=single())
     rule = r"verbs: \[get, create, update, list, watch\]"
@@ -748,8 +709,7 @@ def test_missing_rights_end_the_start_with_the_rule_to_add(replicas, rights):
         replica_group.advance(1)
 
 
-def test_rights_that_are_taken_away_stop_the_work(led, caplog):
-    """The Lease can't be renewed; when they are back, the same leader goes on. That is told once."""
+def test_revoked_rbac_permission_suspends_leadership(led, caplog):
     replica_group = led()
     leader, term = replica_group.leader, replica_group.leader.operator.leadership().term
     replica_group.fail("update", "leases").times(5, status=403)
