@@ -1,4 +1,4 @@
-"""The coordinator: slot and lock together, fair turns, conflict strategies, the way back of an outcome."""
+"""Test the coordinator: concurrency limit, per-object locks, fairness and conflict strategies."""
 
 import asyncio
 import collections
@@ -23,7 +23,7 @@ REQUEUE = frozenset({Trigger.REQUEUE})
 
 @dataclasses.dataclass
 class Workshop:
-    """A coordinator with lanes whose runs take as long as a test says, and what happened in them."""
+    """Drive a coordinator with runs of configurable length, and record them."""
 
     loop: VirtualLoop
     coordinator: Coordinator
@@ -37,11 +37,11 @@ class Workshop:
     outcome: object = None
     queues: dict = dataclasses.field(default_factory=dict)
 
-    def lane(self, name, urgent=False, queue=InMemoryQueue):
-        lane = ControllerQueue(name, queue(), lambda request: self.serve(name, request), urgent=urgent)
-        self.coordinator.join(lane)
-        self.queues[name] = lane
-        return lane
+    def controller(self, name, urgent=False, queue=InMemoryQueue):
+        controller = ControllerQueue(name, queue(), lambda request: self.serve(name, request), urgent=urgent)
+        self.coordinator.join(controller)
+        self.queues[name] = controller
+        return controller
 
     async def serve(self, name, request):
         key = request.key
@@ -65,8 +65,8 @@ class Workshop:
         self.lead.gain()
         self.coordinator.wake()
 
-    def add(self, lane, key, delay=0.0, triggers=MODIFIED):
-        return self.coordinator.add(lane, Request(key, self.loop.time() + delay, triggers))
+    def add(self, controller, key, delay=0.0, triggers=MODIFIED):
+        return self.coordinator.add(controller, Request(key, self.loop.time() + delay, triggers))
 
 
 @pytest.fixture
@@ -79,7 +79,7 @@ def workshop(loop):
 
     yield open_one
     for shop in shops:
-        shop.coordinator.close()  # else it begins anew whatever is cancelled at the end
+        shop.coordinator.close()  # otherwise it restarts the runs that teardown cancels
 
 
 def make(loop, limit=2, takes=1.0, clock=LoopClock, **options):
@@ -94,82 +94,76 @@ def make(loop, limit=2, takes=1.0, clock=LoopClock, **options):
 
 
 @pytest.mark.rule("5.2")
-def test_no_two_runs_of_one_object(workshop):
-    """The lock of an object is held for the whole run; what comes meanwhile runs right after."""
+def test_runs_of_one_object_never_overlap(workshop):
     shop = workshop(limit=4)
-    lane = shop.lane("a")
-    shop.add(lane, "x")
+    controller = shop.controller("a")
+    shop.add(controller, "x")
     shop.loop.run_until(0.5)
-    shop.add(lane, "x")
+    shop.add(controller, "x")
     shop.loop.run_until(10)
     assert [at for at, _, _ in shop.started] == [0, 1] and not shop.doubled
 
 
-def test_nothing_is_taken_from_a_queue_once_the_operator_leaves(workshop):
-    """It waits where it is: taken and put back, it would be due again at once, and again."""
-    room = workshop()
-    lane = room.lane("a")
-    room.add(lane, "x")
-    room.lead.is_leaving = True
-    room.loop.run_until(10)
-    assert not room.started and len(lane.queue) == 1
-    assert room.coordinator.statistics().most_running == 0
+def test_nothing_is_dequeued_during_shutdown(workshop):
+    """Dequeuing and requeueing a due request would busy-loop."""
+    shop = workshop()
+    controller = shop.controller("a")
+    shop.add(controller, "x")
+    shop.lead.is_leaving = True
+    shop.loop.run_until(10)
+    assert not shop.started and len(controller.queue) == 1
+    assert shop.coordinator.statistics().most_running == 0
 
 
 def test_controllers_of_one_resource_share_the_lock(workshop):
-    """Two lanes with the same object take turns."""
     shop = workshop(limit=4)
     for name in "ab":
-        shop.add(shop.lane(name), "x")
+        shop.add(shop.controller(name), "x")
     shop.loop.run_until(10)
     assert [(at, name) for at, name, _ in shop.started] == [(0, "a"), (1, "b")]
 
 
-def test_a_lane_that_joins_late_respects_the_locks(workshop):
-    """What runs already is held in a lane that joins while it runs."""
+def test_queue_that_joins_late_respects_held_locks(workshop):
     shop = workshop(limit=4)
-    shop.add(shop.lane("a"), "x")
+    shop.add(shop.controller("a"), "x")
     shop.loop.run_until(0.5)
-    shop.add(shop.lane("b"), "x")
+    shop.add(shop.controller("b"), "x")
     shop.loop.run_until(10)
     assert [(at, name) for at, name, _ in shop.started] == [(0, "a"), (1, "b")]
 
 
 @pytest.mark.rule("5.1")
-def test_the_budget_is_never_exceeded(workshop):
-    """No more than the limit run at once, and the budget is used."""
+def test_concurrency_limit_is_reached_but_never_exceeded(workshop):
     shop = workshop(limit=3)
-    lane = shop.lane("a")
+    controller = shop.controller("a")
     for number in range(10):
-        shop.add(lane, str(number))
+        shop.add(controller, str(number))
     shop.loop.run_until(100)
     assert shop.most == 3 and len(shop.ended) == 10 and shop.loop.time() == 100
     assert shop.coordinator.statistics().most_running == 3
 
 
 @pytest.mark.rule("3.8", "5.1")
-def test_controllers_share_the_budget(workshop):
-    """The limit is the resource's, not each controller's."""
+def test_controllers_share_the_concurrency_limit(workshop):
     shop = workshop(limit=2)
     for name in "ab":
-        lane = shop.lane(name)
+        controller = shop.controller(name)
         for number in range(5):
-            shop.add(lane, f"{name}{number}")
+            shop.add(controller, f"{name}{number}")
     shop.loop.run_until(100)
     assert shop.most == 2 and len(shop.ended) == 10
 
 
 @pytest.mark.rule("5.2")
-def test_no_slot_is_held_by_one_who_waits(workshop):
-    """A hot object with a long run does not cost the others anything but its own slot."""
+def test_request_for_a_locked_object_uses_no_slot(workshop):
     shop = workshop(limit=2, takes=lambda key: 100.0 if key == "hot" else 1.0)
-    lane = shop.lane("a")
+    controller = shop.controller("a")
     for _ in range(1000):
-        shop.add(lane, "hot")
+        shop.add(controller, "hot")
     shop.loop.run_until(0.1)
     for number in range(10):
-        shop.add(lane, "hot")
-        shop.add(lane, str(number))
+        shop.add(controller, "hot")
+        shop.add(controller, str(number))
     shop.loop.run_until(50)
     assert sum(key != "hot" for _, _, key in shop.ended) == 10
     shop.loop.run_until(1000)
@@ -177,10 +171,9 @@ def test_no_slot_is_held_by_one_who_waits(workshop):
 
 
 @pytest.mark.rule("5.3")
-def test_controllers_take_turns(workshop):
-    """A controller with a long queue does not starve another with a short one."""
+def test_controllers_are_served_round_robin(workshop):
     shop = workshop(limit=1)
-    busy, other = shop.lane("busy"), shop.lane("other")
+    busy, other = shop.controller("busy"), shop.controller("other")
     for number in range(10):
         shop.add(busy, f"b{number}")
     for number in range(3):
@@ -190,12 +183,11 @@ def test_controllers_take_turns(workshop):
 
 
 @pytest.mark.rule("5.3")
-def test_an_urgent_lane_goes_first(workshop):
-    """What is urgent is served before all that is not, but under the same lock."""
+def test_urgent_queue_is_served_first(workshop):
     shop = workshop(limit=1)
-    lane, urgent = shop.lane("a"), shop.lane("urgent", urgent=True)
+    controller, urgent = shop.controller("a"), shop.controller("urgent", urgent=True)
     for key in "xyz":
-        shop.add(lane, key)
+        shop.add(controller, key)
     shop.loop.run_until(0.5)
     for key in "xy":
         shop.add(urgent, key)
@@ -204,89 +196,82 @@ def test_an_urgent_lane_goes_first(workshop):
 
 
 @pytest.mark.rule("4.7")
-def test_what_is_due_later_runs_later(workshop):
-    """The timer is set for the earliest due time, and a new earlier one moves it."""
+def test_requests_run_in_order_of_due_time(workshop):
     shop = workshop()
-    lane = shop.lane("a")
-    shop.add(lane, "late", delay=50)
-    shop.add(lane, "later", delay=60)
-    shop.add(lane, "soon", delay=5)
+    controller = shop.controller("a")
+    shop.add(controller, "late", delay=50)
+    shop.add(controller, "later", delay=60)
+    shop.add(controller, "soon", delay=5)
     shop.loop.run_until(100)
     assert [(at, key) for at, _, key in shop.started] == [(5, "soon"), (50, "late"), (60, "later")]
 
 
-def test_what_is_due_later_runs_in_time_though_others_run_before(workshop):
-    """The timer that waits for it is kept as long as nothing is due earlier, and set anew when it has gone off."""
+def test_delayed_request_runs_on_time_despite_earlier_runs(workshop):
     shop = workshop(takes=0.1)
-    lane = shop.lane("a")
-    shop.add(lane, "later", delay=5)
+    controller = shop.controller("a")
+    shop.add(controller, "later", delay=5)
     for number in range(4):
         shop.loop.run_until(number)
-        shop.add(lane, f"at {number}")
-    shop.add(lane, "last", delay=4)
+        shop.add(controller, f"at {number}")
+    shop.add(controller, "last", delay=4)
     shop.loop.run_until(20)
     assert [(round(at, 3), key) for at, _, key in shop.started][-2:] == [(5, "later"), (7, "last")]
 
 
 @pytest.mark.rule("5.4")
-def test_wait_keeps_what_meets_a_run(workshop):
-    """WAIT: merged, and run right after."""
+def test_wait_merges_requests_that_arrive_during_a_run(workshop):
     shop = workshop()
-    lane = shop.lane("a")
-    shop.add(lane, "x")
+    controller = shop.controller("a")
+    shop.add(controller, "x")
     shop.loop.run_until(0.5)
-    assert shop.add(lane, "x") is Added.SCHEDULED
-    assert shop.add(lane, "x") is Added.MERGED
+    assert shop.add(controller, "x") is Added.SCHEDULED
+    assert shop.add(controller, "x") is Added.MERGED
     shop.loop.run_until(10)
     assert [at for at, _, _ in shop.started] == [0, 1]
 
 
 @pytest.mark.rule("5.5")
-def test_discard_drops_and_counts_what_meets_a_run(workshop):
-    """DISCARD: it is gone, and statistics tell of it."""
+def test_discard_drops_and_counts_requests_that_arrive_during_a_run(workshop):
     shop = workshop(conflict=ConflictStrategy.DISCARD)
-    lane = shop.lane("a")
-    shop.add(lane, "x")
+    controller = shop.controller("a")
+    shop.add(controller, "x")
     shop.loop.run_until(0.5)
-    assert shop.add(lane, "x") is None
+    assert shop.add(controller, "x") is None
     shop.loop.run_until(10)
     assert len(shop.started) == 1 and shop.coordinator.statistics().discarded == 1
 
 
 @pytest.mark.rule("5.6")
-def test_requeue_after_delay_puts_back_what_meets_a_run(workshop):
-    """REQUEUE_AFTER_DELAY: it comes back after the delay, counted from its arrival."""
+def test_requeue_after_delay_postpones_requests_that_arrive_during_a_run(workshop):
     shop = workshop(conflict=ConflictStrategy.REQUEUE_AFTER_DELAY, requeue_delay=5.0)
-    lane = shop.lane("a")
-    shop.add(lane, "x")
+    controller = shop.controller("a")
+    shop.add(controller, "x")
     shop.loop.run_until(0.5)
-    shop.add(lane, "x")
+    shop.add(controller, "x")
     shop.loop.run_until(20)
     assert [at for at, _, _ in shop.started] == [0, 5.5]
 
 
 @pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", list(ConflictStrategy))
-def test_what_a_run_asks_for_is_always_kept(workshop, conflict):
-    """The conflict strategy is for changes from outside; a requeue is no such thing."""
+def test_requeue_is_kept_under_every_conflict_strategy(workshop, conflict):
     shop = workshop(conflict=conflict)
-    lane = shop.lane("a")
-    shop.add(lane, "x")
+    controller = shop.controller("a")
+    shop.add(controller, "x")
     shop.loop.run_until(0.5)
-    assert shop.add(lane, "x", triggers=REQUEUE) is Added.SCHEDULED
+    assert shop.add(controller, "x", triggers=REQUEUE) is Added.SCHEDULED
     shop.loop.run_until(20)
     assert [at for at, _, _ in shop.started] == [0, 1]
 
 
 @pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", list(ConflictStrategy))
-def test_the_start_of_a_deletion_is_always_kept(workshop, conflict):
-    """So is all that is in an urgent lane: it is not about what is being run."""
+def test_deletion_and_urgent_requests_are_kept_under_every_conflict_strategy(workshop, conflict):
     shop = workshop(conflict=conflict)
-    lane, urgent = shop.lane("a"), shop.lane("urgent", urgent=True)
-    shop.add(lane, "x")
+    controller, urgent = shop.controller("a"), shop.controller("urgent", urgent=True)
+    shop.add(controller, "x")
     shop.loop.run_until(0.5)
-    assert shop.coordinator.add(lane, Request("x", shop.loop.time(), MODIFIED, afresh=True)) is Added.SCHEDULED
+    assert shop.coordinator.add(controller, Request("x", shop.loop.time(), MODIFIED, afresh=True)) is Added.SCHEDULED
     assert shop.add(urgent, "x") is Added.SCHEDULED
     shop.loop.run_until(20)
     assert [(at, name) for at, name, _ in shop.started] == [(0, "a"), (1, "urgent"), (2, "a")]
@@ -294,39 +279,36 @@ def test_the_start_of_a_deletion_is_always_kept(workshop, conflict):
 
 @pytest.mark.rule("5.7")
 @pytest.mark.parametrize("conflict", list(ConflictStrategy))
-def test_the_conflict_strategy_does_not_touch_what_meets_no_run(workshop, conflict):
-    """An object that only waits is merged as ever."""
+def test_conflict_strategy_does_not_apply_to_queued_objects(workshop, conflict):
     shop = workshop(conflict=conflict, limit=1)
-    lane = shop.lane("a")
-    shop.add(lane, "x")
-    shop.add(lane, "y")
+    controller = shop.controller("a")
+    shop.add(controller, "x")
+    shop.add(controller, "y")
     shop.loop.run_until(0.5)
-    assert shop.add(lane, "y") is Added.MERGED
+    assert shop.add(controller, "y") is Added.MERGED
 
 
-def test_the_outcome_of_a_run_is_put_back(workshop):
-    """What `serve` gives waits next, merged with what came during the run."""
+def test_request_returned_by_a_run_is_enqueued(workshop):
     shop = workshop()
-    lane = shop.lane("a")
+    controller = shop.controller("a")
     shop.outcome = lambda request: Request(request.key, shop.loop.time() + 10, REQUEUE)
-    shop.add(lane, "x")
+    shop.add(controller, "x")
     shop.loop.run_until(30)
     assert [at for at, _, _ in shop.started] == [0, 11, 22]
 
 
 @pytest.mark.rule("5.9")
-def test_a_fault_of_the_runtime_loses_no_request(workshop, caplog):
-    """A bug is reported, and the request is put back, but not at once."""
+def test_internal_error_is_reported_and_the_request_is_retried_later(workshop, caplog):
     bugs = []
     shop = workshop(on_bug=bugs.append)
-    lane = shop.lane("a")
+    controller = shop.controller("a")
 
     def broken(request):
         if not bugs:
             raise ZeroDivisionError
 
     shop.outcome = broken
-    shop.add(lane, "x")
+    shop.add(controller, "x")
     shop.loop.run_until(0.5)
     tasks = asyncio.all_tasks(shop.loop)
     shop.loop.run_until(100)
@@ -336,48 +318,44 @@ def test_a_fault_of_the_runtime_loses_no_request(workshop, caplog):
     assert "failed while processing x; this is a bug in opkit" in caplog.text
 
 
-def test_what_is_to_end_the_process_ends_it(workshop):
-    """It is no fault of the runtime's; yet nothing is left locked by it."""
+def test_keyboard_interrupt_propagates_and_releases_the_lock(workshop):
     shop = workshop()
 
     def interrupted(request):
         raise KeyboardInterrupt
 
     shop.outcome = interrupted
-    shop.add(shop.lane("a"), "x")
+    shop.add(shop.controller("a"), "x")
     with pytest.raises(KeyboardInterrupt):
         shop.loop.run_until(10)
     assert not shop.coordinator.is_running("x")
 
 
 @pytest.mark.rule("4.9")
-def test_closing_refuses_and_starts_nothing(workshop):
-    """What runs goes on; nothing else begins."""
+def test_close_rejects_requests_and_starts_no_runs(workshop):
     shop = workshop(limit=1)
-    lane = shop.lane("a")
-    shop.add(lane, "x")
-    shop.add(lane, "y")
+    controller = shop.controller("a")
+    shop.add(controller, "x")
+    shop.add(controller, "y")
     shop.loop.run_until(0.5)
     shop.coordinator.close()
-    assert shop.add(lane, "z") is Added.REFUSED
+    assert shop.add(controller, "z") is Added.REFUSED
     shop.loop.run_until(10)
     assert [key for _, _, key in shop.started] == ["x"] and len(shop.ended) == 1
 
 
-def test_closing_leaves_no_timer_behind(workshop):
-    """What is due later does not start any more."""
+def test_close_cancels_the_timer(workshop):
     shop = workshop()
-    shop.add(shop.lane("a"), "later", delay=50)
+    shop.add(shop.controller("a"), "later", delay=50)
     shop.loop.run_now()
     shop.coordinator.close()
     assert shop.loop.next_timer() is None
 
 
 @pytest.mark.parametrize("grace, unfinished, ended", [(2.0, [], 1.0), (0.25, [("a", "x")], 0.25)], ids=["ends", "cut"])
-def test_draining_waits_for_the_grace_and_then_cancels(workshop, grace, unfinished, ended):
-    """What does not end within the grace is cancelled, and named."""
+def test_drain_cancels_runs_after_the_grace_period(workshop, grace, unfinished, ended):
     shop = workshop()
-    shop.add(shop.lane("a"), "x")
+    shop.add(shop.controller("a"), "x")
     shop.loop.run_now()
     shop.coordinator.close()
     drained = shop.loop.create_task(shop.coordinator.drain(grace))
@@ -386,12 +364,11 @@ def test_draining_waits_for_the_grace_and_then_cancels(workshop, grace, unfinish
     assert [at for at, _, _ in shop.ended] == [ended]
 
 
-def test_it_is_idle_when_nothing_is_about_to_begin_either(workshop):
-    """What was held up by a run, or waited for its slot, begins right after it."""
+def test_wait_idle_includes_runs_that_are_about_to_start(workshop):
     shop = workshop(limit=1)
-    lane = shop.lane("a")
+    controller = shop.controller("a")
     for key in "xyx":
-        shop.add(lane, key)
+        shop.add(controller, key)
         shop.loop.run_now()
     waited = shop.loop.create_task(shop.coordinator.wait_idle(10.0))
     shop.loop.run_until(2.5)
@@ -400,20 +377,18 @@ def test_it_is_idle_when_nothing_is_about_to_begin_either(workshop):
     assert waited.done()
 
 
-def test_draining_where_nothing_has_ever_run_is_over_at_once(workshop):
-    """Nothing is waited for."""
+def test_drain_without_runs_returns_immediately(workshop):
     shop = workshop()
     drained = shop.loop.create_task(shop.coordinator.drain(10.0))
     shop.loop.run_now()
     assert drained.result() == []
 
 
-def test_draining_waits_for_the_last_run_of_all(workshop):
-    """One that has ended is not the end of the others."""
+def test_drain_waits_for_all_runs(workshop):
     shop = workshop(takes=lambda key: {"short": 1.0, "long": 3.0}[key])
-    lane = shop.lane("a")
+    controller = shop.controller("a")
     for key in ("short", "long"):
-        shop.add(lane, key)
+        shop.add(controller, key)
     shop.loop.run_now()
     shop.coordinator.close()
     drained = shop.loop.create_task(shop.coordinator.drain(10.0))
@@ -424,10 +399,9 @@ def test_draining_waits_for_the_last_run_of_all(workshop):
 
 
 @pytest.mark.parametrize("takes, over", [(1.0, 2.0), (100.0, 4.0)], ids=["cleans-up", "goes-on"])
-def test_a_run_that_is_cut_off_has_some_seconds_for_its_end(workshop, takes, over):
-    """To clean up, but not to hold up the exit."""
+def test_cancelled_run_gets_limited_time_to_clean_up(workshop, takes, over):
     shop = workshop()
-    lane = shop.lane("a")
+    controller = shop.controller("a")
 
     async def stubborn(request):
         try:
@@ -435,8 +409,8 @@ def test_a_run_that_is_cut_off_has_some_seconds_for_its_end(workshop, takes, ove
         except asyncio.CancelledError:
             await asyncio.sleep(takes)
 
-    lane.serve = stubborn
-    shop.add(lane, "x")
+    controller.serve = stubborn
+    shop.add(controller, "x")
     shop.loop.run_now()
     shop.coordinator.close()
     drained = shop.loop.create_task(shop.coordinator.drain(1.0))
@@ -447,30 +421,28 @@ def test_a_run_that_is_cut_off_has_some_seconds_for_its_end(workshop, takes, ove
 
 
 @pytest.mark.rule("11.2")
-def test_suspending_cancels_and_clears_until_it_is_resumed(workshop):
-    """Another process leads: nothing runs, waits or is accepted; then again as before."""
+def test_suspend_cancels_runs_and_clears_the_queue(workshop):
     shop = workshop(limit=1)
-    lane = shop.lane("a")
-    shop.add(lane, "x")
-    shop.add(lane, "y")
+    controller = shop.controller("a")
+    shop.add(controller, "x")
+    shop.add(controller, "y")
     shop.loop.run_until(0.5)
     shop.lose_lead()
     shop.loop.run_until(5)
-    assert shop.add(lane, "z") is Added.REFUSED
+    assert shop.add(controller, "z") is Added.REFUSED
     assert shop.coordinator.statistics().waiting == shop.coordinator.statistics().running == 0
     shop.gain_lead()
-    shop.add(lane, "z")
+    shop.add(controller, "z")
     shop.loop.run_until(10)
     assert [key for _, _, key in shop.started] == ["x", "z"]
 
 
 @pytest.mark.rule("11.4")
-def test_what_a_queue_has_kept_meanwhile_runs_when_the_lead_is_back(workshop):
-    """One that lasts may keep what is asked for: nobody has to ask again."""
+def test_requests_kept_by_a_persistent_queue_run_when_leadership_returns(workshop):
     shop = workshop(limit=1)
-    lane = shop.lane("a")
-    lane.queue.clear = lambda: None
-    shop.add(lane, "x", 10)
+    controller = shop.controller("a")
+    controller.queue.clear = lambda: None
+    shop.add(controller, "x", 10)
     shop.loop.run_now()
     shop.lose_lead()
     shop.loop.run_until(20)
@@ -480,25 +452,23 @@ def test_what_a_queue_has_kept_meanwhile_runs_when_the_lead_is_back(workshop):
 
 
 @pytest.mark.rule("11.3")
-def test_a_run_that_is_cancelled_before_its_first_line_lets_go_of_its_object(workshop):
-    """The lead is lost in the very turn of the loop in which it starts."""
+def test_run_cancelled_before_it_starts_releases_its_lock(workshop):
     shop = workshop(limit=1)
-    lane = shop.lane("a")
-    shop.add(lane, "x")
+    controller = shop.controller("a")
+    shop.add(controller, "x")
     shop.loop.call_soon(shop.lose_lead)
     shop.loop.run_until(5)
     assert not shop.started and not shop.coordinator.is_running("x")
     shop.gain_lead()
-    shop.add(lane, "x")
+    shop.add(controller, "x")
     shop.loop.run_until(10)
     assert shop.started == [(5, "a", "x")]
 
 
-def test_a_run_is_being_cancelled_until_it_ends_and_the_next_one_of_its_object_is_not(workshop):
-    """What a handler does to its own run later on is not the runtime's doing."""
+def test_cancelling_flag_does_not_carry_over_to_the_next_run(workshop):
     shop = workshop()
-    lane = shop.lane("a")
-    shop.add(lane, "x")
+    controller = shop.controller("a")
+    shop.add(controller, "x")
     shop.loop.run_until(0.5)
     assert shop.coordinator.is_running("x") and not shop.coordinator.is_cancelling("x")
     shop.lose_lead()
@@ -506,7 +476,7 @@ def test_a_run_is_being_cancelled_until_it_ends_and_the_next_one_of_its_object_i
     shop.loop.run_now()
     assert not shop.coordinator.is_running("x")
     shop.gain_lead()
-    shop.add(lane, "x")
+    shop.add(controller, "x")
     shop.loop.run_now()
     assert shop.coordinator.is_running("x") and not shop.coordinator.is_cancelling("x")
 
@@ -515,8 +485,8 @@ histories = st.lists(
     st.tuples(
         st.sampled_from(["a", "b"]),  # the controller
         st.sampled_from("uvwxyz"),  # the object
-        st.sampled_from([0.0, 0.0, 0.3, 2.0]),  # how long until the next event
-        st.sampled_from([0.0, 0.0, 1.0, 3.0]),  # how long until this one is due
+        st.sampled_from([0.0, 0.0, 0.3, 2.0]),  # seconds until the next event
+        st.sampled_from([0.0, 0.0, 1.0, 3.0]),  # seconds until this request is due
     ),
     max_size=60,
 )
@@ -525,11 +495,11 @@ histories = st.lists(
 @pytest.mark.rule("5.9")
 @settings(max_examples=60, deadline=None)
 @given(histories, st.integers(1, 4), st.integers(0, 3), st.sampled_from(["requeue", "none"]))
-def test_any_history_keeps_the_promises(history, limit, seed, outcome):
-    """Never two runs of one object, never more than the budget, and each object runs after its last event."""
+def test_invariants_hold_for_any_request_sequence(history, limit, seed, outcome):
+    """Runs never overlap or exceed the limit, and each object runs after its last event."""
     loop = VirtualLoop(seed)
     shop = make(loop, limit=limit, takes=lambda key: 0.5 + "uvwxyz".index(key) / 3)
-    queues = {name: shop.lane(name) for name in "ab"}
+    queues = {name: shop.controller(name) for name in "ab"}
     requeued = collections.Counter()
 
     def again(request):
@@ -557,22 +527,21 @@ def test_any_history_keeps_the_promises(history, limit, seed, outcome):
 
 
 @pytest.mark.rule("4.7")
-def test_a_timer_that_fires_too_early_is_set_again(workshop):
-    """Loops may fire within their clock's resolution before the time: nothing is due yet, and nothing is lost."""
+def test_timer_that_fires_early_is_rescheduled(workshop):
+    """Event loops may fire early by up to their clock resolution."""
 
     class Early(LoopClock):
         def call_at(self, when, *args):
             return super().call_at(when - 0.25 if when - self.now() > 0.5 else when, *args)
 
     shop = workshop(clock=Early)
-    shop.add(shop.lane("a"), "x", delay=10)
+    shop.add(shop.controller("a"), "x", delay=10)
     shop.loop.run_until(100)
     assert shop.started == [(10, "a", "x")]
 
 
 @pytest.mark.rule("4.7")
-def test_the_timer_stays_while_nothing_moves_what_is_due_next(workshop):
-    """Most runs end so: a timer for each of them would be most of what they cost."""
+def test_timer_is_reused_while_the_next_due_time_is_unchanged(workshop):
     times = []
 
     class Counting(LoopClock):
@@ -581,16 +550,15 @@ def test_the_timer_stays_while_nothing_moves_what_is_due_next(workshop):
             return super().call_at(when, *args)
 
     shop = workshop(clock=Counting)
-    lane = shop.lane("a")
-    shop.add(lane, "later", delay=100)
+    controller = shop.controller("a")
+    shop.add(controller, "later", delay=100)
     for number in range(20):
-        shop.add(lane, "x")
+        shop.add(controller, "x")
         shop.loop.run_until(2 * number + 2)
     assert len(shop.ended) == 20 and times == [100]
 
 
-def test_a_burst_of_requests_is_looked_at_once(workshop):
-    """However many come in one turn of the loop."""
+def test_burst_of_requests_causes_one_queue_scan(workshop):
     asked = []
 
     class Counting(InMemoryQueue):
@@ -599,62 +567,58 @@ def test_a_burst_of_requests_is_looked_at_once(workshop):
             return super().take(now)
 
     shop = workshop()
-    lane = shop.lane("a", queue=Counting)
+    controller = shop.controller("a", queue=Counting)
     for number in range(100):
-        shop.add(lane, str(number), delay=5)
+        shop.add(controller, str(number), delay=5)
     shop.loop.run_until(4)
     assert asked == [0]
 
 
-def test_a_queue_can_tell_of_what_has_come_to_it_by_itself(workshop):
-    """One that is shared with others, for example."""
+def test_queue_can_wake_the_coordinator(workshop):
 
     class Shared(InMemoryQueue):
         def bind(self, wake):
             self.wake = wake
 
     shop = workshop()
-    queue = shop.lane("a", queue=Shared).queue
+    queue = shop.controller("a", queue=Shared).queue
     queue.add(Request("x", 0.0, MODIFIED))
     queue.wake()
     shop.loop.run_now()
     assert shop.started == [(0, "a", "x")]
 
 
-def test_no_timer_is_left_while_the_budget_is_used_up(workshop):
-    """Nothing can start before a run ends, and that end looks again."""
+def test_no_timer_is_set_while_at_the_concurrency_limit(workshop):
     shop = workshop(limit=1, takes=100.0)
-    lane = shop.lane("a")
-    shop.add(lane, "waits", delay=5)
+    controller = shop.controller("a")
+    shop.add(controller, "waits", delay=5)
     shop.loop.run_now()
-    shop.add(lane, "runs")
+    shop.add(controller, "runs")
     shop.loop.run_now()
     assert shop.loop.next_timer() == 100
     shop.loop.run_until(150)
     assert [(at, key) for at, _, key in shop.started] == [(0, "runs"), (100, "waits")]
 
 
-def test_a_gate_that_is_opened_opens_no_other(workshop):
-    """What waits behind another one goes on waiting."""
+def test_opening_one_gate_leaves_the_others_closed(workshop):
     shop = workshop()
-    lane = shop.lane("a")
+    controller = shop.controller("a")
     shop.coordinator.set_gates(frozenset({"one", "two"}))
     for namespace in ("one", "two"):
-        shop.coordinator.add(lane, behind(shop, namespace, namespace))
+        shop.coordinator.add(controller, behind(shop, namespace, namespace))
     shop.coordinator.set_gates(frozenset({"two"}))
     shop.loop.run_until(5)
     assert [key for _, _, key in shop.started] == ["one"]
 
 
-def test_a_gate_for_everything_lets_nothing_through(workshop):
-    """Whatever namespace it is of, and whether it ran before or not."""
+def test_cluster_wide_gate_blocks_every_request(workshop):
     shop = workshop()
-    lane = shop.lane("a")
-    shop.add(lane, "ran")
+    controller = shop.controller("a")
+    shop.add(controller, "ran")
     shop.loop.run_until(2)
     shop.coordinator.set_gates(frozenset({None}))
-    shop.add(lane, "ran")
-    shop.coordinator.add(lane, behind(shop, "new"))
+    shop.add(controller, "ran")
+    shop.coordinator.add(controller, behind(shop, "new"))
     shop.loop.run_until(5)
     assert len(shop.started) == 1
     shop.coordinator.set_gates(frozenset())
@@ -663,22 +627,21 @@ def test_a_gate_for_everything_lets_nothing_through(workshop):
 
 
 def behind(shop, key, namespace="ns"):
-    """A request for an object of this namespace."""
+    """Return a request for an object in this namespace."""
     return Request(key, shop.loop.time(), MODIFIED, body={"metadata": {"namespace": namespace}})
 
 
 def test_only_first_runs_wait_at_a_gate(workshop):
-    """What ran when it came goes on; what waits starts when the gate of its namespace is opened."""
     shop = workshop(limit=4)
-    lane = shop.lane("a")
-    shop.coordinator.add(lane, behind(shop, "ran"))
+    controller = shop.controller("a")
+    shop.coordinator.add(controller, behind(shop, "ran"))
     shop.loop.run_until(0.5)
     shop.coordinator.set_gates(frozenset({"ns"}))
     for request in (behind(shop, "ran"), behind(shop, "new"), behind(shop, "elsewhere", "other")):
-        shop.coordinator.add(lane, request)
+        shop.coordinator.add(controller, request)
     shop.loop.run_until(5)
     assert [(at, key) for at, _, key in shop.started] == [(0, "ran"), (0.5, "elsewhere"), (1, "ran")]
-    late = shop.lane("late")  # and is held for what waits, but not for what has run
+    late = shop.controller("late")  # a late queue is blocked only for objects that have not run
     for key in ("ran", "new"):
         shop.add(late, key)
     shop.loop.run_until(8)
@@ -687,6 +650,6 @@ def test_only_first_runs_wait_at_a_gate(workshop):
     shop.loop.run_until(20)
     assert sorted((name, key) for _, name, key in shop.started[4:]) == [("a", "new"), ("late", "new")]
     assert shop.started[4][0] == 8
-    shop.add(shop.lane("after all"), "new")
+    shop.add(shop.controller("after all"), "new")
     shop.loop.run_until(30)
     assert shop.started[6:] == [(20, "after all", "new")]

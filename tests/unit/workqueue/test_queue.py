@@ -1,4 +1,4 @@
-"""The queue, against a model that has nothing clever in it: a dict of what waits."""
+"""Test the in-memory queue against a simple model."""
 
 import dataclasses
 
@@ -21,14 +21,14 @@ def request(key="a", due=0.0, trigger=Trigger.MODIFIED, **fields):
 
 @dataclasses.dataclass
 class Waiting:
-    """What the model knows of one waiting request: when it is due, and since when it stands in line for that time."""
+    """Model one queued request: its due time and its position among requests due at that time."""
 
     due: float
     place: int
 
 
 class QueueMachine(RuleBasedStateMachine):
-    """Adds, takes, holds, releases, cancels and clears, in any order."""
+    """Add, take, hold, release, cancel and clear in any order."""
 
     def __init__(self):
         super().__init__()
@@ -126,7 +126,7 @@ class QueueMachine(RuleBasedStateMachine):
         assert len(self.queue.due(self.now)) == len(due)
 
     @invariant()
-    def statistics_tell_the_same(self):
+    def statistics_match_the_model(self):
         statistics = self.queue.statistics()
         assert (statistics.waiting, statistics.held, statistics.closed) == (
             len(self.waiting),
@@ -139,8 +139,7 @@ TestQueueAgainstModel = QueueMachine.TestCase
 TestQueueAgainstModel.settings = settings(max_examples=60, stateful_step_count=40, deadline=None)
 
 
-def test_stale_entries_are_swept_out():
-    """A key that is cancelled and added for ever leaves no growing heap behind."""
+def test_cancelled_heap_entries_are_bounded():
     queue = InMemoryQueue()
     for number in range(10_000):
         queue.add(request("a", float(number)))
@@ -149,8 +148,7 @@ def test_stale_entries_are_swept_out():
 
 
 @pytest.mark.rule("4.7")
-def test_requests_due_at_the_same_time_come_in_the_order_in_which_they_were_added():
-    """Nobody overtakes among equals, be they few or so many that they are sorted."""
+def test_requests_with_equal_due_times_are_fifo():
     for count in (4, 200):
         queue, keys = InMemoryQueue(), [str(number * 7 % count) for number in range(count)]
         for key in keys:
@@ -158,8 +156,7 @@ def test_requests_due_at_the_same_time_come_in_the_order_in_which_they_were_adde
         assert [queue.take(1.0).key for _ in keys] == keys
 
 
-def test_what_was_given_out_is_not_given_out_again():
-    """One addition, one taking."""
+def test_request_is_taken_only_once():
     queue = InMemoryQueue()
     queue.add(request("a"))
     assert queue.take(0.0).key == "a"
@@ -168,8 +165,7 @@ def test_what_was_given_out_is_not_given_out_again():
 
 @pytest.mark.rule("4.4")
 @pytest.mark.parametrize("held_first", [True, False], ids=["held, then added", "added, then held"])
-def test_a_request_of_a_held_key_waits_for_its_release(held_first):
-    """A thousand additions during a run are one request, which is given out right after it."""
+def test_request_of_a_held_key_waits_for_its_release(held_first):
     queue = InMemoryQueue()
     if held_first:
         queue.hold("a")
@@ -182,8 +178,7 @@ def test_a_request_of_a_held_key_waits_for_its_release(held_first):
     assert queue.take(5.0) is None
 
 
-def test_a_held_key_does_not_hold_up_the_others():
-    """The next key is given out although the first one is held."""
+def test_held_key_does_not_block_the_others():
     queue = InMemoryQueue()
     queue.add(request("a", 0.0))
     queue.add(request("b", 1.0))
@@ -191,8 +186,7 @@ def test_a_held_key_does_not_hold_up_the_others():
     assert queue.take(1.0).key == "b"
 
 
-def test_a_request_that_a_merge_makes_due_later_waits_for_that():
-    """A backoff whose early run is spent holds back the change that waits."""
+def test_merge_can_postpone_a_queued_request():
     queue = InMemoryQueue()
     queue.add(request("a"))
     queue.add(request("a", 30.0, Trigger.RETRY, attempt=2, overtaken=True, retry_due=30.0))

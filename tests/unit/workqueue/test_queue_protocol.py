@@ -1,4 +1,4 @@
-"""The queue protocol: the queue that comes with opkit, and one with priorities in its place."""
+"""Test the queue protocol with the built-in queue and a custom priority queue."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from opkit.testing import QueueConformance
 
 
 class PriorityQueue:
-    """An implementation of one's own: of what is due, the most important key comes first."""
+    """Implement a custom queue that returns the due request with the highest priority."""
 
     def __init__(self, priority=lambda request: 0):
         self._priority = priority
@@ -86,8 +86,7 @@ def registry():
 
 
 @pytest.mark.rule("4.8")
-def test_a_queue_of_ones_own_takes_the_place(event_injector, registry):
-    """The operator serves what the given queue gives, in its order."""
+def test_custom_queue_determines_the_reconcile_order(event_injector, registry):
     names = []
 
     @opkit.reconcile("example.com", "v1", "webs", registry=registry)
@@ -108,8 +107,8 @@ def test_a_queue_of_ones_own_takes_the_place(event_injector, registry):
 
 
 @pytest.mark.rule("4.8")
-def test_with_it_a_second_controller_is_refused(registry):
-    """A queue of one's own has no way to tell two controllers apart."""
+def test_custom_queue_rejects_a_second_controller(registry):
+    """A custom queue cannot distinguish controllers."""
 
     @opkit.reconcile("example.com", "v1", "webs", label_selector="a", registry=registry)
     async def one(name):

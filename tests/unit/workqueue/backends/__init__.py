@@ -1,1 +1,1 @@
-"""Shared queues: the engines of each, held to one suite."""
+"""Test shared queues and their backends."""

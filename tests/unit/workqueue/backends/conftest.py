@@ -1,4 +1,4 @@
-"""Several operators over one queue, whose handler takes a while."""
+"""Provide a group of operators with one shared queue and a slow handler."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Several processes of an operator over one shared queue, in one virtual time."""
+"""Run several operator processes with one shared queue in virtual time."""
 
 import asyncio
 import contextvars
@@ -17,7 +17,7 @@ _OWNER = contextvars.ContextVar("owner", default=None)
 
 
 class Member(Process):
-    """One of several processes in a loop: its tasks are those that it has started, and that these have."""
+    """Run one of several processes in an event loop, and track the tasks that descend from it."""
 
     owners = weakref.WeakKeyDictionary()
 
@@ -41,7 +41,7 @@ class Member(Process):
 
 
 class Group(FakeEventInjector):
-    """An injector whose operator watches, and any number of other processes with the same handlers."""
+    """Run a watcher and any number of additional processes with the same handlers."""
 
     def __init__(self, handlers, settings=None, *, role=Role.WATCH, seed=0):
         self.data = Data()
@@ -69,7 +69,7 @@ class Group(FakeEventInjector):
         return self._make(self._settings, self.seed, self._gates)
 
     def start(self, name, role=Role.WORK, settings=None):
-        """One more process, or another one of its name."""
+        """Start a process under this name."""
         seed = random.Random(name).getrandbits(32)
         process = self.processes[name] = self._make(self._settings_of(role, settings), seed, Gates())
         self._loop.run_now()
@@ -77,16 +77,16 @@ class Group(FakeEventInjector):
 
     @property
     def operator(self):
-        """The injector's own, which watches."""
+        """The injector's own operator, which watches."""
         return self._process.operator
 
     @property
     def watcher(self):
-        """Its way to the queue."""
+        """The watcher's connection to the queue."""
         return self._settings.queue.strategy
 
     def cut(self, *names, off=True):
-        """Let these processes not reach the queue, or reach it again."""
+        """Disconnect these processes from the queue, or reconnect them."""
         for name in names:
             self.processes[name].operator.settings.queue.strategy.is_cut = off
 
@@ -96,20 +96,20 @@ class Group(FakeEventInjector):
         super().close()
 
     def waiting(self):
-        """The names of what waits in the queue, for more than a resync."""
+        """Return the names of the queued objects, excluding distant resyncs."""
         soon = self.now + 1000
         return sorted(entry.name for entry in self.data.waiting.values() if entry.request.due <= soon)
 
 
 class Runs:
-    """What ran when, of a handler that takes a while."""
+    """Record the calls of a slow handler."""
 
     def __init__(self, seconds=1.0):
         self.seconds = seconds
         self.names = []
         self.going_on = set()
         self.at_once = []
-        """Objects that had two runs at the same time: there must not be any."""
+        """Objects that were reconciled twice concurrently; must stay empty."""
 
     async def run(self, name):
         if name in self.going_on:
@@ -123,7 +123,7 @@ class Runs:
 
 
 def settings(**options):
-    """Settings with these values: `queue__hold=3.0` is that of `settings.queue.hold`."""
+    """Return settings with these values; `queue__hold=3.0` sets `settings.queue.hold`."""
     made = Settings()
     for name, value in options.items():
         branch, _, field = name.rpartition("__")
@@ -132,7 +132,7 @@ def settings(**options):
 
 
 def add(group, count):
-    """So many objects; their names."""
+    """Create `count` Secrets and return their names."""
     names = [f"s{number:03}" for number in range(count)]
     for name in names:
         group.add("secrets", name)

@@ -1,4 +1,4 @@
-"""A shared queue in corners that few get into: late answers, standbys that lag, engines that fail in their own way."""
+"""Test edge cases of shared queues: late responses, lagging standbys and backend failures."""
 
 import asyncio
 
@@ -16,7 +16,7 @@ from tests.unit.workqueue.backends.group import Group, add, settings
 
 
 def fail_once(backlog, name, error):
-    """Let the next call of a method raise this."""
+    """Make the next call of a backend method raise `error`."""
     method = getattr(backlog, name)
 
     async def fail(*args, **options):
@@ -26,7 +26,7 @@ def fail_once(backlog, name, error):
     setattr(backlog, name, fail)
 
 
-def test_more_than_the_limit_comes_back_after_an_outage(registry, runs):
+def test_requests_beyond_the_buffer_limit_are_enqueued_after_an_outage(registry, runs):
     with Group(registry, settings(queue__limit=3)) as group:
         group.start("a")
         group.advance(10)
@@ -39,8 +39,7 @@ def test_more_than_the_limit_comes_back_after_an_outage(registry, runs):
         assert sorted(set(runs.names)) == names
 
 
-def test_a_standby_that_lags_takes_nothing_out():
-    """An object that left its selector and is back is waited for: only who leads may know otherwise."""
+def test_lagging_standby_removes_nothing_from_the_queue():
     registry = Registry()
 
     @opkit.reconcile("secrets", registry=registry, label_selector="app=x")
@@ -68,8 +67,7 @@ def test_a_standby_that_lags_takes_nothing_out():
 
 @pytest.mark.parametrize("error", [BacklogError("the database does not exist"), ValueError("no engine should do that")])
 @pytest.mark.parametrize("method", ["put", "take", "done", "extend"])
-def test_any_failure_passes(group, runs, method, error):
-    """An engine that refuses for a while, or has a fault of its own, is tried again."""
+def test_any_backend_error_is_retried(group, runs, method, error):
     worker = group.start("a")
     group.advance(1)
     backlog = group.watcher if method == "put" else worker.operator.settings.queue.strategy
@@ -80,10 +78,10 @@ def test_any_failure_passes(group, runs, method, error):
     assert group.data.held == {}
 
 
-def test_workers_take_no_part_in_the_election(group, runs):
+def test_workers_do_not_take_part_in_leader_election(group, runs):
     class Elector:
         async def run(self, lead):
-            await asyncio.Event().wait()  # somebody else leads
+            await asyncio.Event().wait()  # never becomes the leader
 
     names = add(group, 2)
     group.start("a", settings=settings(leader_election__mode="custom", leader_election__elector=Elector()))
@@ -91,8 +89,8 @@ def test_workers_take_no_part_in_the_election(group, runs):
     assert sorted(runs.names) == names
 
 
-def test_what_comes_too_late_is_given_back(group, runs):
-    """Its time began when it was asked for. Extensions of other objects since then don't count for it."""
+def test_claim_received_too_late_is_released(group, runs):
+    """A claim's timeout starts when it is requested; extensions of other claims do not apply to it."""
     runs.seconds = 100.0
     short = settings(queue__hold=10.0, parallel__limit=2)
     group.add("secrets", "first")
@@ -119,7 +117,7 @@ def test_what_comes_too_late_is_given_back(group, runs):
 
 
 def test_versions_need_controllers_of_different_names():
-    """Their objects are the same, and so would be what waits for them."""
+    """They would otherwise share queue entries."""
     registry = Registry()
     for version in ("v1", "v2"):
 
@@ -131,7 +129,7 @@ def test_versions_need_controllers_of_different_names():
         registry.compile(settings(queue__strategy=opkit.backlog.memory()))
 
 
-def test_finalizers_of_workers_are_not_called_by_who_watches(registry):
+def test_on_leave_finalize_is_rejected_with_separate_workers(registry):
     made = settings(finalizers__on_leave="finalize", queue__strategy=opkit.backlog.memory())
     made.check()
     made.queue.role = "watch"
@@ -139,8 +137,7 @@ def test_finalizers_of_workers_are_not_called_by_who_watches(registry):
         made.check()
 
 
-def test_counting_takes_its_time(registry, runs):
-    """What is held is extended meanwhile."""
+def test_slow_count_does_not_delay_claim_extensions(registry, runs):
     runs.seconds = 200.0
     with Group(registry, role=Role.ALL) as group:
         counts = group.watcher.counts
@@ -155,8 +152,7 @@ def test_counting_takes_its_time(registry, runs):
         assert runs.names == ["s000"]
 
 
-def test_objects_may_have_the_same_tokens():
-    """They only rise for each of them."""
+def test_different_objects_may_have_equal_claim_tokens():
 
     class Engine:
         async def done(self, ends):
@@ -174,7 +170,7 @@ def test_objects_may_have_the_same_tokens():
     asyncio.run(main())
 
 
-def test_an_engine_that_never_lets_go_holds_up_no_stop(group):
+def test_hanging_backend_close_does_not_block_shutdown(group):
     worker = group.start("a")
     group.advance(3)
 
@@ -186,8 +182,7 @@ def test_an_engine_that_never_lets_go_holds_up_no_stop(group):
     assert worker.has_ended
 
 
-def test_shutdown_handlers_may_write(runs):
-    """When nothing runs any more, the time of what was held is no limit."""
+def test_shutdown_handlers_may_write_after_claims_have_ended(runs):
     registry, held = Registry(), []
 
     @opkit.reconcile("secrets", registry=registry)
@@ -208,8 +203,7 @@ def test_shutdown_handlers_may_write(runs):
         assert held == [True]
 
 
-def test_an_api_server_that_is_away_is_a_failure_like_any_other(group, runs):
-    """Of that run: the next one comes by the retry policy, with any worker."""
+def test_api_server_error_is_retried_like_any_failure(group, runs):
     add(group, 1)
     fail_once(group.start("a").cluster, "get", opkit.ApiError("away", status=503))
     group.advance(0.5)
@@ -219,8 +213,7 @@ def test_an_api_server_that_is_away_is_a_failure_like_any_other(group, runs):
     assert runs.names == ["s000"]
 
 
-def test_a_process_that_stood_still_ends_its_runs_and_goes_on(group, runs):
-    """It wakes after its time, and what it cancels gets a moment to end: it need not exit."""
+def test_paused_worker_cancels_expired_reconciles_and_continues(group, runs):
     runs.seconds = 100.0
     add(group, 1)
     worker = group.start("a")
@@ -231,8 +224,7 @@ def test_a_process_that_stood_still_ends_its_runs_and_goes_on(group, runs):
     assert runs.names == ["s000"] * 2, "cancelled, and begun again"
 
 
-def test_a_failure_that_goes_on_is_told_once(group, runs, caplog):
-    """With its traceback, if nobody knows what it is."""
+def test_persistent_backend_error_is_logged_once_with_its_traceback(group, runs, caplog):
     backlog = group.start("a").operator.settings.queue.strategy
     group.advance(1)
 
@@ -242,9 +234,9 @@ def test_a_failure_that_goes_on_is_told_once(group, runs, caplog):
     backlog.take = backlog.reclaim = broken
     add(group, 1)
     group.advance(50)
-    told = [record for record in caplog.records if "can't be used" in record.message]
-    assert len(told) == 1
-    assert told[0].exc_info[0] is ValueError
+    logged = [record for record in caplog.records if "can't be used" in record.message]
+    assert len(logged) == 1
+    assert logged[0].exc_info[0] is ValueError
 
 
 def test_successful_reads_do_not_end_an_outage_of_writes(group, runs, caplog):

@@ -1,4 +1,4 @@
-"""Entries as text: nothing is lost on the way, and another version of opkit can read it."""
+"""Test that queue entries serialize losslessly and are forward compatible."""
 
 import json
 
@@ -44,8 +44,7 @@ def fields(entry):
 
 
 @given(entries)
-def test_all_comes_back(entry):
-    """Whatever is in it, also after some time."""
+def test_entry_round_trips(entry):
     text = to_text(entry, 5000.0)
     assert fields(from_text(text, entry.place, 5000.0 + entry.request.due, 5000.0)) == fields(entry)
     later = from_text(text, entry.place, 5000.0 + entry.request.due, 5100.0).request
@@ -53,8 +52,7 @@ def test_all_comes_back(entry):
     assert entry.request.retry_due is None or later.retry_due == pytest.approx(entry.request.retry_due - 100)
 
 
-def test_another_version_may_know_more():
-    """Its fields are ignored, and a trigger that nobody here knows is somebody's wish."""
+def test_unknown_fields_are_ignored_and_unknown_triggers_become_manual():
     text = json.dumps({"n": "home", "t": ["TIDE"], "new": {"a": 1}})
     found = from_text(text, Entry("r", "c", None, "home", Request("uid", 0.0, frozenset())).place, 0.0, 0.0)
     assert found.name == "home"

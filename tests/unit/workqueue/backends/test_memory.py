@@ -1,4 +1,4 @@
-"""The shared queue in memory."""
+"""Test the in-memory backend against the conformance suite."""
 
 from opkit._workqueue.backends.memory import Data, MemoryBacklog
 from opkit.testing import BacklogConformance

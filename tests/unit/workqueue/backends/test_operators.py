@@ -1,4 +1,4 @@
-"""Operators over one queue: watchers put, workers take, and nobody is lost or doubled, whatever dies on the way."""
+"""Test that watchers and workers on a shared queue lose and duplicate nothing when processes fail."""
 
 import itertools
 import unittest.mock
@@ -14,7 +14,7 @@ from tests.unit.workqueue.backends.group import Group, add, settings
 
 
 @pytest.mark.rule("19.7")
-def test_watchers_only_put_and_workers_take(group, runs):
+def test_watchers_only_enqueue_and_workers_reconcile(group, runs):
     names = add(group, 50)
     group.advance(60)
     assert runs.names == []
@@ -28,8 +28,7 @@ def test_watchers_only_put_and_workers_take(group, runs):
 
 
 @pytest.mark.rule("19.3")
-def test_work_is_shared_while_runs_are_long(group, runs):
-    """Nobody keeps what others could begin."""
+def test_long_reconciles_are_spread_across_workers(group, runs):
     runs.seconds = 100.0
     add(group, 12)
     for worker in ("a", "b", "c"):
@@ -39,7 +38,7 @@ def test_work_is_shared_while_runs_are_long(group, runs):
 
 
 @pytest.mark.rule("19.4")
-def test_a_killed_worker_loses_nothing(group, runs):
+def test_claims_of_a_killed_worker_are_redelivered(group, runs):
     runs.seconds = 10.0
     names = add(group, 4)
     first = group.start("a", settings=settings(parallel__limit=4))
@@ -54,8 +53,7 @@ def test_a_killed_worker_loses_nothing(group, runs):
 
 
 @pytest.mark.rule("19.4")
-def test_a_worker_that_stops_gives_back_what_it_has(group, runs):
-    """At once, and not when its time is over: a run that had to be cancelled too."""
+def test_stopping_worker_releases_its_claims_immediately(group, runs):
     runs.seconds = 100.0
     names = add(group, 2)
     first = group.start("a", settings=settings(parallel__limit=2, shutdown__grace=3.0))
@@ -70,8 +68,7 @@ def test_a_worker_that_stops_gives_back_what_it_has(group, runs):
 
 @pytest.mark.rule("19.5")
 @pytest.mark.parametrize("since", [0.1, 5.0])
-def test_a_worker_that_is_cut_off_ends_before_another_begins(group, runs, since):
-    """By its own clock, as soon as it has anything; when it is back, it works again."""
+def test_disconnected_worker_stops_before_another_starts(group, runs, since):
     runs.seconds = 100.0
     add(group, 1)
     group.start("a")
@@ -92,7 +89,7 @@ def test_a_worker_that_is_cut_off_ends_before_another_begins(group, runs, since)
 
 
 @pytest.mark.rule("19.6")
-def test_what_changes_while_the_queue_is_away_is_kept(group, runs):
+def test_changes_during_a_queue_outage_are_buffered(group, runs):
     group.watcher.is_cut = True
     group.start("a")
     names = add(group, 5)
@@ -106,8 +103,7 @@ def test_what_changes_while_the_queue_is_away_is_kept(group, runs):
 
 
 @pytest.mark.rule("19.6")
-def test_more_than_the_limit_is_put_again(registry, runs):
-    """What did not fit into memory comes back as soon as the queue does."""
+def test_requests_beyond_the_buffer_limit_are_enqueued_again(registry, runs):
     with Group(registry, settings(queue__limit=3)) as group:
         group.watcher.is_cut = True
         group.start("a")
@@ -120,7 +116,7 @@ def test_more_than_the_limit_is_put_again(registry, runs):
 
 
 @pytest.mark.rule("19.6")
-def test_an_emptied_queue_is_filled_again(group, runs):
+def test_emptied_queue_is_refilled(group, runs):
     names = add(group, 5)
     group.advance(3)
     group.data.empty()
@@ -132,8 +128,7 @@ def test_an_emptied_queue_is_filled_again(group, runs):
 
 
 @pytest.mark.rule("19.6")
-def test_runs_end_that_an_emptied_queue_knows_nothing_of(group, runs):
-    """Before what is known is put again: so no other worker begins while they go on."""
+def test_reconciles_are_cancelled_before_an_emptied_queue_is_refilled(group, runs):
     runs.seconds = 100.0
     names = add(group, 4)
     for worker in ("a", "b"):
@@ -147,8 +142,8 @@ def test_runs_end_that_an_emptied_queue_knows_nothing_of(group, runs):
 
 
 @pytest.mark.rule("19.4")
-def test_an_object_that_ends_its_workers_waits_longer_and_longer(registry, runs):
-    """At first the next worker gets it at once, since most die of something else."""
+def test_object_that_keeps_killing_workers_backs_off(registry, runs):
+    """The first redeliveries are immediate, because most crashes have other causes."""
     runs.seconds = 10_000.0
     patient = settings(retry=Retry(initial=50, jitter=0))
     begun = []
@@ -161,14 +156,13 @@ def test_an_object_that_ends_its_workers_waits_longer_and_longer(registry, runs)
             begun.append(group.now)
             worker.kill()
     pauses = [later - earlier for earlier, later in itertools.pairwise(begun)]
-    # The time of the hold, and from the fifth time on the delays of the retry policy.
+    # The claim timeout, plus the retry backoff from the fifth redelivery on.
     for pause, delay in zip(pauses, (0, 0, 0, 0, 50, 100, 200), strict=True):
         assert 28 <= pause - delay <= 40
 
 
 @pytest.mark.rule("19.1")
-def test_controllers_of_one_resource_take_turns(runs):
-    """Whatever worker each of them runs in."""
+def test_controllers_of_one_resource_do_not_overlap_across_workers(runs):
     registry = Registry()
 
     @opkit.reconcile("secrets", registry=registry)
@@ -188,8 +182,7 @@ def test_controllers_of_one_resource_take_turns(runs):
 
 
 @pytest.mark.rule("19.2")
-def test_retries_and_requeues_go_on_with_any_worker(runs):
-    """Each run ends its worker here, in order: what it has left for the next run is in the queue."""
+def test_retries_and_requeues_continue_on_any_worker(runs):
     registry, seen = Registry(), []
 
     @opkit.reconcile("secrets", registry=registry, retry=Retry(initial=10, jitter=0))
@@ -213,7 +206,7 @@ def test_retries_and_requeues_go_on_with_any_worker(runs):
     )
 
 
-def test_an_object_that_is_gone_is_taken_out(group, runs):
+def test_deleted_object_is_removed_from_the_queue(group, runs):
     names = add(group, 3)
     group.advance(3)
     group.delete(("secrets", "s001"))
@@ -222,11 +215,10 @@ def test_an_object_that_is_gone_is_taken_out(group, runs):
 
 
 @pytest.mark.rule("19.7")
-def test_a_namesake_is_another_object(group, runs):
-    """It has an entry of its own; that of the old one leads to nothing."""
+def test_recreated_object_has_its_own_queue_entry(group, runs):
     add(group, 1)
     group.advance(3)
-    group.watcher.is_cut = True  # so that nobody takes it out
+    group.watcher.is_cut = True  # keeps the old entry in the queue
     group.delete(("secrets", "s000"))
     add(group, 1)
     group.start("a")
@@ -238,7 +230,7 @@ def test_a_namesake_is_another_object(group, runs):
     assert runs.names == ["s000"]
 
 
-def test_finalizers_are_worked_off_by_workers():
+def test_workers_run_finalizers():
     registry, calls = Registry(), []
 
     @opkit.reconcile("configmaps", registry=registry)
@@ -261,7 +253,7 @@ def test_finalizers_are_worked_off_by_workers():
         assert not group.exists(one)
 
 
-def test_polls_of_a_watcher_ask_for_one_run_for_each_change(runs):
+def test_poll_enqueues_one_request_per_change(runs):
     registry, state = Registry(), {"value": 1}
 
     @opkit.reconcile("secrets", registry=registry)
@@ -282,8 +274,7 @@ def test_polls_of_a_watcher_ask_for_one_run_for_each_change(runs):
         assert len(runs.names) == 2
 
 
-def test_one_process_may_do_all(registry, runs):
-    """What it had asked for survives its end, with the attempts."""
+def test_one_process_can_watch_and_work(registry, runs):
     with Group(registry, role=Role.ALL) as group:
         names = add(group, 5)
         group.advance(10)
@@ -299,7 +290,7 @@ def test_one_process_may_do_all(registry, runs):
 
 @pytest.mark.rule("19.7")
 @pytest.mark.parametrize("role", [Role.WATCH, Role.WORK])
-def test_handlers_that_need_a_watch_are_refused(role):
+def test_handlers_that_need_a_watch_are_rejected(role):
     registry = Registry()
 
     @opkit.reconcile("webapps.example.com", registry=registry, owns=["deployments"])
@@ -314,24 +305,23 @@ def test_handlers_that_need_a_watch_are_refused(role):
     asked = settings(queue__strategy=opkit.backlog.memory(), queue__role=role)
     with pytest.raises(opkit.RegistrationError) as raised:
         registry.compile(asked)
-    told = [problem.message for problem in raised.value.problems]
-    assert len(told) == 2
-    assert "@opkit.finalizer" in told[0]
-    assert "by-generation" in told[1]
+    reported = [problem.message for problem in raised.value.problems]
+    assert len(reported) == 2
+    assert "@opkit.finalizer" in reported[0]
+    assert "by-generation" in reported[1]
     assert registry.compile(settings(queue__strategy=opkit.backlog.memory()))
 
 
 @pytest.mark.rule("19.8")
-def test_a_trigger_is_answered_when_nothing_can_lose_it(group, runs):
-    """The queue has it by then; while it can't be reached, the answer is 503."""
+def test_trigger_is_acknowledged_only_after_it_is_enqueued(group, runs):
     add(group, 1)
     group.start("a")
     group.advance(3)
 
     def asked():
-        verdict = group._loop.create_task(trigger(group.operator, "secrets", "default", "s000"))
+        response = group._loop.create_task(trigger(group.operator, "secrets", "default", "s000"))
         group.advance(10)
-        return verdict.result().status
+        return response.result().status
 
     assert (asked(), len(runs.names)) == (202, 2)
     group.watcher.is_cut = True
@@ -341,14 +331,14 @@ def test_a_trigger_is_answered_when_nothing_can_lose_it(group, runs):
     assert len(runs.names) == 3, "it was kept all the same"
 
 
-def test_probes_and_metrics_tell_of_the_queue(group, runs):
+def test_probes_and_metrics_report_the_queue(group, runs):
     add(group, 3)
     group.advance(30)
     assert group.metric("opkit_backlog_waiting", resource="secrets", controller="reconcile", state="due") == 3
     assert group.metric("opkit_backlog_held", resource="secrets", controller="reconcile") == 0
     assert group.metric("opkit_backlog_unsent") == 0
-    (told,) = (one.detail for one in check(group.operator, group.operator.clock, 0.0) if one.name == "queue")
-    assert told == "it answers"
+    (reported,) = (one.detail for one in check(group.operator, group.operator.clock, 0.0) if one.name == "queue")
+    assert reported == "it answers"
     worker = group.start("a").operator
     group.advance(1)
     assert readiness(worker).reason == "it takes from the shared queue"
@@ -361,8 +351,7 @@ def test_probes_and_metrics_tell_of_the_queue(group, runs):
     assert all(one.ok for one in check(group.operator, group.operator.clock, 0.0)), "a restart would not help"
 
 
-def test_an_object_may_be_taken_before_it_is_seen(registry, runs):
-    """By a process that watches, too, and whose watch is behind that of another one."""
+def test_request_claimed_before_the_object_is_cached_stays_queued(registry, runs):
     with Group(registry) as group:
         late = group.start("late", role=Role.ALL)
         group.advance(3)
@@ -374,7 +363,7 @@ def test_an_object_may_be_taken_before_it_is_seen(registry, runs):
         assert group.waiting() == ["s000"]
 
 
-def test_a_role_that_a_startup_handler_chooses_is_checked(registry):
+def test_role_set_by_a_startup_handler_is_validated(registry):
     @opkit.delete("secrets", registry=registry)
     async def gone(name): ...
 
@@ -390,8 +379,7 @@ def test_a_role_that_a_startup_handler_chooses_is_checked(registry):
 
 
 @pytest.mark.parametrize("busy", [False, True])
-def test_a_worker_stops_at_once(group, runs, busy):
-    """As soon as its runs have ended, whether it waits for more or has no room for it."""
+def test_worker_stops_as_soon_as_its_reconciles_end(group, runs, busy):
     runs.seconds = 2.0
     add(group, 5 * busy)
     worker = group.start("a", settings=settings(parallel__limit=1))

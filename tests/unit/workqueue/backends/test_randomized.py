@@ -1,4 +1,4 @@
-"""Whatever happens to processes that share a queue: nothing is lost, and nothing runs twice at once."""
+"""Test that a shared queue loses nothing and never overlaps reconciles under random faults."""
 
 import asyncio
 import random
@@ -13,7 +13,7 @@ NAMES = [f"s{number}" for number in range(8)]
 
 
 class History:
-    """One random history: a watcher, three workers, and what goes wrong with them."""
+    """Run one random scenario with a watcher and three workers."""
 
     def __init__(self, seed):
         self.chance = random.Random(seed)
@@ -48,13 +48,13 @@ class History:
                 group.advance(self.chance.choice((0.0, 0.0, 0.3, 3.0, 20.0, 45.0)))
             self.heal()
             group.advance(900)
-            # A queue that was emptied knows nothing of what runs, until its workers have noticed.
+            # After the queue is emptied, reconciles can overlap until the workers notice.
             assert self.at_once == [] or self.has_lost_all
             assert {name: self.seen.get(name) for name in self.wanted} == self.wanted
             assert group.data.held == {}
 
     def change(self):
-        """Somebody writes an object, makes it anew, or deletes it."""
+        """Create, update or delete a random object."""
         name, number = self.chance.choice(NAMES), str(self.chance.getrandbits(30))
         if name not in self.wanted:
             self.group.add("configmaps", name, data={"n": number})
@@ -67,7 +67,7 @@ class History:
         self.wanted[name] = number
 
     def disturb(self):
-        """A worker dies, stops, or loses its way to the queue; or it is well again."""
+        """Inject or heal a random fault in a worker, the watcher or the queue."""
         name = self.chance.choice("abc")
         worker = self.group.processes[name]
         what = self.chance.choice(("kill", "stop", "cut", "heal", "watcher", "restart", *["empty"] * self.may_lose_all))
