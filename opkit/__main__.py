@@ -1,4 +1,4 @@
-"""`python -m opkit`, the same as `opkit`."""
+"""Run the `opkit` command as `python -m opkit`."""
 
 from opkit._cli import main
 

@@ -1,45 +1,8 @@
 """
-The command line: `opkit run`, `status`, `explain`, `lease`, `check`, `generate` and the others.
+Implement the `opkit` command line.
 
-    init           a new project
-    run            the operator, until a signal ends it
-    dev            the same while its author writes: started anew whenever a file changes
-    status         what a running operator does
-    explain        why it did, or did not, reconcile an object
-    lease          which replica works
-    backlog        what waits in a shared queue
-    check          the compiled plan, or every problem
-    generate       its manifests and its Dockerfile
-    rbac_check     which of its rights are missing
-    fence          a policy for the API server, against replicas without their Lease
-    apiserver      the embedded API server alone
-    adopt_from_kopf  removes what kopf has left on objects
-    version        which opkit this is
-
-and what they are made of:
-
-    failure        errors as one line and an exit status
-    connecting     which cluster is meant
-    namespaces     the values of -n
-    doors          what is served to the outside, and where
-    dev_page       where the page of `opkit dev` is, and who opens it
-    installing     how an operator is put into a cluster
-    election       how replicas agree on who works
-    queueing       which queue several processes share
-    kopf_options   options of `kopf run`, and what to use instead
-    kopf_traces    what kopf leaves on objects
-    asking         how a running operator is reached
-    replicas       who works, as text
-    output         text without control characters
-    logs           the formats of logs
-    signals        the first one asks to stop, the second ends everything
-    signal_thread  hears them while the main thread can't
-    fork_signals   what handlers fork has signals of its own
-    until_idle     when there is nothing left to do
-    tracebacks     the author's part of them
-    summary        what was called for which object, and how it ended
-
-A command's module is imported when it is called, so that `opkit version` doesn't wait for the API client.
+Each command is in the module of the same name. That module is imported only when the command runs, so that `opkit
+version` does not have to load the API client.
 """
 
 from __future__ import annotations
@@ -56,35 +19,35 @@ import click
 from opkit._cli.output import echo
 
 _COMMANDS = {
-    "init": "Make a new operator.",
+    "init": "Create a new operator project.",
     "run": "Run an operator from handler files.",
-    "dev": "Run an operator, and start it anew whenever its files change.",
-    "status": "Show what a running operator does.",
-    "explain": "Tell why an object was reconciled, or not.",
-    "lease": "Show which replica works.",
-    "backlog": "Show what waits in a shared queue.",
-    "check": "Show the compiled plan, or every problem.",
-    "generate": "Generate the manifests of an operator.",
-    "rbac-check": "Tell which rights an operator lacks.",
-    "fence": "Print a policy against replicas without their Lease.",
-    "apiserver": "Run the embedded API server alone, for kubectl.",
-    "adopt-from-kopf": "Remove what a kopf operator has left on objects.",
+    "dev": "Run an operator, and restart it when its files change.",
+    "status": "Show the status of a running operator.",
+    "explain": "Show why an object was or was not reconciled.",
+    "lease": "Show the leader, or the shards of each replica.",
+    "backlog": "List the requests in a shared queue.",
+    "check": "Validate the handlers and print the compiled plan.",
+    "generate": "Generate CRDs, RBAC, a Deployment and a Dockerfile.",
+    "rbac-check": "List the RBAC permissions that an operator lacks.",
+    "fence": "Print an admission policy that blocks non-leaders.",
+    "apiserver": "Run the embedded API server without an operator.",
+    "adopt-from-kopf": "Remove kopf's finalizer and annotations from objects.",
     "version": "Show the versions of opkit, kopf and Python.",
 }
 
 
 def collect_rarely() -> None:
     """
-    Set the garbage collector's thresholds to what suits an operator.
+    Raise the garbage collector's thresholds.
 
-    Most of what it allocates lives long and forms no cycles: first its modules, and then the bodies of objects. The
-    usual thresholds would look through all of them again and again: a third of the time of a large first list.
+    Most allocations of an operator (modules and cached objects) are long-lived and form no cycles. With the default
+    thresholds, scanning them repeatedly takes a third of the time of a large initial list.
     """
     gc.set_threshold(50_000, 20, 50)
 
 
 class _Commands(click.Group):
-    """A group of commands, each in the module of its name, whose errors are one line."""
+    """Load subcommands lazily, and print their errors as one line."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(_COMMANDS)
@@ -119,7 +82,7 @@ class _Commands(click.Group):
             error.show()
             sys.exit(error.exit_code)
         except click.ClickException as error:
-            # Without the usage lines that click puts before it: what is wrong is in this one.
+            # Omit the usage lines that click would print before the error.
             echo(f"Error: {error.format_message()}", err=True)
             sys.exit(error.exit_code)
         except click.Abort:
@@ -148,4 +111,4 @@ def _show_version(context: click.Context, _parameter: click.Parameter, asked: bo
     help="Show the versions of opkit, kopf and Python.",
 )
 def main() -> None:
-    """Kubernetes operators as plain Python functions."""
+    """Build, run and inspect Kubernetes operators written as Python functions."""

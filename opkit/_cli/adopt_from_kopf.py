@@ -1,10 +1,4 @@
-"""
-`opkit adopt-from-kopf`: removes what a kopf operator has left on objects.
-
-Kopf's traces: what its operators leave on objects, and how it is taken off.
-
-Takes bodies; gives what there is in words, and JSON patches that hold only for what was seen. Pure.
-"""
+"""Implement `opkit adopt-from-kopf`, which removes kopf's finalizer, annotations and status from objects."""
 
 from __future__ import annotations
 
@@ -15,10 +9,10 @@ from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 import click
 
 from opkit._cli.connection_options import chosen_cluster
-from opkit._cli.failure import told_plainly
+from opkit._cli.failure import report_errors
 from opkit._cli.namespaces import namespace_names
 from opkit._cli.output import echo, echo_lines
-from opkit._cli.status_client import Unknown
+from opkit._cli.status_client import NotFoundFailure
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.body import Raw, finalizers, is_deleting, metadata, reference
 from opkit._core.api.resource import Resource, ResourceSelector
@@ -27,37 +21,37 @@ from opkit.errors import ApiError, NotFound
 FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 PREFIXES = ("kopf.zalando.org", "kopf.dev")
 
-# Annotations with this name say that all with the same prefix are kopf's.
+# kopf adds an annotation with this name to mark its prefix as kopf's own.
 _MARKER = "kopf-managed"
 
 Patch = list[Raw]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Names:
-    """The names that operators use for what they leave."""
+class KopfNames:
+    """Hold the finalizer names and annotation prefixes that a kopf operator uses."""
 
     finalizers: Collection[str] = (FINALIZER,)
     prefixes: Collection[str] = PREFIXES
 
     def owns(self, annotation: str) -> bool:
-        """Whether an annotation is kopf's."""
+        """Return whether an annotation belongs to kopf."""
         prefix, slash, _ = annotation.partition("/")
         return bool(slash) and any(prefix == one or prefix.endswith(f".{one}") for one in self.prefixes)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Traces:
-    """What is left on one object."""
+class KopfMetadata:
+    """Hold the kopf metadata found on one object."""
 
     finalizers: dict[int, str]
-    """By their places in the list."""
+    """The finalizers, by list index."""
     annotations: dict[str, str]
     status: object
-    """What stands under `status.kopf`, where older versions kept their notes."""
+    """The value of `status.kopf`, where older kopf versions stored their progress."""
 
     @classmethod
-    def of(cls, raw: Raw, names: Names) -> Traces:
+    def of(cls, raw: Raw, names: KopfNames) -> KopfMetadata:
         return cls(
             {place: one for place, one in enumerate(finalizers(raw)) if one in names.finalizers},
             {key: text for key, text in _annotations(raw).items() if names.owns(key)},
@@ -77,12 +71,12 @@ class Traces:
 
     def patches(self, *, has_status: bool) -> Iterator[tuple[str | None, Patch]]:
         """
-        The patches that remove it, each with its subresource.
+        Yield (subresource, JSON patch) pairs that remove the metadata, provided that it has not changed.
 
-        The finalizer is in the last one: an object that is being deleted may be gone after that.
+        The finalizer is in the last patch, because removing it may complete the object's deletion.
         """
         status = _removing("/status/kopf", self.status) if self.status is not None else []
-        # From the last one on, so that the places of the others stay as they are.
+        # Remove from the end, so that the other indexes stay valid.
         last = [
             step
             for place in sorted(self.finalizers, reverse=True)
@@ -97,8 +91,8 @@ class Traces:
             yield None, status + last
 
 
-def other_prefixes(raw: Raw, names: Names) -> set[str]:
-    """Prefixes that an operator has chosen for itself. Annotations of people may have them, too."""
+def other_prefixes(raw: Raw, names: KopfNames) -> set[str]:
+    """Return the custom annotation prefixes that kopf has marked. Unrelated annotations may share them."""
     parts = [key.partition("/") for key in _annotations(raw) if not names.owns(key)]
     return {prefix for prefix, _, name in parts if name == _MARKER}
 
@@ -111,7 +105,7 @@ def _removing(path: str, value: object) -> Patch:
     return [{"op": "test", "path": path, "value": value}, {"op": "remove", "path": path}]
 
 
-# Tries for one object that others keep writing to.
+# Attempts per object, in case of conflicting writes.
 _TRIES = 10
 
 
@@ -126,10 +120,15 @@ _TRIES = 10
     callback=namespace_names,
     help="Namespaces, separated by commas. May be repeated.",
 )
-@click.option("-A", "--all-namespaces", "everywhere", is_flag=True, help="The objects of all namespaces.")
-@click.option("--yes", is_flag=True, help="Remove it. Without this, it is only shown.")
-@click.option("--finalizer", "finalizers", multiple=True, help="Another finalizer, if settings.persistence had one.")
-@click.option("--prefix", "prefixes", multiple=True, help="Another prefix of annotations, if the storages had one.")
+@click.option("-A", "--all-namespaces", "everywhere", is_flag=True, help="Process objects in all namespaces.")
+@click.option("--yes", is_flag=True, help="Apply the changes. Without this flag, only list them.")
+@click.option(
+    "--finalizer",
+    "finalizers",
+    multiple=True,
+    help="Also remove this finalizer (kopf's settings.persistence.finalizer). May be repeated.",
+)
+@click.option("--prefix", "prefixes", multiple=True, help="Also remove annotations with this prefix. May be repeated.")
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
 def adopt_from_kopf(
@@ -144,14 +143,16 @@ def adopt_from_kopf(
     context: str | None,
 ) -> int:
     """
-    Remove the finalizer and the notes of a kopf operator from objects, so that opkit can take over.
+    Remove kopf's finalizer, annotations and status.kopf from objects, so that opkit can take over.
 
-    Stop that operator first: it would put them on again. Without --yes nothing is changed. The exit status is 1 if an
-    object could not be changed, 3 if one of the names is unknown.
+    Stop the kopf operator first, or it will add them back. Nothing is changed without --yes. The exit status is 1 if an
+    object could not be updated, and 3 if a NAME does not exist.
+
+    Example: opkit adopt-from-kopf webapps -A --yes
     """
     if namespaces and everywhere:
         raise click.UsageError("either --namespace or --all-namespaces can be used, not both")
-    known = Names((FINALIZER, *finalizers), (*PREFIXES, *prefixes))
+    known = KopfNames((FINALIZER, *finalizers), (*PREFIXES, *prefixes))
 
     async def adopt() -> int:
         cluster = RemoteCluster(kubeconfig=kubeconfig, context=context)
@@ -163,7 +164,7 @@ def adopt_from_kopf(
         finally:
             await cluster.close()
 
-    with told_plainly(), chosen_cluster(kubeconfig, context):
+    with report_errors(), chosen_cluster(kubeconfig, context):
         return asyncio.run(adopt())
 
 
@@ -177,7 +178,7 @@ async def _resolved(cluster: RemoteCluster, resource: str) -> Resource:
 async def _objects(
     cluster: RemoteCluster, kind: Resource, names: Sequence[str], namespaces: Collection[str], everywhere: bool
 ) -> AsyncIterator[Raw]:
-    """The objects that are meant. Raises `Unknown` for a name that none of them has."""
+    """Yield the selected objects. Raises `NotFoundFailure` if a name matches no object."""
     missing = set(names)
     places: Collection[str | None] = namespaces
     if everywhere or not kind.namespaced:
@@ -190,7 +191,7 @@ async def _objects(
                 missing.discard(metadata(raw)["name"])
                 yield raw
     if missing:
-        raise Unknown(f"there is no {kind.kind} {', '.join(sorted(missing))} in {_shown(places)}")
+        raise NotFoundFailure(f"{kind.kind} {', '.join(sorted(missing))} not found in {_shown(places)}")
 
 
 def _shown(places: Collection[str | None]) -> str:
@@ -199,21 +200,21 @@ def _shown(places: Collection[str | None]) -> str:
 
 
 class _Adoption:
-    """Objects of one resource, one after the other."""
+    """Remove kopf's metadata from the objects of one resource."""
 
-    def __init__(self, cluster: RemoteCluster, kind: Resource, names: Names) -> None:
+    def __init__(self, cluster: RemoteCluster, kind: Resource, names: KopfNames) -> None:
         self._cluster = cluster
         self._kind = kind
         self._names = names
 
     async def run(self, objects: Sequence[Raw], is_meant: bool) -> int:
-        """Show what there is, or remove it; the exit status."""
+        """List or remove the metadata, and return the exit status."""
         count = failures = 0
         for raw in objects:
-            if not (traces := Traces.of(raw, self._names)):
+            if not (traces := KopfMetadata.of(raw, self._names)):
                 continue
             count += 1
-            ends = " It is being deleted, and will be gone without its cleanup." if is_deleting(raw) else ""
+            ends = " It is being deleted, and kopf's delete handlers will not run." if is_deleting(raw) else ""
             try:
                 if is_meant:
                     await self._remove(raw)
@@ -224,24 +225,24 @@ class _Adoption:
                 echo_lines([f"{self._kind.plural} {reference(raw)}: {traces}.{ends}"])
         self._summarize(len(objects), count, failures, is_meant)
         for prefix in sorted({one for raw in objects for one in other_prefixes(raw, self._names)}):
-            echo(f"Note: an operator has annotations with a prefix of its own; add --prefix {prefix}", err=True)
+            echo(f"Note: found kopf annotations with a custom prefix; add --prefix {prefix}", err=True)
         return 1 if failures else 0
 
     def _summarize(self, total: int, count: int, failures: int, is_meant: bool) -> None:
         if not count:
-            echo(f"kopf has left nothing on {total} {'object' if total == 1 else 'objects'}.", err=True)
+            echo(f"No kopf metadata found on {total} {'object' if total == 1 else 'objects'}.", err=True)
         elif is_meant:
-            echo(f"Removed from {count - failures} of {total}.", err=True)
+            echo(f"Removed kopf metadata from {count - failures} of {total} objects.", err=True)
         else:
-            echo(f"Nothing is changed yet. To remove this from {count} of {total}, add --yes.", err=True)
+            echo(f"Dry run: add --yes to remove kopf metadata from {count} of {total} objects.", err=True)
 
     async def _remove(self, raw: Raw) -> None:
-        """Remove what is left; again with what there is by then, if somebody has written in between."""
+        """Remove kopf's metadata from an object, retrying after concurrent writes."""
         name, namespace = metadata(raw)["name"], metadata(raw).get("namespace")
         has_status = "status" in self._kind.subresources
         for tries_left in reversed(range(_TRIES)):
             try:
-                for subresource, patch in Traces.of(raw, self._names).patches(has_status=has_status):
+                for subresource, patch in KopfMetadata.of(raw, self._names).patches(has_status=has_status):
                     await self._cluster.patch(
                         self._kind, name, namespace, patch, type="json", subresource=subresource, manager="opkit"
                     )
@@ -249,7 +250,7 @@ class _Adoption:
             except NotFound:
                 return
             except ApiError as error:
-                # 422 is a failed test to real servers, and 409 a writer in between.
+                # The API server returns 422 for a failed `test` operation and 409 for a concurrent write.
                 if error.status not in (409, 422) or not tries_left:
                     raise
             raw = await self._cluster.get(self._kind, name, namespace)

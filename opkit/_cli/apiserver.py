@@ -1,4 +1,4 @@
-"""`opkit apiserver`: the embedded API server alone, for kubectl."""
+"""Implement `opkit apiserver`, which runs the embedded API server without an operator."""
 
 from __future__ import annotations
 
@@ -18,41 +18,45 @@ from opkit.errors import ApiError, OpkitError
 @click.option(
     "--kubeconfig",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Where to write the kubeconfig. By default, to a temporary file that is removed at the end.",
+    help="Where to write the kubeconfig. By default, a temporary file that is removed on exit.",
 )
 @click.option(
     "--apply",
     "manifests",
     type=click.Path(exists=True, path_type=Path),
     multiple=True,
-    help="A file or folder with initial objects, definitions first. May be repeated.",
+    help="A file or directory of manifests to apply at startup, CRDs first. May be repeated.",
 )
 @click.option(
     "--data",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="A file that keeps the state between runs.",
+    help="Persist the server's objects in this file between runs.",
 )
 @click.option(
     "--garbage-collection/--no-garbage-collection",
     default=True,
-    help="Whether to delete objects with their owners, and the contents of deleted namespaces.",
+    help="Delete objects when their owner or namespace is deleted. On by default.",
 )
 def apiserver(
     port: int, kubeconfig: Path | None, manifests: Sequence[Path], data: Path | None, garbage_collection: bool
 ) -> None:
-    """Run the embedded API server until it is interrupted. It listens on this machine only."""
+    """
+    Run the embedded API server on loopback until interrupted, for use with kubectl or other clients.
+
+    Example: opkit apiserver --apply config/crds --kubeconfig dev.kubeconfig
+    """
     try:
         asyncio.run(_serve(port, kubeconfig, manifests, data, garbage_collection))
     except (ApiError, OpkitError) as error:
         raise click.ClickException(str(error)) from None
     except OSError as error:
-        raise click.ClickException(f"can't listen on port {port}: {error.strerror or error}") from None
+        raise click.ClickException(f"cannot listen on port {port}: {error.strerror or error}") from None
 
 
 async def _serve(
     port: int, kubeconfig: Path | None, manifests: Sequence[Path], data: Path | None, garbage_collection: bool
 ) -> None:
-    # Loaded here: the other commands need no server.
+    # Imported lazily, because it is slow to load.
     from opkit._apiserver.http.embedded import embedded_server
 
     async with embedded_server(
@@ -68,7 +72,7 @@ async def _serve(
 
 @contextlib.contextmanager
 def _signals() -> Iterator[asyncio.Event]:
-    """An event that is set by the first signal that asks to end."""
+    """Yield an event that is set on SIGINT or SIGTERM."""
     loop = asyncio.get_running_loop()
     asked = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):

@@ -1,4 +1,4 @@
-"""`opkit backlog`: what waits in a shared queue, and who has what."""
+"""Implement `opkit backlog`, which lists the requests in a shared queue."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from opkit._cli.failure import told_plainly
+from opkit._cli.failure import report_errors
 from opkit._cli.namespaces import namespace_names
 from opkit._cli.output import echo
 from opkit._cli.queue_options import backlog_options
@@ -28,9 +28,13 @@ from opkit.backlog import Backlog, Counts, Waiting
     callback=namespace_names,
     help="Only objects in these namespaces, separated by commas. May be repeated.",
 )
-@click.option("--limit", type=click.IntRange(min=1), default=20, show_default=True, help="Show so many entries.")
-@click.option("--forget", metavar="CONTROLLER", help="Remove what waits for a controller that there is no more.")
-@click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True)
+@click.option(
+    "--limit", type=click.IntRange(min=1), default=20, show_default=True, help="Maximum number of requests to list."
+)
+@click.option("--forget", metavar="CONTROLLER", help="Delete the queued requests of a removed or renamed controller.")
+@click.option(
+    "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
+)
 @click.option("--json", "output", flag_value="json", help="The same as --output json.")
 @backlog_options
 def backlog(
@@ -43,13 +47,14 @@ def backlog(
     output: str,
 ) -> None:
     """
-    Show what waits in the queue that several processes share, and which worker has what.
+    List the requests in a shared queue, and the workers that have claimed them.
 
-    RESOURCE, NAME and --namespace limit it to some objects, and so they do with --forget. The exit status is 1 if the
-    queue can't be reached.
+    RESOURCE, NAME and --namespace select objects, also for --forget. The exit status is 1 if the queue is unreachable.
+
+    Example: opkit backlog webapps --queue redis://localhost
     """
     if backlog is None:
-        raise click.UsageError("name the queue with --queue URL, or in OPKIT_QUEUE")
+        raise click.UsageError("no queue given; pass --queue URL or set OPKIT_QUEUE")
 
     def is_chosen(one: Waiting) -> bool:
         entry = one.entry
@@ -60,17 +65,17 @@ def backlog(
         await backlog.open()
         try:
             if forget is not None:
-                echo(f"{await _forget(backlog, forget, is_chosen)} entries of {forget} were removed.", err=True)
+                echo(f"Deleted {await _forget(backlog, forget, is_chosen)} queued requests of {forget}.", err=True)
             counts = await backlog.counts()
             kinds = sorted({kind for kind, _ in counts if resource is None or _means(resource, kind)})
-            # A name is not what an engine finds entries by: all of the kind are looked through.
+            # Backends cannot search by name or namespace, so filtering needs all entries of the resource.
             some = limit + 1 if name is None and not namespace else sum(map(_total, counts.values())) + 1
             found = [one for kind in kinds for one in await backlog.waiting(kind, limit=some)]
             return {place: one for place, one in counts.items() if place[0] in kinds}, found
         finally:
             await backlog.close()
 
-    with told_plainly():
+    with report_errors():
         counts, found = asyncio.run(ask())
     chosen = sorted(filter(is_chosen, found), key=lambda one: (one.holder is None, one.entry.request.due))
     if output == "json":
@@ -80,7 +85,7 @@ def backlog(
 
 
 async def _forget(backlog: Backlog, controller: str, is_chosen: Callable[[Waiting], bool]) -> int:
-    """Remove those entries of a controller that are chosen, and that no worker has; how many there were."""
+    """Delete a controller's selected, unclaimed entries, and return their number."""
     counts = await backlog.counts()
     found = await backlog.waiting(limit=sum(map(_total, counts.values())) + 1)
     waiting = [one for one in found if one.holder is None and one.entry.controller == controller]
@@ -90,7 +95,7 @@ async def _forget(backlog: Backlog, controller: str, is_chosen: Callable[[Waitin
 
 
 def _means(resource: str, kind: str) -> bool:
-    """Whether somebody who names a resource means this kind: with its group, or without."""
+    """Return whether `resource` names this resource, with or without its group."""
     return resource in (kind, kind.partition(".")[0])
 
 
@@ -123,18 +128,18 @@ def _as_json(counts: Mapping[tuple[str, str], Counts], found: Sequence[Waiting])
     }
 
 
-_CONTROLLERS = ("RESOURCE", "CONTROLLER", "DUE", "SCHEDULED", "WITH WORKERS")
-_ENTRIES = ("OBJECT", "CONTROLLER", "STATE", "ATTEMPT", "BECAUSE OF")
+_CONTROLLERS = ("RESOURCE", "CONTROLLER", "DUE", "SCHEDULED", "CLAIMED")
+_ENTRIES = ("OBJECT", "CONTROLLER", "STATE", "ATTEMPT", "TRIGGERS")
 
 
 def _shown(counts: Mapping[tuple[str, str], Counts], found: Sequence[Waiting], limit: int) -> Iterator[str]:
     if not counts:
-        yield "Nothing waits, and no worker has anything."
+        yield "The queue is empty."
         return
     rows = [(*place, str(one.due), str(one.scheduled), str(one.held)) for place, one in sorted(counts.items())]
     yield table([_CONTROLLERS, *rows])
     if found:
-        more = "\nand more: see --limit" if len(found) > limit else ""
+        more = "\nUse --limit to list more." if len(found) > limit else ""
         yield table([_ENTRIES, *map(_entry, found[:limit])]) + more
 
 
@@ -143,10 +148,10 @@ def _entry(one: Waiting) -> Sequence[str]:
     where = f"{entry.namespace}/{entry.name}" if entry.namespace else entry.name
     kind = entry.resource.partition(".")[0]
     if one.holder is not None:
-        state = f"with {one_line(one.holder)}"
+        state = f"claimed by {one_line(one.holder)}"
     else:
         state = f"in {duration(request.due)}" if request.due > 0 else f"due for {duration(-request.due)}"
     why = ", ".join(sorted(request.triggers))
     if entry.returns:
-        why += f"; {entry.returns} {'worker' if entry.returns == 1 else 'workers'} did not come back"
+        why += f"; {entry.returns} {'claim' if entry.returns == 1 else 'claims'} expired"
     return f"{kind} {where}", entry.controller, state, str(request.attempt), why

@@ -1,4 +1,4 @@
-"""`opkit check`: the compiled plan, or every problem. Needs no network."""
+"""Implement `opkit check`, which validates the handlers without contacting a cluster."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from opkit._cli.failure import shown, told_plainly
+from opkit._cli.failure import report_errors, shown
 from opkit._cli.output import echo
 from opkit._registry.loader import LoadError, checked_plan, left_to_kopf, load
 from opkit.errors import Problem, RegistrationError
@@ -17,22 +17,32 @@ from opkit.errors import Problem, RegistrationError
 @click.command()
 @click.argument("paths", nargs=-1)
 @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
-@click.option("--format", "form", type=click.Choice(["text", "json"]), default="text", show_default=True)
+@click.option(
+    "--format",
+    "form",
+    type=click.Choice(["text", "json"]),
+    default="text",
+    show_default=True,
+    help="The output format.",
+)
 @click.option("-d", "--debug", is_flag=True, help="Show tracebacks.")
 def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bool) -> int:
     """
-    Show the compiled plan of the handlers in PATHS, or in handlers.py, or every problem.
+    Validate the handlers in PATHS (default: handlers.py) without a cluster.
 
-    The exit status is 1 with problems, 2 when there is no such file.
+    Print the compiled plan, or every problem with its file and line. The exit status is 1 if there are problems, and 2
+    if a file does not exist.
+
+    Example: opkit check handlers.py
     """
-    with told_plainly(debug=debug):
+    with report_errors(debug=debug):
         try:
             plan = checked_plan(load(paths, modules))
         except RegistrationError as error:
-            return _tell([shown(problem) for problem in error.problems], form)
+            return _print_problems([shown(problem) for problem in error.problems], form)
         except LoadError as error:
             if form == "json" and not error.is_usage and not debug:
-                return _tell([error.problem], form)
+                return _print_problems([error.problem], form)
             raise
     notes = [note for note in [left_to_kopf()] if note]
     if form == "json":
@@ -44,8 +54,8 @@ def check(paths: tuple[str, ...], modules: tuple[str, ...], form: str, debug: bo
     return 0
 
 
-def _tell(problems: Iterable[Problem], form: str) -> int:
-    """Print the problems, which are what was asked for and so go to the standard output."""
+def _print_problems(problems: Iterable[Problem], form: str) -> int:
+    """Print the problems on standard output, since they are the command's result."""
     problems = list(problems)
     if form == "json":
         echo(json.dumps({"plan": None, "problems": [_as_dict(problem) for problem in problems]}, indent=2))

@@ -1,4 +1,4 @@
-"""Connecting: which cluster a command means, as named on its command line."""
+"""Select a cluster from the `--kubeconfig` and `--context` options."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ from opkit.errors import CredentialsError
 @contextlib.contextmanager
 def chosen_cluster(kubeconfig: str | None, context: str | None) -> Iterator[None]:
     """
-    Check the file and the context that were named, and name the file in the environment for the time of the block.
+    Validate the kubeconfig and the context, and set KUBECONFIG for the duration of the block.
 
-    So what handlers start, such as kubectl, finds the same file. Raises `UsageError` for a missing file or context.
+    Programs that handlers start, such as kubectl, then use the same file. Raises `UsageError` if the file or the
+    context does not exist.
     """
     if kubeconfig is None and context is None:
         yield
@@ -31,7 +32,7 @@ def chosen_cluster(kubeconfig: str | None, context: str | None) -> Iterator[None
         raise click.UsageError(f"no such file: {kubeconfig} (given by --kubeconfig)")
     with contextlib.ExitStack() as stack:
         if kubeconfig is not None:
-            # Absolute: what a handler starts may have another current folder.
+            # Use an absolute path, because a subprocess may have another working directory.
             stack.enter_context(_environment(KUBECONFIG=str(Path(kubeconfig).expanduser().absolute())))
         try:
             files.check(path=kubeconfig, context=context)

@@ -1,10 +1,7 @@
 """
-`opkit dev`: the operator while its author writes, on an API server that stays.
+Implement `opkit dev`, which restarts the operator on file changes while the API server keeps running.
 
-The page of `opkit dev`: where it is, and how its author comes to see it.
-
-It stays at one address over all versions of the operator, and is opened in the author's browser when the first of them
-answers: only from a terminal on a desktop, since elsewhere nobody would see it.
+The web UI keeps one address across restarts. It is opened in a browser only from a terminal on a desktop.
 """
 
 from __future__ import annotations
@@ -23,26 +20,26 @@ from typing import Any
 import click
 
 from opkit._cli.connection_options import chosen_cluster, embedded_environment
-from opkit._cli.failure import told_plainly
+from opkit._cli.failure import report_errors
 from opkit._cli.manifests.workload import PAGE_PORT
 from opkit._cli.output import echo
-from opkit._cli.reload.reloader import Install, Versions
+from opkit._cli.reload.reloader import Install, Reloader
 from opkit._cli.run import run
 from opkit._endpoints.server.address import LOOPBACK, Address
 
-_LOOK = 0.2
+_POLL_INTERVAL = 0.2
 
 
 def free_address() -> Address:
-    """Where a page can be: on loopback, at the port that it has in a cluster, too, unless that is taken."""
+    """Return a loopback address for the web UI: the in-cluster port if it is free, otherwise any free port."""
     for port in (PAGE_PORT, 0):
         with contextlib.suppress(OSError), socket.create_server((LOOPBACK, port)) as listener:
             return Address(LOOPBACK, listener.getsockname()[1])
-    return Address(LOOPBACK, PAGE_PORT)  # and the operator says what is wrong with it
+    return Address(LOOPBACK, PAGE_PORT)  # the operator will report why it cannot bind
 
 
 def has_viewer() -> bool:
-    """Whether somebody sits at this machine who sees a window of a browser."""
+    """Return whether this is an interactive desktop session."""
     if not sys.stderr.isatty() or os.environ.get("SSH_CONNECTION"):
         return False
     return sys.platform == "darwin" or bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
@@ -50,7 +47,7 @@ def has_viewer() -> bool:
 
 @contextlib.asynccontextmanager
 async def opened(address: Address, url: str) -> AsyncIterator[None]:
-    """Open the page at this URL as soon as its address answers, unless the block ends before."""
+    """Open the URL in a browser once the address accepts connections, unless the block ends first."""
     opening = asyncio.create_task(_open(address, url), name="page")
     try:
         yield
@@ -60,13 +57,13 @@ async def opened(address: Address, url: str) -> AsyncIterator[None]:
 
 
 async def _open(address: Address, url: str) -> None:
-    while not await _answers(address):  # noqa: ASYNC110  (a port tells nobody when it is open)
-        await asyncio.sleep(_LOOK)
-    # A browser that is started by it may need a while.
+    while not await _is_listening(address):  # noqa: ASYNC110  (there is no event for an opened port)
+        await asyncio.sleep(_POLL_INTERVAL)
+    # Starting a browser can block for a while.
     await asyncio.to_thread(webbrowser.open, url)
 
 
-async def _answers(address: Address) -> bool:
+async def _is_listening(address: Address) -> bool:
     try:
         _, writer = await asyncio.open_connection(*address)
     except OSError:
@@ -75,11 +72,11 @@ async def _answers(address: Address) -> bool:
     return True
 
 
-# Of a new project: what is applied without --apply.
+# The files of a new project that are applied when --apply is not given.
 _MANIFESTS = ("config/crds", "sample.yaml")
 
 _Page = contextlib.AbstractAsyncContextManager[None]
-"""Shows the page in a browser, or does not."""
+"""A context manager that may open the web UI in a browser."""
 
 # Options that `opkit run` does not have.
 _OURS = ("--cluster", "--browser", "--no-browser")
@@ -88,7 +85,7 @@ _WITHOUT = {"until_idle": "--until-idle", "timeout": "--timeout", "processes": "
 
 
 class _Dev(click.Command):
-    """Takes the options of `opkit run`, and keeps them as they were written, for the processes to come."""
+    """Accept the options of `opkit run`, and keep the raw arguments for the child processes."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[__name__] = [one for one in args if one not in _OURS]
@@ -98,23 +95,23 @@ class _Dev(click.Command):
 @click.pass_context
 def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any) -> int:
     """
-    Run the operator from the handlers in PATHS, and start it anew whenever one of its files changes.
+    Run the handlers in PATHS (default: handlers.py), and restart the operator when one of its files changes.
 
-    It works on an API server of its own, which keeps its objects meanwhile. With --cluster, it works on the cluster of
-    the kubeconfig. Without PATHS, it runs the handlers.py of this folder; without --apply, it applies the definitions
-    in config/crds, and sample.yaml. All other options are those of `opkit run`.
+    The operator connects to an embedded API server that keeps its objects across restarts, or with --cluster to the
+    cluster in the kubeconfig. Without --apply, config/crds and sample.yaml are applied if they exist. On a desktop, the
+    web UI opens in a browser. The other options are those of `opkit run`.
 
-    On a desktop, the operator's page is opened in your browser; --no-browser leaves that to you.
+    Example: opkit dev handlers.py --apply manifests
     """
     if sys.platform == "win32":
         raise click.UsageError("`opkit dev` does not work on Windows")
     if given := [option for name, option in _WITHOUT.items() if options[name]]:
-        raise click.UsageError(f"{given[0]} does not go with `opkit dev`: use `opkit run`")
+        raise click.UsageError(f"{given[0]} is not supported by `opkit dev`; use `opkit run`")
     if not cluster and (options["kubeconfig"] or options["context"]):
         raise click.UsageError("to use the cluster of a kubeconfig, add --cluster")
     if cluster and (options["embedded"] or options["applied"] or options["data"]):
         raise click.UsageError(
-            "--embedded, --apply and --data are for the embedded server, which --cluster goes without"
+            "--embedded, --apply and --data are for the embedded server and cannot be combined with --cluster"
         )
     command = [sys.executable, "-P", "-m", "opkit", "run", *context.meta[__name__]]
     page: _Page = contextlib.nullcontext()
@@ -122,23 +119,23 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
         address = free_address()
         command += ["--page", str(address)]
         url = f"{'https' if options['page_tls'] else 'http'}://{address}/"
-        _say(f"The operator's page: {url}")
+        _log(f"Web UI: {url}")
         if browser and has_viewer():
             page = opened(address, url)
     places = [*map(Path, options["paths"]), *(Path(name.partition(".")[0]) for name in options["modules"])] or [Path()]
-    with told_plainly(debug=options["debug"]), chosen_cluster(options["kubeconfig"], options["context"]):
+    with report_errors(debug=options["debug"]), chosen_cluster(options["kubeconfig"], options["context"]):
         if cluster:
-            return asyncio.run(_run(Versions(command, places, others=tuple, install=_nothing, say=_say), page))
+            return asyncio.run(_run(Reloader(command, places, others=tuple, install=_nothing, log=_log), page))
         manifests = options["applied"] or [path for path in _MANIFESTS if Path(path).exists()]
         return asyncio.run(_embedded([*command, "--embedded"], places, manifests, options["data"], page))
 
 
-def _say(text: str) -> None:
+def _log(text: str) -> None:
     echo(text, err=True)
 
 
 async def _nothing(_: object) -> None:
-    """What a real cluster contains is not for a file that is being written to decide."""
+    """Install nothing: a half-written file must not change a real cluster."""
 
 
 async def _embedded(
@@ -151,12 +148,12 @@ async def _embedded(
         contents = Contents(embedded.server.store, manifests)
         install: Install = contents.renew
         with embedded_environment(embedded.kubeconfig):
-            _say(f"The embedded API server is running. To use it: export KUBECONFIG={embedded.kubeconfig}")
-            return await _run(Versions(command, places, others=contents.files, install=install, say=_say), page)
+            _log(f"The embedded API server is running. To use it: export KUBECONFIG={embedded.kubeconfig}")
+            return await _run(Reloader(command, places, others=contents.files, install=install, log=_log), page)
 
 
-async def _run(versions: Versions, page: _Page) -> int:
-    """Run until the first signal; the second ends everything at once."""
+async def _run(versions: Reloader, page: _Page) -> int:
+    """Run until a signal arrives. A second signal kills the child processes."""
     running = asyncio.create_task(versions.run(), name="versions")
     async with page:
         with _signals(running, versions), contextlib.suppress(asyncio.CancelledError):
@@ -165,7 +162,7 @@ async def _run(versions: Versions, page: _Page) -> int:
 
 
 @contextlib.contextmanager
-def _signals(running: asyncio.Task[int], versions: Versions) -> Iterator[None]:
+def _signals(running: asyncio.Task[int], versions: Reloader) -> Iterator[None]:
     loop = asyncio.get_running_loop()
 
     def heed() -> None:
@@ -189,10 +186,11 @@ dev = _Dev(
     help=_dev.__doc__,
     params=[
         *run.params,
-        click.Option(["--cluster"], is_flag=True, help="Work on the cluster of the kubeconfig."),
-        click.Option(["--browser/--no-browser"], default=True, help="Open the operator's page, on a desktop."),
+        click.Option(
+            ["--cluster"], is_flag=True, help="Connect to the cluster in the kubeconfig, not to an embedded server."
+        ),
+        click.Option(["--browser/--no-browser"], default=True, help="Open the web UI in a browser (desktop only)."),
     ],
-    # What the environment says is for both.
+    # Share the environment variables of `opkit run`.
     context_settings={"auto_envvar_prefix": "OPKIT_RUN"},
 )
-"""The command."""

@@ -1,8 +1,7 @@
 """
-The doors of `opkit run`: what is served to the outside, and where.
+Turn the HTTP options of `opkit run` into listeners, for one process or for several.
 
-Takes the options; gives the listeners for an operator, or for several processes as one. Mistakes in the options are
-usage errors, a port that is taken is a failure. Nothing is loaded for a door that is not asked for.
+An invalid option is a usage error; a port in use is a failure. An endpoint's code is imported only if it is enabled.
 """
 
 from __future__ import annotations
@@ -18,41 +17,41 @@ from typing import TYPE_CHECKING, Any, Protocol
 import click
 
 from opkit._cli.failure import Failure
-from opkit._cli.supervisor.membership import this_one
+from opkit._cli.supervisor.membership import current_worker
 from opkit._core.files import reader
 from opkit._endpoints.server.address import Address, is_loopback, parse_address, parse_url
 
 if TYPE_CHECKING:
     from opkit._endpoints.server.listeners import Listener
     from opkit._endpoints.server.routes import RouteGroup
-    from opkit._endpoints.status.authentication import Authenticator, Judge
+    from opkit._endpoints.status.authentication import Authenticator, TokenCheck
     from opkit._runtime.operator import Operator
 
-# What stands for a token file if the API server judges tokens. A file of this name is `./kubernetes`.
+# The --page-token value that selects TokenReview. Write `./kubernetes` for a file of that name.
 _REVIEWED = "kubernetes"
 
 
-class Shown(Protocol):
-    """What can be shown at doors."""
+class RouteProvider(Protocol):
+    """Provide the route groups that listeners can serve."""
 
     def health(self, path: str) -> RouteGroup:
-        """The health at this path."""
+        """Return the health routes, with liveness at `path`."""
 
     def metrics(self) -> RouteGroup:
-        """The metrics. Raises `ValueError` if the library for them is missing."""
+        """Return the metrics route. Raises `ValueError` if prometheus-client is not installed."""
 
     def triggers(self, token: str) -> RouteGroup:
-        """Triggers for those who send this token."""
+        """Return the trigger routes, protected by a bearer token."""
 
-    def reviews(self) -> Judge:
-        """The API server as the judge of tokens."""
+    def reviews(self) -> TokenCheck:
+        """Return a function that checks tokens with the API server."""
 
-    def state(self, guard: Authenticator) -> RouteGroup:
-        """The state, for those whom the guard lets pass."""
+    def state(self, authenticator: Authenticator) -> RouteGroup:
+        """Return the routes of the status API and the web UI."""
 
 
-class One:
-    """The faces of one operator in this process."""
+class OperatorRoutes:
+    """Provide the route groups of an operator in this process."""
 
     def __init__(self, operator: Operator) -> None:
         self._operator = operator
@@ -60,77 +59,92 @@ class One:
     def health(self, path: str) -> RouteGroup:
         from opkit._endpoints import health
 
-        return health.face(self._operator, path)
+        return health.route_group(self._operator, path)
 
     def metrics(self) -> RouteGroup:
-        from opkit._endpoints.metrics import routes as page
+        from opkit._endpoints.metrics import routes
 
-        return page.face(self._operator)
+        return routes.route_group(self._operator)
 
     def triggers(self, token: str) -> RouteGroup:
         from opkit._endpoints import trigger_server
 
-        return trigger_server.face(self._operator, token)
+        return trigger_server.route_group(self._operator, token)
 
-    def reviews(self) -> Judge:
+    def reviews(self) -> TokenCheck:
         from opkit._endpoints.status.token_review import Reviewer, Reviews
 
         return Reviews(Reviewer(self._operator))
 
-    def state(self, guard: Authenticator) -> RouteGroup:
-        from opkit._endpoints.dashboard import routes as face
+    def state(self, authenticator: Authenticator) -> RouteGroup:
+        from opkit._endpoints.dashboard import routes
         from opkit._endpoints.status.state import State
 
-        return face.face(State(self._operator), guard)
+        return routes.face(State(self._operator), authenticator)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Asked:
-    """A door that was asked for, before there is an operator."""
+class _Requested:
+    """Describe an endpoint requested on the command line, before the operator exists."""
 
     option: str
     address: Address
-    face: Callable[[Shown], RouteGroup]
+    group: Callable[[RouteProvider], RouteGroup]
     certificates: Path | None = None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Doors:
-    """All doors that were asked for."""
+class EndpointOptions:
+    """Hold all endpoints requested on the command line."""
 
-    asked: tuple[_Asked, ...]
+    requested: tuple[_Requested, ...]
 
     def port(self, option: str) -> int | None:
-        """The port that was asked for with this option."""
-        return next((one.address.port for one in self.asked if one.option == option), None)
+        """Return the port given with an option, if any."""
+        return next((one.address.port for one in self.requested if one.option == option), None)
 
-    def listeners(self, shown: Shown) -> list[Listener]:
-        """The listeners that show this. Raises `UsageError` for doors that can't be beside each other."""
-        if not self.asked:
+    def listeners(self, shown: RouteProvider) -> list[Listener]:
+        """Return the listeners for these endpoints. Raises `UsageError` if their addresses conflict."""
+        if not self.requested:
             return []
         from opkit._endpoints.server.listeners import arrange
         from opkit._endpoints.server.routes import Door
 
         with _as_usage_error():
-            return arrange(Door(one.option, one.address, one.face(shown), one.certificates) for one in self.asked)
+            return arrange(Door(one.option, one.address, one.group(shown), one.certificates) for one in self.requested)
 
 
-def door_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The options of all doors, given to the command as `doors`."""
+def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the HTTP options, which the command receives as `endpoints`."""
 
-    @click.option("-L", "--liveness", metavar="URL", help="Serve health at http://HOST:PORT/PATH, and /readyz.")
-    @click.option("--metrics", metavar="ADDRESS", help="Serve metrics for Prometheus at /metrics, as on :8080.")
-    @click.option("--metrics-tls", metavar="DIR", help="A folder with tls.crt and tls.key for --metrics.")
-    @click.option("--trigger", metavar="ADDRESS", help="Accept triggers over HTTP, as on 127.0.0.1:8090.")
+    @click.option(
+        "-L",
+        "--liveness",
+        metavar="URL",
+        help="Serve the liveness probe at http://HOST:PORT/PATH, and the readiness probe at /readyz.",
+    )
+    @click.option(
+        "--metrics", metavar="ADDRESS", help="Serve Prometheus metrics at /metrics on this address, e.g. :8080."
+    )
+    @click.option("--metrics-tls", metavar="DIR", help="A directory with tls.crt and tls.key for --metrics.")
+    @click.option(
+        "--trigger", metavar="ADDRESS", help="Accept reconcile requests over HTTP on this address, e.g. 127.0.0.1:8090."
+    )
     @click.option("--trigger-token", metavar="FILE", help="A file with the bearer token for --trigger.")
-    @click.option("--page", metavar="ADDRESS", help="Show the operator as a page for browsers, as on :8091.")
-    @click.option("--page-tls", metavar="DIR", help="A folder with tls.crt and tls.key for --page.")
+    @click.option("--page", metavar="ADDRESS", help="Serve the web UI and the status API on this address, e.g. :8091.")
+    @click.option("--page-tls", metavar="DIR", help="A directory with tls.crt and tls.key for --page.")
     @click.option(
         "--page-token",
         metavar="FILE",
-        help="A file with the bearer token for --page, or `kubernetes`: the API server judges tokens.",
+        help="A file with the bearer token for --page, or `kubernetes` to authenticate with TokenReview.",
     )
-    @click.option("--page-name", "page_names", metavar="HOST", multiple=True, help="A name under which --page is used.")
+    @click.option(
+        "--page-name",
+        "page_names",
+        metavar="HOST",
+        multiple=True,
+        help="An allowed Host header for --page. May be repeated.",
+    )
     @functools.wraps(function)
     def wrapper(
         liveness: str | None,
@@ -144,56 +158,56 @@ def door_options(function: Callable[..., Any]) -> Callable[..., Any]:
         page_names: tuple[str, ...],
         **options: Any,
     ) -> Any:
-        if this_one() is not None:  # its parent has them, and has read the files that they need
-            return function(doors=Doors(()), **options)
+        if current_worker() is not None:  # the parent process serves the endpoints and reads their files
+            return function(endpoints=EndpointOptions(()), **options)
         with _as_usage_error():
-            asked = (
+            requested = (
                 *_health(liveness),
                 *_metrics(metrics, metrics_tls),
                 *_triggers(trigger, trigger_token),
                 *_state(page, page_tls, page_token, page_names),
             )
-        return function(doors=Doors(asked), **options)
+        return function(endpoints=EndpointOptions(requested), **options)
 
     return wrapper
 
 
 @contextlib.contextmanager
 def _as_usage_error() -> Iterator[None]:
-    """What is wrong with an address is the user's to know."""
+    """Convert a `ValueError` into a usage error."""
     try:
         yield
     except ValueError as error:
         raise click.UsageError(str(error)) from error
 
 
-def _health(url: str | None) -> Iterator[_Asked]:
+def _health(url: str | None) -> Iterator[_Requested]:
     if url is not None:
         address, path = parse_url(url, "--liveness", "/healthz")
-        yield _Asked("--liveness", address, lambda shown: shown.health(path))
+        yield _Requested("--liveness", address, lambda shown: shown.health(path))
 
 
-def _metrics(address: str | None, certificates: str | None) -> Iterator[_Asked]:
+def _metrics(address: str | None, certificates: str | None) -> Iterator[_Requested]:
     if certificates is not None and address is None:
         raise ValueError("--metrics-tls only works with --metrics ADDRESS")
     if address is not None:
         if importlib.util.find_spec("prometheus_client") is None:
             raise ValueError("--metrics needs prometheus-client: pip install prometheus-client")
         folder = Path(certificates) if certificates is not None else None
-        yield _Asked("--metrics", parse_address(address, "--metrics"), lambda shown: shown.metrics(), folder)
+        yield _Requested("--metrics", parse_address(address, "--metrics"), lambda shown: shown.metrics(), folder)
 
 
-def _triggers(address: str | None, token_file: str | None) -> Iterator[_Asked]:
+def _triggers(address: str | None, token_file: str | None) -> Iterator[_Requested]:
     if address is not None:
         if token_file is None:
             raise ValueError("--trigger needs --trigger-token FILE: a file with the token that callers have to send")
         token = _read_token(token_file)
-        yield _Asked("--trigger", parse_address(address, "--trigger"), lambda shown: shown.triggers(token))
+        yield _Requested("--trigger", parse_address(address, "--trigger"), lambda shown: shown.triggers(token))
 
 
 def _state(
     address: str | None, certificates: str | None, token_from: str | None, names: tuple[str, ...]
-) -> Iterator[_Asked]:
+) -> Iterator[_Requested]:
     if address is None:
         if token_from is not None or certificates is not None or names:
             raise ValueError("--page-token, --page-tls and --page-name only work with --page ADDRESS")
@@ -201,27 +215,27 @@ def _state(
     place = parse_address(address, "--page")
     if token_from is None and not is_loopback(place.host):
         raise ValueError(
-            f"--page {address} can be reached from outside: it needs --page-token FILE, a file with the token that "
-            "callers have to send, or --page-token kubernetes"
+            f"--page {address} is not a loopback address, so it needs authentication: add --page-token "
+            "FILE or --page-token kubernetes"
         )
     is_reviewed = token_from == _REVIEWED
     token = _read_token(token_from) if token_from is not None and not is_reviewed else None
     folder = Path(certificates) if certificates is not None else None
 
-    def face(shown: Shown) -> RouteGroup:
+    def group(shown: RouteProvider) -> RouteGroup:
         from opkit._endpoints.status.authentication import Authenticator
 
-        judge = shown.reviews() if is_reviewed else None
-        return shown.state(Authenticator(names, token, judge=judge, has_tls=folder is not None))
+        check_token = shown.reviews() if is_reviewed else None
+        return shown.state(Authenticator(names, token, check_token=check_token, has_tls=folder is not None))
 
-    yield _Asked("--page", place, face, folder)
+    yield _Requested("--page", place, group, folder)
 
 
 def _read_token(file: str) -> str:
     try:
         token = reader.read_token(file)
     except OSError as error:
-        raise ValueError(f"the token can't be read from {file}: {error.strerror}") from error
+        raise ValueError(f"cannot read the token from {file}: {error.strerror}") from error
     if not token:
         raise ValueError(f"the file {file} contains no token")
     return token
@@ -232,11 +246,11 @@ async def opened(listeners: list[Listener]) -> AsyncIterator[None]:
     """Keep the listeners open until the block ends. Raises `Failure` and `UsageError`."""
     async with contextlib.AsyncExitStack() as stack:
         if listeners:
-            from opkit._endpoints.server import listeners as doors
+            from opkit._endpoints.server import listeners as server
 
             with _as_usage_error():
                 try:
-                    await stack.enter_async_context(doors.opened(listeners))
-                except doors.Unavailable as error:
+                    await stack.enter_async_context(server.opened(listeners))
+                except server.Unavailable as error:
                     raise Failure(str(error)) from error
         yield

@@ -1,4 +1,4 @@
-"""`opkit explain`: why a running operator did, or did not, reconcile an object."""
+"""Implement `opkit explain`, which shows why an object was or was not reconciled."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ import click
 
 from opkit._cli.namespaces import one_namespace
 from opkit._cli.output import echo_lines
-from opkit._cli.status_client import Running, asking
-from opkit._endpoints.status.decisions import told
+from opkit._cli.status_client import StatusClient, status_client_options
+from opkit._endpoints.status.decisions import describe_decisions
 from opkit._endpoints.status.formatting import because, duration, moment, one_line
 
 
@@ -24,30 +24,34 @@ from opkit._endpoints.status.formatting import because, duration, moment, one_li
     "-n",
     "--namespace",
     callback=one_namespace,
-    help="Its namespace; can be left out if there is only one object of that name.",
+    help="The object's namespace. Optional if the name is unique.",
 )
-@click.option("-f", "--follow", is_flag=True, help="Go on with what happens from now on.")
-@click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True)
-@asking
-def explain(running: Running, resource: str, name: str, namespace: str | None, follow: bool, output: str) -> None:
+@click.option("-f", "--follow", is_flag=True, help="Stream new entries.")
+@click.option(
+    "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
+)
+@status_client_options
+def explain(running: StatusClient, resource: str, name: str, namespace: str | None, follow: bool, output: str) -> None:
     """
-    Tell why an object was reconciled, or was not: the last decisions about it, oldest first.
+    Show why an object was or was not reconciled: its recent events and reconciles, oldest first.
 
-    RESOURCE is a plural, singular, kind or short name, as in `opkit explain webapps shop -n default`. Without --url it
-    is the operator that runs here. The exit status is 1 if it can't be reached, 3 if it does not know the object.
+    RESOURCE is a plural, singular, kind or short name. Without --url, the operator running on this machine is queried.
+    The exit status is 1 if the operator is unreachable, and 3 if it does not know the object.
+
+    Example: opkit explain webapps shop -n default
     """
     if not (resource and name):
         raise click.UsageError("name an object, as in `opkit explain webapps shop`")
     found = running.get("objects", resource, namespace or "-", name)
     echo_lines(json.dumps(found, indent=2).splitlines() if output == "json" else _shown(found))
     if follow:
-        with contextlib.suppress(KeyboardInterrupt):  # which is how it ends
-            for one in _news(running, found):
-                echo_lines([json.dumps(one)] if output == "json" else _told([one]))
+        with contextlib.suppress(KeyboardInterrupt):  # Ctrl-C is the normal way to stop following
+            for one in _new_decisions(running, found):
+                echo_lines([json.dumps(one)] if output == "json" else _decision_lines([one]))
 
 
-def _news(running: Running, found: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """The decisions that are taken from now on."""
+def _new_decisions(running: StatusClient, found: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield new decisions about the object as they are recorded."""
     place = "/".join((found["resource"], found["namespace"] or "-", found["name"]))
     last = max((one["at"] for one in found["decisions"]), default=0.0)
     for event in running.follow("stream", object=place):
@@ -60,21 +64,23 @@ def _shown(found: dict[str, Any]) -> Iterator[str]:
     about += [f"owned by {', '.join(found['owners'])}"] if found["owners"] else []
     about += [f"finalizers {', '.join(found['finalizers'])}"] if found["finalizers"] else []
     about += [f"being deleted since {found['deleted']}"] if found["deleted"] else []
-    yield f"{found['resource']} {where}" + (" is gone" if found["gone"] else f" ({'; '.join(about)})" if about else "")
-    yield from _told(found["decisions"])
+    yield f"{found['resource']} {where}" + (
+        " was deleted" if found["gone"] else f" ({'; '.join(about)})" if about else ""
+    )
+    yield from _decision_lines(found["decisions"])
     if not found["decisions"]:
-        yield "No controller has been shown a change of it."
+        yield "No events have been recorded for this object."
     if found["elsewhere"] is None:
         yield from (_now(one, found["shared_queue"]) for one in found["controllers"])
     elif found["elsewhere"]:
-        yield f"Now: another replica has it, {one_line(found['elsewhere'])}. Ask that one for more."
+        yield f"Now: assigned to replica {one_line(found['elsewhere'])}; query that replica for details."
     else:
-        yield "Now: it waits for a replica that has it. `opkit lease` shows who is there."
+        yield "Now: not assigned to any replica; run `opkit lease` to list the replicas."
 
 
-def _told(decisions: list[dict[str, Any]]) -> Iterator[str]:
-    """The decisions as lines, with the times of this terminal."""
-    for line in told(decisions):
+def _decision_lines(decisions: list[dict[str, Any]]) -> Iterator[str]:
+    """Format decisions as lines, with local times."""
+    for line in describe_decisions(decisions):
         until = f" {_moment(line.until)}" if line.until is not None else ""
         yield f"{_moment(line.at):<10}{line.text}{until}"
 
@@ -84,17 +90,17 @@ def _moment(text: str) -> str:
 
 
 def _now(one: dict[str, Any], is_shared: bool) -> str:
-    """How it stands with one controller; of a queue that is shared, a process knows only what it has from there."""
+    """Describe the object's state in one controller. With a shared queue, only claimed requests are known."""
     match one["state"]:
         case "running":
-            now = f"{one['controller']} runs now, attempt {one['attempt']}"
+            now = f"{one['controller']} is running, attempt {one['attempt']}"
         case "due":
-            now = f"{one['controller']} is due, and waits for its turn"
+            now = f"{one['controller']} is queued, waiting for a free worker"
         case "scheduled":
             why = because(one["triggers"])
-            now = f"{one['controller']} waits: next run in {duration(one['due_in'])}, because {why}"
+            now = f"{one['controller']} is scheduled: next run in {duration(one['due_in'])}, because {why}"
         case _ if is_shared:
-            now = f"the queue that {one['controller']} shares with others has its next run: `opkit backlog` shows it"
+            now = f"{one['controller']} uses a shared queue; run `opkit backlog` to see its next run"
         case _:
-            now = f"{one['controller']} has nothing to do until it changes"
+            now = f"{one['controller']} is idle until the object changes"
     return f"Now: {now}." + (f" The last run failed: {one_line(one['message'])}" if one["failing"] else "")

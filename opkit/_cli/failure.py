@@ -1,4 +1,4 @@
-"""Errors on the command line: one line each and an exit status, a traceback only for those who ask."""
+"""Report command errors as one line and an exit status, with a traceback only under `--debug`."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ from opkit.errors import OpkitError, Problem, RegistrationError
 
 
 class Failure(click.ClickException):
-    """What the user is told, with exit status 1."""
+    """Report an error with exit status 1."""
 
 
 class UsageFailure(Failure):
-    """What the user is told about the command itself, with exit status 2."""
+    """Report a usage error with exit status 2."""
 
     exit_code = 2
 
 
 @contextlib.contextmanager
-def told_plainly(*, debug: bool = False) -> Iterator[None]:
+def report_errors(*, debug: bool = False) -> Iterator[None]:
     """
-    Turn opkit's errors in the block into a `Failure`; with `debug` print their traceback first.
+    Convert an `OpkitError` raised in the block into a `Failure`. With `debug`, print its traceback first.
 
-    Other exceptions are bugs: they come through as they are.
+    Other exceptions are bugs, and propagate unchanged.
     """
     try:
         yield
@@ -43,7 +43,7 @@ def told_plainly(*, debug: bool = False) -> Iterator[None]:
 
 
 def shown(problem: Problem) -> Problem:
-    """A problem with its files as a person would type them, also where the message names another place."""
+    """Return the problem with relative file paths, also inside its message."""
     here = os.path.join(os.getcwd(), "")
     message = problem.message.replace(f"({here}", "(")
     return dataclasses.replace(problem, file=short_path(problem.file), message=message)

@@ -1,4 +1,4 @@
-"""`opkit generate`: the manifests and the Dockerfile of an operator, from its handlers. Needs no network."""
+"""Implement `opkit generate`, which writes an operator's manifests and Dockerfile without contacting a cluster."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import click
 from opkit._cli.failure import Failure
 from opkit._cli.install_options import installation_options, known_kinds, opkit_source_option
 from opkit._cli.manifests import folder
-from opkit._cli.manifests.image import Image, Source
+from opkit._cli.manifests.image import BuildContext, Image
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.manifests import Manifests, Part
 from opkit._cli.manifests.opkit_source import OpkitSource
@@ -23,12 +23,12 @@ from opkit._registry.plan.plan import Plan
 
 _FOLDER = "config"
 
-# The parts with all definitions: what else is in their folder belongs to no class any more.
+# The parts that include every CRD, so any other generated CRD file is stale.
 _WHOLE = (Part.CRD, Part.ALL)
 
 
 def _part_first(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Take the part to generate from the front of the paths, where it may be left out."""
+    """Split the optional part name off the front of the positional arguments."""
 
     @functools.wraps(function)
     def wrapper(paths: tuple[str, ...], **options: Any) -> Any:
@@ -45,22 +45,27 @@ def _part_first(function: Callable[..., Any]) -> Callable[..., Any]:
 @click.argument("paths", nargs=-1, metavar=f"[{'|'.join(Part)}] [PATHS]...")
 @_part_first
 @installation_options
-@click.option("--image", help="The image with the handlers.  [default: the operator's name]")
+@click.option("--image", help="The operator's container image.  [default: the operator's name]")
+@click.option("--metrics-tls", metavar="DIR", help="Serve metrics over HTTPS, with a certificate mounted at this path.")
+@click.option("--out", metavar="DIR", help="The output directory, or - for standard output (the default).")
+@click.option("--check", is_flag=True, help="Write nothing; fail if the files in --out are out of date.")
 @click.option(
-    "--metrics-tls", metavar="DIR", help="Serve metrics by HTTPS, with a certificate mounted into this folder."
+    "--format",
+    "form",
+    type=click.Choice(["yaml", "json"]),
+    default="yaml",
+    show_default=True,
+    help="The output format.",
 )
-@click.option("--out", metavar="DIR", help="The folder for the files, or - for the standard output, as by default.")
-@click.option("--check", is_flag=True, help="Write nothing: fail if files in --out are not as they would be written.")
-@click.option("--format", "form", type=click.Choice(["yaml", "json"]), default="yaml", show_default=True)
 @click.option("--observed", metavar="FILE", help="Restrict RBAC to the calls that `pytest --opkit-rbac FILE` recorded.")
 @click.option("--monitoring", "monitored", is_flag=True, help="Include the ServiceMonitor and the PrometheusRule.")
-@click.option("--no-create-namespace", is_flag=True, help="Leave out the Namespace, for one that exists already.")
+@click.option("--no-create-namespace", is_flag=True, help="Omit the Namespace, because it already exists.")
 @opkit_source_option
 @click.option("--force", is_flag=True, help="Replace an existing Dockerfile, .dockerignore and wheel of opkit.")
 @click.option("--allow-breaking", is_flag=True, help="Accept CRD changes that break existing objects or clients.")
 def generate(
     plan: Plan,
-    source: Source,
+    source: BuildContext,
     installation: Installation,
     part: Part,
     out: str | None,
@@ -73,13 +78,17 @@ def generate(
     opkit_source: OpkitSource | None,
 ) -> int:
     """
-    Generate manifests for the operator in PATHS: CRDs, RBAC, a Deployment, monitoring, a Dockerfile.
+    Generate the CRDs, RBAC, Deployment, monitoring and Dockerfile for the handlers in PATHS.
 
-    `opkit generate handlers.py | kubectl apply -f -` installs it. With `--out config`, there is a file for each part,
-    and one for kustomize. With `--check`, the exit status is 1 if these files are out of date.
+    With --out, each part is written to its own file, along with a kustomization.yaml. With --check, the exit status is
+    1 if these files are out of date.
+
+    Example: opkit generate handlers.py | kubectl apply -f -
     """
     if check and (part is Part.DOCKERFILE or out == "-"):
-        raise click.UsageError("--check is for the files in --out; a Dockerfile is yours once it is made")
+        raise click.UsageError(
+            "--check compares the manifests in --out; it does not apply to the Dockerfile or to standard output"
+        )
     if part is Part.DOCKERFILE:
         _make_image(source, Image(source, plan, opkit_source), out, force=force)
         return 0
@@ -87,26 +96,26 @@ def generate(
     kinds = known_kinds(plan, source)
     rules = rules_for(plan, installation, usage, kinds)
     if part in (Part.RBAC, Part.ALL):
-        _told(assumptions(kinds, installation))
-    is_missing = usage is not None and _told(not_allowed(usage, rules))
+        _print_lines(assumptions(kinds, installation))
+    is_missing = usage is not None and _print_lines(not_allowed(usage, rules))
     manifests = Manifests(plan, installation, rules, kinds)
-    _told(_singulars(manifests))
+    _print_lines(_singulars(manifests))
     if not check and out in (None, "-"):
         _print(manifests, part, form, monitored=monitored)
         return 0
     if form == "json":
-        raise click.UsageError("--format json is for the standard output: files are YAML")
+        raise click.UsageError("--format json only works on standard output; files are always YAML")
     if Path(out or _FOLDER).is_file() or Path(out or _FOLDER).suffix in (".yaml", ".yml"):
-        raise click.UsageError(f"--out names a folder; for one file, write `opkit generate ... > {out}`")
+        raise click.UsageError(f"--out must be a directory; for a single file, use `opkit generate ... > {out}`")
     target, files, has_definitions = Path(out or _FOLDER), manifests.files(part, monitored=monitored), part in _WHOLE
-    is_broken = has_definitions and not allow_breaking and _told(folder.broken(target, manifests.definitions))
+    is_broken = has_definitions and not allow_breaking and _print_lines(folder.broken(target, manifests.definitions))
     if check:
-        is_different = _told(folder.differences(target, files, whole=has_definitions), err=False)
+        is_different = _print_lines(folder.differences(target, files, whole=has_definitions), err=False)
         return int(is_different or is_broken or is_missing)
     if is_broken:
         raise Failure("the CRDs have breaking changes, so no files were written; pass --allow-breaking to override")
     image = Image(source, plan, opkit_source) if part is Part.ALL else None
-    _told(folder.write(target, files, whole=has_definitions), err=False)
+    _print_lines(folder.write(target, files, whole=has_definitions), err=False)
     if image is not None:
         if opkit_source is not None and not force and (source.folder / "Dockerfile").exists():
             click.echo("--opkit-source has no effect on the existing Dockerfile; --force replaces it", err=True)
@@ -115,14 +124,14 @@ def generate(
 
 
 def _singulars(manifests: Manifests) -> Iterator[str]:
-    """A warning for each resource that is probably not named by its plural, which only a server could tell."""
+    """Yield a warning for each unknown resource whose name does not look like a plural."""
     for kind in manifests.undefined:
         if not kind.is_known and not kind.plural.endswith("s"):
-            yield f"{kind} is taken for a plural, which rules need: if it is none, name the resource by its plural"
+            yield f"{kind} is assumed to be a plural; if it is not, use the plural, which RBAC rules require"
 
 
-def _told(lines: Iterable[str], *, err: bool = True) -> bool:
-    """Print lines as they come; whether there was any."""
+def _print_lines(lines: Iterable[str], *, err: bool = True) -> bool:
+    """Print the lines, and return whether there were any."""
     found = False
     for line in lines:
         click.echo(line, err=err)
@@ -139,27 +148,27 @@ def _print(manifests: Manifests, part: Part, form: str, *, monitored: bool) -> N
     click.echo(comment + as_yaml(objects), nl=False)
 
 
-def _make_image(source: Source, image: Image, out: str | None, *, force: bool) -> None:
+def _make_image(source: BuildContext, image: Image, out: str | None, *, force: bool) -> None:
     target = Path(out) if out else source.folder
     if out == "-":
         click.echo(image.files()["Dockerfile"], nl=False)
         _vendor(source, image, force=force, err=True)
     elif (target / "Dockerfile").exists() and not force:
-        raise Failure(f"{target / 'Dockerfile'} is there already, and yours: --force replaces it")
+        raise Failure(f"{target / 'Dockerfile'} already exists; pass --force to replace it")
     else:
         _write_image(source, image, target, force=force)
 
 
-def _write_image(source: Source, image: Image, target: Path, *, force: bool) -> None:
+def _write_image(source: BuildContext, image: Image, target: Path, *, force: bool) -> None:
     """Write the Dockerfile and its ignore file into `target`, and the wheel into the build context."""
     # An existing Dockerfile may get opkit in another way.
     needs_wheel = force or not (target / "Dockerfile").exists()
-    _told(folder.write(target, image.files(), replace=force), err=False)
+    _print_lines(folder.write(target, image.files(), replace=force), err=False)
     if needs_wheel:
         _vendor(source, image, force=force, err=False)
 
 
-def _vendor(source: Source, image: Image, *, force: bool, err: bool) -> None:
+def _vendor(source: BuildContext, image: Image, *, force: bool, err: bool) -> None:
     if image.opkit is None:
         return
     try:

@@ -1,8 +1,7 @@
 """
-The options that say how an operator is installed: for `opkit generate` and `opkit rbac-check`.
+Define the installation options of `opkit generate` and `opkit rbac-check`.
 
-Takes the command line; gives the plan of the handlers and an `Installation`. What `opkit run` has as well is called as
-it is there.
+Options that `opkit run` also has use the same names.
 """
 
 from __future__ import annotations
@@ -15,8 +14,8 @@ from typing import Any
 
 import click
 
-from opkit._cli.failure import told_plainly
-from opkit._cli.manifests.image import Source
+from opkit._cli.failure import report_errors
+from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, kinds_in_files
 from opkit._cli.manifests.opkit_source import OpkitSource
@@ -34,25 +33,27 @@ _NAME = re.compile(r"(?=.{1,63}\Z)[a-z0-9]([-a-z0-9]*[a-z0-9])?")
 
 
 def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The options, given to the command as `plan`, `source` and `installation`."""
+    """Add the installation options, which the command receives as `plan`, `source` and `installation`."""
 
     @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
-    @click.option("--name", help="The operator's name in the cluster.  [default: that of its resource, with -operator]")
-    @click.option("--namespace", metavar="NS", help="The operator's own namespace.  [default: its name, with -system]")
+    @click.option("--name", help="The operator's name in the cluster.  [default: the resource name plus -operator]")
+    @click.option(
+        "--namespace", metavar="NS", help="The namespace that the operator runs in.  [default: its name plus -system]"
+    )
     @click.option(
         "-n",
         "served",
         metavar="NS",
         multiple=True,
         callback=namespace_list,
-        help="Namespaces or patterns to serve, separated by commas. May be repeated.",
+        help="Namespaces or patterns to watch, separated by commas. May be repeated.",
     )
-    @click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Serve all namespaces, as without -n.")
+    @click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Watch all namespaces (the default).")
     @click.option("--leader-election", "mode", type=click.Choice(_MODES), help="The leader election mode.")
     @click.option(
-        "--lease", metavar="NAME", help="The Lease that replicas compete for.  [default: the operator's name]"
+        "--lease", metavar="NAME", help="The name of the leader election Lease.  [default: the operator's name]"
     )
-    @click.option("--lease-namespace", metavar="NS", help="Its namespace.  [default: the operator's]")
+    @click.option("--lease-namespace", metavar="NS", help="The Lease's namespace.  [default: the operator's]")
     @click.option("-d", "--debug", is_flag=True, help="Show tracebacks.")
     @functools.wraps(function)
     def wrapper(
@@ -75,10 +76,10 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
             raise click.UsageError("either -n or --all-namespaces can be used, not both")
         if lease is not None and mode is None:
             mode = LeaderElectionMode.SINGLE.value
-        with told_plainly(debug=debug):
+        with report_errors(debug=debug):
             places = paths or (() if modules else (str(handlers_here()),))
             plan = checked_plan(load(places, modules))
-            source = Source.of(places, modules)
+            source = BuildContext.of(places, modules)
             name = _checked("--name", name or _name_of(plan))
             if lease is not None and lease_name(lease) != lease:
                 raise click.UsageError(f"--lease {lease!r} is not a valid name: use lowercase letters, digits, - and .")
@@ -117,7 +118,7 @@ def opkit_source_option(function: Callable[..., Any]) -> Callable[..., Any]:
     )(function)
 
 
-def known_kinds(plan: Plan, source: Source) -> Kinds:
+def known_kinds(plan: Plan, source: BuildContext) -> Kinds:
     """Return the kinds that are built in, typed, or defined in CRD files beside the handlers."""
     own = (Path(handler.file).absolute().parent for handler in plan.handlers())
     folders = [*sorted({folder for folder in own if folder.is_relative_to(source.folder)}), source.folder]
@@ -125,11 +126,13 @@ def known_kinds(plan: Plan, source: Source) -> Kinds:
 
 
 def _name_of(plan: Plan) -> str:
-    """The name of an operator that was given none: what it is for."""
+    """Derive the default operator name from its first resource."""
     return f"{singular_of(plan.resources[0].resource.name.lower())}-operator"
 
 
 def _checked(option: str, name: str) -> str:
     if not _NAME.fullmatch(name):
-        raise click.UsageError(f"{option} {name!r} can't be a name: use up to 63 lower-case letters, digits and '-'")
+        raise click.UsageError(
+            f"{option} {name!r} is not a valid name: use up to 63 lower-case letters, digits and '-'"
+        )
     return name

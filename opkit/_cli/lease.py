@@ -1,10 +1,4 @@
-"""
-`opkit lease`: which replica works, as the API server has it.
-
-Replicas as text: who works, and who has which part of the objects.
-
-Takes what `opkit._leaderelection.overview` gives; gives lines for a terminal. Pure.
-"""
+"""Implement `opkit lease`, which shows the leader or the shard assignment recorded in an operator's Leases."""
 
 from __future__ import annotations
 
@@ -18,10 +12,10 @@ from typing import Any
 import click
 
 from opkit._cli.connection_options import chosen_cluster
-from opkit._cli.failure import Failure, told_plainly
+from opkit._cli.failure import Failure, report_errors
 from opkit._cli.namespaces import one_namespace
 from opkit._cli.output import echo
-from opkit._cli.status_client import Unknown
+from opkit._cli.status_client import NotFoundFailure
 from opkit._client.remote import RemoteCluster
 from opkit._core.api.body import Raw, reference
 from opkit._core.api.resource import ResourceSelector
@@ -33,78 +27,87 @@ from opkit._leaderelection.fence_check import LEASES
 from opkit._leaderelection.overview import overview, owner
 from opkit.errors import NotFound
 
-_HEAD = ("MEMBER", "SLOTS", "RENEWED", "")
+_HEAD = ("MEMBER", "SHARDS", "RENEWED", "")
 
 
 def shown(found: dict[str, Any]) -> Iterator[str]:
-    """Who works."""
+    """Format a Lease overview as lines."""
     where = f"{found['namespace']}/{found['lease']}"
     yield from _leader(where, found) if found["mode"] == "single" else _ring(where, found)
 
 
 def _leader(where: str, found: dict[str, Any]) -> Iterator[str]:
     if found["holder"] is None:
-        yield f"Nobody holds the Lease {where}: no replica is ready to work."
+        yield f"The Lease {where} has no holder: no replica is the leader."
     else:
         since = f" since {moment(datetime.datetime.fromisoformat(found['since']))}" if found["since"] else ""
         yield f"{one_line(found['holder'])} holds the Lease {where}{since}."
     if found["silent"]:
         yield (
-            f"It was last renewed {duration(found['age'])} ago and is free since, as it lasts for "
-            f"{duration(found['duration'])}: no replica runs, or none reaches the API server."
+            f"It has expired (last renewed {duration(found['age'])} ago, duration "
+            f"{duration(found['duration'])}): no replica is running, or none can reach the API server."
         )
     elif found["age"] is not None:
-        yield f"It was renewed {duration(found['age'])} ago, and has changed hands {found['transitions']} times."
+        yield f"Renewed {duration(found['age'])} ago; leader transitions: {found['transitions']}."
 
 
 def _ring(where: str, found: dict[str, Any]) -> Iterator[str]:
     if found["problem"] is not None:
-        yield f"The map of the ring {where} can't be used: {found['problem']}. The members write another one."
+        yield f"The shard map of {where} is invalid: {found['problem']}. The replicas will write a new one."
     elif found["epoch"] is None:
-        yield f"The ring {where} has no map yet."
+        yield f"The ring {where} has no shard map yet."
     else:
-        yield f"The ring {where} has {found['slots']} slots by {found['by']}. This is its map number {found['epoch']}."
+        yield (
+            f"The ring {where} has {found['slots']} shards, assigned by {found['by']} (shard map epoch "
+            f"{found['epoch']})."
+        )
     if found["members"]:
         yield table([_HEAD, *map(_member, found["members"])])
     for one in found["handovers"]:
-        yield f"The slots {one['slots']} go from {one['from']} to {one['to']}, as soon as nothing runs in them."
+        yield (
+            f"Shards {one['slots']} will move from {one['from']} to {one['to']} when their active reconciles finish."
+        )
 
 
 def _member(one: dict[str, Any]) -> tuple[str, ...]:
     states = {
         "has no Lease": one["renewed"] is None,
-        "silent: others will take its slots": one["silent"],
-        "joins with the next map": one["joins"],
-        "leaves": one["leaves"],
-        "has not acted on the map yet": not one["joins"] and not one["up_to_date"],
+        "expired: its shards will be reassigned": one["silent"],
+        "joining": one["joins"],
+        "leaving": one["leaves"],
+        "has not applied the shard map yet": not one["joins"] and not one["up_to_date"],
     }
     age = f"{duration(one['age'])} ago" if one["age"] is not None else "-"
     return one_line(one["pod"]), str(one["count"]), age, "; ".join(state for state, is_so in states.items() if is_so)
 
 
 def shown_owner(found: dict[str, Any]) -> Iterator[str]:
-    """Who has an object."""
+    """Format the replica that an object is assigned to."""
     what = f"{found['resource']} {found['object']}"
     if found["owner"] is None:
-        yield f"No replica has {what}."
+        yield f"{what} is not assigned to any replica."
         return
-    yield f"{one_line(found['owner'])} has {what}" + (f" (slot {found['slot']})." if found["slot"] is not None else ".")
+    yield f"{what} is assigned to {one_line(found['owner'])}" + (
+        f" (shard {found['slot']})." if found["slot"] is not None else "."
+    )
     if found["waits_for"] is not None:
-        yield f"It waits until {one_line(found['waits_for'])} has finished what runs in that slot."
+        yield (f"That replica is waiting for {one_line(found['waits_for'])} to finish its reconciles in this shard.")
 
 
 @click.command()
+@click.option("--lease", "name", metavar="NAME", required=True, help="The name of the operator's Lease.")
 @click.option(
-    "--lease", "name", metavar="NAME", required=True, help="The Lease that the replicas compete for, or share."
+    "--lease-namespace", "home", metavar="NS", help="The Lease's namespace.  [default: the pod's, or the kubeconfig's]"
 )
 @click.option(
-    "--lease-namespace", "home", metavar="NS", help="Its namespace.  [default: the pod's, or the kubeconfig's]"
+    "--owner", "wanted", nargs=2, metavar="RESOURCE NAME", help="Show which replica this object is assigned to."
 )
-@click.option("--owner", "wanted", nargs=2, metavar="RESOURCE NAME", help="Tell which replica has this object.")
-@click.option("-n", "--namespace", callback=one_namespace, metavar="NS", help="The namespace of that object.")
+@click.option("-n", "--namespace", callback=one_namespace, metavar="NS", help="The namespace of the --owner object.")
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
-@click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True)
+@click.option(
+    "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
+)
 @click.option("--json", "output", flag_value="json", help="The same as --output json.")
 def lease(
     name: str,
@@ -116,9 +119,12 @@ def lease(
     output: str,
 ) -> None:
     """
-    Show which replica of an operator works, or which part of the objects each of them has.
+    Show an operator's leader, or the shards of each of its replicas.
 
-    It asks the API server. The exit status is 1 if that can't be reached, 3 if there is no such Lease or object.
+    The Leases are read from the API server. The exit status is 1 if it is unreachable, and 3 if the Lease or the object
+    does not exist.
+
+    Example: opkit lease --lease shop --lease-namespace shop-system
     """
 
     async def ask() -> dict[str, Any]:
@@ -133,7 +139,7 @@ def lease(
         finally:
             await cluster.close()
 
-    with told_plainly(), chosen_cluster(kubeconfig, context):
+    with report_errors(), chosen_cluster(kubeconfig, context):
         found = asyncio.run(ask())
     if output == "json":
         echo(json.dumps(found, indent=2))
@@ -142,15 +148,17 @@ def lease(
 
 
 async def _leases(cluster: RemoteCluster, name: str, namespace: str | None) -> tuple[Raw, Sequence[Raw]]:
-    """The Lease itself, and those of the members if it is a ring."""
+    """Return the named Lease, and the member Leases of its ring."""
     if not namespace:
-        raise Failure("the kubeconfig names no namespace: name that of the Lease with --lease-namespace")
+        raise Failure("the kubeconfig has no default namespace; pass --lease-namespace")
     try:
         found = await cluster.get(LEASES, name, namespace)
     except NotFound as error:
         if not error.is_about_an_object:
-            raise Failure("this API server serves no Leases, which it would as coordination.k8s.io/v1") from None
-        raise Unknown(f"there is no Lease {namespace}/{name}: no replica has led yet, or it has another name") from None
+            raise Failure("the API server does not serve Leases (coordination.k8s.io/v1)") from None
+        raise NotFoundFailure(
+            f"Lease {namespace}/{name} not found: check the name, or wait for a replica to become the leader"
+        ) from None
     ring = await cluster.list(LEASES, namespace, label_selector=lease_metadata.selector(name))
     return found, [body for body in ring if body["metadata"]["name"] != name]
 
@@ -158,7 +166,7 @@ async def _leases(cluster: RemoteCluster, name: str, namespace: str | None) -> t
 async def _owned(
     cluster: RemoteCluster, lease: Raw, members: Sequence[Raw], resource: str, name: str, namespace: str
 ) -> dict[str, Any]:
-    """Who has an object."""
+    """Look up the replica that an object is assigned to."""
     try:
         kind = await cluster.resolve(ResourceSelector.parse(resource))
         body = await cluster.get(kind, name, namespace)
@@ -166,7 +174,7 @@ async def _owned(
     except TypeError as error:
         raise click.UsageError(str(error)) from None
     except NotFound as error:
-        raise Unknown(str(error)) from None
+        raise NotFoundFailure(str(error)) from None
     except InvalidShardMap as error:
-        raise Failure(f"nobody can tell from the map of the ring: {error}") from None
+        raise Failure(f"cannot determine the owner from the shard map: {error}") from None
     return {"resource": kind.kind_name, "object": reference(body), **found}

@@ -1,9 +1,8 @@
 """
-Logs: the formats of the command line, which are kopf's, with the object and the controller in each line of a handler.
+Configure logging for the command line, in formats compatible with kopf's.
 
-Any logger that is used inside a handler, in its threads too, is enriched: the run is found by a context variable.
-
-Tracebacks of the author's code: where it has failed, without the frames of opkit that have called it.
+Any record logged during a handler call, also from its threads, gets the object and the controller from a context
+variable. Tracebacks omit opkit's own frames.
 """
 
 from __future__ import annotations
@@ -27,19 +26,19 @@ _OPKIT = os.path.join(Path(__file__).parent.parent, "")
 _STANDARD = os.path.join(sysconfig.get_path("stdlib"), "")
 
 
-class AuthorsTraceback(logging.Formatter):
+class UserTracebackFormatter(logging.Formatter):
     """Format records with control characters escaped, and with only the user's part of a traceback."""
 
     is_whole = False
-    """Show all frames nevertheless."""
+    """Whether to show all frames."""
 
     def format(self, record: logging.LogRecord) -> str:
         return escape_controls(super().format(record))
 
-    def formatMessage(self, record: logging.LogRecord) -> str:  # logging's name for it
+    def formatMessage(self, record: logging.LogRecord) -> str:
         return _indented(super().formatMessage(record))
 
-    def formatException(self, ei: Any) -> str:  # logging's name for it
+    def formatException(self, ei: Any) -> str:
         shown = traceback.TracebackException(*ei)
         if not self.is_whole:
             shorten(shown)
@@ -54,9 +53,9 @@ def _indented(text: str) -> str:
 
 def shorten(shown: traceback.TracebackException) -> None:
     """
-    Begin with the first frame of the author's, and leave out opkit's.
+    Remove opkit's frames and leading standard library frames from a traceback.
 
-    If there is none of the author's, it is opkit that has failed, and all frames matter.
+    If no user frame would remain, the error is in opkit, so all frames are kept.
     """
     frames = [frame for frame in shown.stack if not frame.filename.startswith(_OPKIT)]
     while frames and _is_standard(frames[0].filename):
@@ -69,15 +68,15 @@ def shorten(shown: traceback.TracebackException) -> None:
 
 
 def _is_standard(file: str) -> bool:
-    # Where packages are installed can be a folder of the standard library's.
+    # site-packages can be inside the standard library's directory.
     return file.startswith("<") or (file.startswith(_STANDARD) and "-packages" not in file)
 
 
 _FULL = "[%(asctime)s] %(name)-20.20s [%(levelname)-8.8s] %(message)s"
-# opkit reports what matters of their warnings itself, and only once.
+# opkit reports the relevant problems of these libraries itself, without repetition.
 _NOISY = ("aiohttp", "kopf", "urllib3", "kubernetes")
 
-# All loggers of opkit's. They are made beforehand, since what an author configures later may disable those that exist.
+# All of opkit's loggers. They are created up front to protect them from `logging.config`.
 _OURS = (
     "opkit", "opkit.activities", "opkit.apiserver", "opkit.apiserver.server", "opkit.apiserver.state", "opkit.backlog",
     "opkit.cluster", "opkit.coordinator", "opkit.discovery", "opkit.doors", "opkit.events",
@@ -94,7 +93,7 @@ class LogFormat(enum.StrEnum):
 
 
 class RunFilter(logging.Filter):
-    """Puts the current run on each record: its object, controller, number, attempt and generation."""
+    """Add the current run's object, controller, number, attempt and generation to each record."""
 
     def filter(self, record: logging.LogRecord) -> bool:
         run = current_run.get()
@@ -105,8 +104,8 @@ class RunFilter(logging.Filter):
         return True
 
 
-class PrefixFormatter(AuthorsTraceback):
-    """Puts `[namespace/name]` and the controller before the message."""
+class PrefixFormatter(UserTracebackFormatter):
+    """Prefix messages with `[namespace/name]` and the controller."""
 
     def format(self, record: logging.LogRecord) -> str:
         reference = getattr(record, "k8s_ref", None)
@@ -132,9 +131,9 @@ def configure(
     process: int | None = None,
 ) -> None:
     """
-    Send all logs to the standard error, in this format. Replaces what an earlier call has set up.
+    Send all logs to standard error in the given format, replacing any earlier configuration.
 
-    `process` tells the lines of several processes apart, which write to the same place; 0 is their parent.
+    `process` is the number that identifies this process in a shared log; 0 is the parent.
     """
     root = logging.getLogger()
     for old in [handler for handler in root.handlers if isinstance(handler, _Handler)]:
@@ -149,16 +148,16 @@ def configure(
     for name in _NOISY:
         logging.getLogger(name).setLevel(logging.NOTSET if debug else logging.CRITICAL)
     keep_switched_on()
-    # Its errors are those of an author's forgotten tasks: nobody else would tell them.
+    # asyncio's errors are the only report of failures in tasks that handlers never await.
     logging.getLogger("asyncio").setLevel(logging.NOTSET if debug else logging.ERROR)
 
 
 def keep_switched_on() -> None:
     """
-    Keep `logging.config` from disabling opkit's loggers, whenever an author calls it.
+    Prevent `logging.config` from disabling opkit's loggers.
 
-    It disables all loggers that exist unless it is told not to, which nobody means who configures the logs of an
-    operator. Levels, handlers and a `disabled` of the author's own hold.
+    By default it disables all existing loggers, which users rarely intend. Levels, handlers and setting `disabled`
+    directly still work.
     """
     for name in _OURS:
         logger = logging.getLogger(name)
@@ -167,7 +166,7 @@ def keep_switched_on() -> None:
 
 
 class _KeptLogger(logging.Logger):
-    """A logger that `logging.config` can't disable."""
+    """Ignore attempts by `logging.config` to disable this logger."""
 
     def __setattr__(self, name: str, value: Any) -> None:
         if name == "disabled" and sys._getframe(1).f_globals.get("__name__") == "logging.config":
@@ -176,38 +175,40 @@ class _KeptLogger(logging.Logger):
 
 
 class _Handler(logging.StreamHandler[Any]):
-    """Our own, to be found and replaced."""
+    """Write log records. The subclass lets `configure` find and replace its own handler."""
 
-    turn: contextlib.AbstractContextManager[object] = contextlib.nullcontext()
-    """Entered for each record, where other processes write to the same place."""
+    process_lock: contextlib.AbstractContextManager[object] = contextlib.nullcontext()
+    """The lock held while writing a record, if several processes share the stream."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        with self.turn:
+        with self.process_lock:
             super().emit(record)
 
 
-def take_turns(turn: contextlib.AbstractContextManager[object]) -> None:
-    """Enter this for each record from now on."""
+def use_log_lock(lock: contextlib.AbstractContextManager[object]) -> None:
+    """Hold this lock while writing each log record."""
     for handler in logging.getLogger().handlers:
         if isinstance(handler, _Handler):
-            handler.turn = turn
+            handler.process_lock = lock
 
 
-def _formatter(log_format: LogFormat, prefix: bool | None, reference_key: str, process: int | None) -> AuthorsTraceback:
+def _formatter(
+    log_format: LogFormat, prefix: bool | None, reference_key: str, process: int | None
+) -> UserTracebackFormatter:
     if log_format is LogFormat.JSON:
         return _json_formatter(bool(prefix), reference_key, process)
     text = "%(message)s" if log_format is LogFormat.PLAIN else _FULL
     if process is not None:
         text = text.replace("%(name)", f"{process} %(name)") if log_format is LogFormat.FULL else f"{process} {text}"
-    return AuthorsTraceback(text) if prefix is False else PrefixFormatter(text)
+    return UserTracebackFormatter(text) if prefix is False else PrefixFormatter(text)
 
 
-def _json_formatter(prefix: bool, reference_key: str, process: int | None) -> AuthorsTraceback:
+def _json_formatter(prefix: bool, reference_key: str, process: int | None) -> UserTracebackFormatter:
     from pythonjsonlogger.core import RESERVED_ATTRS
     from pythonjsonlogger.json import JsonFormatter
 
-    class Formatter(AuthorsTraceback, JsonFormatter):
-        """kopf's keys: message, timestamp, severity, and the object under the reference key."""
+    class Formatter(UserTracebackFormatter, JsonFormatter):
+        """Use kopf's JSON keys: message, timestamp, severity, and the object under the reference key."""
 
         def add_fields(self, log_data: dict[str, Any], record: logging.LogRecord, message_dict: dict[str, Any]) -> None:
             super().add_fields(log_data, record, message_dict)

@@ -1,8 +1,4 @@
-"""
-The options of `opkit run` for a queue that several processes share, and of the commands that look into it.
-
-Takes them over the settings in a file of handlers; what is not given here stays as it is there.
-"""
+"""Define the shared queue options of `opkit run` and `opkit backlog`."""
 
 from __future__ import annotations
 
@@ -24,13 +20,13 @@ _ROLES = [role.value for role in Role]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class QueueOptions:
-    """What was asked for."""
+    """Hold the shared queue options given on the command line."""
 
     backlog: Backlog | None
     role: str | None
 
     def apply(self, settings: Settings) -> None:
-        """Put it into the settings."""
+        """Copy the options that were given into the settings."""
         if self.backlog is not None:
             settings.queue.strategy = self.backlog
         if self.role is not None:
@@ -38,13 +34,13 @@ class QueueOptions:
 
 
 def backlog_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The options that choose a shared queue, which is given to the command as `backlog`."""
+    """Add the options that select a shared queue, which the command receives as `backlog`."""
 
     @click.option(
         "--queue",
         metavar="URL",
         envvar="OPKIT_QUEUE",
-        help="Share a work queue in PostgreSQL or Redis: postgresql://... or redis://...  [env: OPKIT_QUEUE]",
+        help="The URL of a shared queue: postgresql://... or redis://...  [env: OPKIT_QUEUE]",
     )
     @click.option(
         "--queue-name",
@@ -52,7 +48,7 @@ def backlog_options(function: Callable[..., Any]) -> Callable[..., Any]:
         default="opkit",
         envvar="OPKIT_QUEUE_NAME",
         show_default=True,
-        help="Its name there: one for each operator and cluster.",
+        help="The queue's name in the backend. Use one per operator and cluster.",
     )
     @functools.wraps(function)
     def wrapper(queue: str | None, queue_name: str, **options: Any) -> Any:
@@ -71,15 +67,19 @@ def _from_url(url: str, name: str) -> Backlog:
 
 
 def queue_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The options of an operator, given to the command as `queue`."""
+    """Add the shared queue options of `opkit run`, which the command receives as `queue`."""
 
-    @click.option("--role", type=click.Choice(_ROLES), help="What this process does for the shared queue.")
+    @click.option(
+        "--role",
+        type=click.Choice(_ROLES),
+        help="Whether this process fills the shared queue, runs its requests, or both.",
+    )
     @backlog_options
     @functools.wraps(function)
     def wrapper(backlog: Backlog | None, role: str | None, **options: Any) -> Any:
         if backlog is not None and (options.get("until_idle") or options.get("processes") is not None):
             other = "--until-idle" if options.get("until_idle") else "--processes"
-            raise click.UsageError(f"--queue shares the work with others: it can't be combined with {other}")
+            raise click.UsageError(f"--queue cannot be combined with {other}")
         return function(queue=QueueOptions(backlog, role), **options)
 
     return wrapper

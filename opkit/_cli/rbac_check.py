@@ -1,4 +1,4 @@
-"""`opkit rbac-check`: which of the rights that an operator needs the current credentials don't have."""
+"""Implement `opkit rbac-check`, which lists the RBAC permissions that the current credentials lack."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ import click
 
 from opkit._cli.connection_options import chosen_cluster
 from opkit._cli.install_options import installation_options, known_kinds
-from opkit._cli.manifests.image import Source
+from opkit._cli.manifests.image import BuildContext
 from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.rules import Place, Rule, assumptions, rules_for
+from opkit._cli.manifests.rules import RoleScope, Rule, assumptions, rules_for
 from opkit._cli.output import echo
 from opkit._client.access_review import is_allowed
 from opkit._client.remote import RemoteCluster
 from opkit._registry.plan.plan import Plan
 
-# Questions that wait for an answer at the same time.
+# The maximum number of concurrent access reviews.
 _AT_ONCE = 8
 
 
@@ -28,12 +28,14 @@ _AT_ONCE = 8
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
 def rbac_check(
-    plan: Plan, source: Source, installation: Installation, kubeconfig: str | None, context: str | None
+    plan: Plan, source: BuildContext, installation: Installation, kubeconfig: str | None, context: str | None
 ) -> int:
     """
-    Tell which rights the operator in PATHS lacks with the current credentials, one in each line.
+    List the RBAC permissions that the handlers in PATHS need and the current credentials lack.
 
-    In a pod, these are the credentials of its service account. The exit status is 1 if a right is missing.
+    In a pod, the service account's credentials are checked. The exit status is 1 if a permission is missing.
+
+    Example: opkit rbac-check handlers.py -n shop
     """
     kinds = known_kinds(plan, source)
     rules = rules_for(plan, installation, kinds=kinds)
@@ -48,11 +50,11 @@ def rbac_check(
     return 1 if missing else 0
 
 
-async def _missing(rules: Mapping[Place, Iterable[Rule]], kubeconfig: str | None, context: str | None) -> list[str]:
-    """A line for each verb that is not allowed."""
+async def _missing(rules: Mapping[RoleScope, Iterable[Rule]], kubeconfig: str | None, context: str | None) -> list[str]:
+    """Return a line for each verb that is not allowed."""
     cluster, slots = RemoteCluster(kubeconfig=kubeconfig, context=context), asyncio.Semaphore(_AT_ONCE)
 
-    async def ask(place: Place, rule: Rule, verb: str, name: str | None) -> str | None:
+    async def ask(place: RoleScope, rule: Rule, verb: str, name: str | None) -> str | None:
         async with slots:
             if await is_allowed(cluster, verb, rule.group, rule.resource, namespace=place, name=name):
                 return None

@@ -1,12 +1,4 @@
-"""
-`opkit run`: an operator from handler files, until a signal ends it.
-
-The options of `opkit run` that say how several replicas agree on who works.
-
-Takes them over the settings in a file of handlers; what is not given here stays as it is there.
-
-Kopf's options: those of `kopf run` that `opkit run` has no use for, with what to use instead.
-"""
+"""Implement `opkit run`, which runs an operator from handler files until it receives a signal."""
 
 from __future__ import annotations
 
@@ -24,14 +16,14 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from opkit._cli.connection_options import chosen_cluster, embedded_environment
-from opkit._cli.endpoints import Doors, One, door_options, opened
-from opkit._cli.failure import told_plainly
-from opkit._cli.logs import LogFormat, configure, take_turns
+from opkit._cli.endpoints import EndpointOptions, OperatorRoutes, endpoint_options, opened
+from opkit._cli.failure import report_errors
+from opkit._cli.logs import LogFormat, configure, use_log_lock
 from opkit._cli.namespaces import namespace_list
 from opkit._cli.queue_options import QueueOptions, queue_options
 from opkit._cli.reload.worker import this_version
-from opkit._cli.signals import Signals, children_hear_their_own_signals, leave_behind, leave_to_others
-from opkit._cli.supervisor.membership import this_one
+from opkit._cli.signals import Signals, default_signals_in_forks, leave_behind, leave_to_others
+from opkit._cli.supervisor.membership import current_worker
 from opkit._core.config.settings import LeaderElectionMode, ReconcileStrategy, Settings
 from opkit._endpoints.status.local_socket import offered
 from opkit._leaderelection.pod_identity import PodIdentity
@@ -51,7 +43,7 @@ _MODES = [LeaderElectionMode.NONE.value, LeaderElectionMode.SINGLE.value, Leader
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ElectionOptions:
-    """What was asked for."""
+    """Hold the leader election options given on the command line."""
 
     mode: str | None
     lease: str | None
@@ -59,7 +51,7 @@ class ElectionOptions:
     identity: str | None
 
     def apply(self, settings: Settings) -> None:
-        """Put it into the settings."""
+        """Copy the options that were given into the settings."""
         election = settings.leader_election
         if self.mode is not None:
             election.mode = LeaderElectionMode(self.mode)
@@ -72,13 +64,18 @@ class ElectionOptions:
 
 
 def election_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The options, given to the command as `election`."""
+    """Add the leader election options, which the command receives as `election`."""
 
-    @click.option("--leader-election", "mode", type=click.Choice(_MODES), help="How replicas agree on who works.")
+    @click.option(
+        "--leader-election",
+        "mode",
+        type=click.Choice(_MODES),
+        help="The leader election mode: none, single (one leader) or scoped (objects are sharded among replicas).",
+    )
     @click.option("--standalone", is_flag=True, help="The same as --leader-election none, as in kopf.")
-    @click.option("--lease", metavar="NAME", help="The Lease that replicas compete for.")
-    @click.option("--lease-namespace", metavar="NS", help="Its namespace.  [default: that of the pod]")
-    @click.option("--identity", metavar="NAME", help="The name of this replica in the Lease.  [default: the pod's]")
+    @click.option("--lease", metavar="NAME", help="The name of the leader election Lease.")
+    @click.option("--lease-namespace", metavar="NS", help="The Lease's namespace.  [default: that of the pod]")
+    @click.option("--identity", metavar="NAME", help="This replica's identity in the Lease.  [default: the pod's name]")
     @functools.wraps(function)
     def wrapper(
         mode: str | None,
@@ -92,7 +89,7 @@ def election_options(function: Callable[..., Any]) -> Callable[..., Any]:
             raise click.UsageError(f"--standalone and --leader-election {mode} can't be combined")
         if options.get("processes") is not None:
             if standalone or mode not in (None, "scoped"):
-                raise click.UsageError("--processes shares the objects: it only works with --leader-election scoped")
+                raise click.UsageError("--processes shards the objects, so it only works with --leader-election scoped")
             mode = LeaderElectionMode.SCOPED.value
         if lease is not None and mode is None and not standalone:
             mode = LeaderElectionMode.SINGLE.value
@@ -106,11 +103,11 @@ def election_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def kopf_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Refuse them with a hint. None is in the help."""
+    """Add hidden options that reject kopf's `run` flags and name their replacements."""
     options = (
-        click.option("--dev", is_flag=True, hidden=True, expose_value=False, callback=_refusing("use `opkit dev`")),
-        click.option("-P", "--peering", hidden=True, expose_value=False, callback=_refusing(_ELECTION)),
-        click.option("-p", "--priority", hidden=True, expose_value=False, callback=_refusing(_ELECTION)),
+        click.option("--dev", is_flag=True, hidden=True, expose_value=False, callback=_rejecting("use `opkit dev`")),
+        click.option("-P", "--peering", hidden=True, expose_value=False, callback=_rejecting(_ELECTION)),
+        click.option("-p", "--priority", hidden=True, expose_value=False, callback=_rejecting(_ELECTION)),
     )
     for option in options:
         function = option(function)
@@ -120,7 +117,7 @@ def kopf_options(function: Callable[..., Any]) -> Callable[..., Any]:
 _ELECTION = "for several replicas, use --leader-election single --lease NAME"
 
 
-def _refusing(instead: str) -> Callable[[click.Context, click.Parameter, Any], None]:
+def _rejecting(instead: str) -> Callable[[click.Context, click.Parameter, Any], None]:
     def refuse(context: click.Context, parameter: click.Parameter, value: Any) -> None:
         if value and not context.resilient_parsing:
             raise click.UsageError(f"{parameter.opts[-1]} is an option of kopf: {instead}")
@@ -130,8 +127,8 @@ def _refusing(instead: str) -> Callable[[click.Context, click.Parameter, Any], N
 
 logger = logging.getLogger("opkit.run")
 
-# Seconds for tasks that are cancelled at the very end.
-_LAST_WORDS = 1.0
+# Seconds to wait for cancelled tasks at exit.
+_CANCEL_TIMEOUT = 1.0
 
 _STRATEGIES = [strategy.value for strategy in ReconcileStrategy]
 
@@ -139,12 +136,14 @@ _FORMATS = [log_format.value for log_format in LogFormat]
 
 
 def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The options of logging, with kopf's names and meanings."""
+    """Add the logging options, which have the same names and meanings as in kopf."""
 
     @click.option("-v", "--verbose", is_flag=True, help="Log at debug level.")
     @click.option("-d", "--debug", is_flag=True, help="Also log messages from libraries, and show tracebacks.")
     @click.option("-q", "--quiet", is_flag=True, help="Log only warnings and errors.")
-    @click.option("--log-format", type=click.Choice(_FORMATS), default="full", show_default=True)
+    @click.option(
+        "--log-format", type=click.Choice(_FORMATS), default="full", show_default=True, help="The log format."
+    )
     @click.option("--log-prefix/--no-log-prefix", default=None, help="Put [namespace/name] before messages.")
     @click.option("--log-refkey", help="Key of the object's reference in JSON logs.  [default: object]")
     @functools.wraps(function)
@@ -157,7 +156,7 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
         log_refkey: str | None,
         **options: Any,
     ) -> Any:
-        member = this_one()
+        member = current_worker()
         parent = 0 if (options["processes"] or 1) > 1 else None
         configure(
             verbose=verbose,
@@ -169,8 +168,8 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
             process=member.number if member is not None else parent,
         )
         if member is not None:
-            take_turns(member.turn)
-        with told_plainly(debug=debug):
+            use_log_lock(member.lock)
+        with report_errors(debug=debug):
             return function(**options)
 
     return wrapper
@@ -185,27 +184,35 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
     "namespaces",
     multiple=True,
     callback=namespace_list,
-    help="Namespaces or patterns, separated by commas. May be repeated.",
+    help="Namespaces or patterns to watch, separated by commas. May be repeated.",
 )
-@click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Serve all namespaces.")
+@click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Watch all namespaces.")
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
 @click.option("--context", metavar="NAME", help="The kubeconfig context to use instead of the current one.")
 @click.option("--embedded", is_flag=True, help="Start an API server in this process, and connect only to it.")
-@click.option("--apply", "applied", multiple=True, help="A file or folder with manifests for the embedded server.")
-@click.option("--data", type=click.Path(dir_okay=False), help="A file that keeps the embedded server's state.")
+@click.option(
+    "--apply",
+    "applied",
+    multiple=True,
+    help="A file or directory of manifests to apply to the embedded server. May be repeated.",
+)
+@click.option("--data", type=click.Path(dir_okay=False), help="Persist the embedded server's objects in this file.")
 @click.option("--until-idle", is_flag=True, help="Exit with a summary once everything is reconciled.")
 @click.option(
-    "--timeout", type=click.FloatRange(min=0, min_open=True), metavar="S", help="Time limit for --until-idle."
+    "--timeout",
+    type=click.FloatRange(min=0, min_open=True),
+    metavar="S",
+    help="Time limit for --until-idle, in seconds.",
 )
-@click.option("--strategy", type=click.Choice(_STRATEGIES), help="Which updates trigger a run.")
-@click.option("--parallel", type=click.IntRange(min=1), help="Maximum number of parallel runs per resource.")
+@click.option("--strategy", type=click.Choice(_STRATEGIES), help="Which updates trigger a reconcile.")
+@click.option("--parallel", type=click.IntRange(min=1), help="Maximum number of concurrent reconciles per resource.")
 @click.option(
     "--processes",
     type=click.IntRange(min=1),
     metavar="N",
-    help="Share the objects among N processes, at most one for each core. Needs --lease.",
+    help="Shard the objects among N processes; use at most one per CPU core. Requires --lease.",
 )
-@door_options
+@endpoint_options
 @election_options
 @queue_options
 @kopf_options
@@ -225,14 +232,16 @@ def run(
     strategy: str | None,
     parallel: int | None,
     processes: int | None,
-    doors: Doors,
+    endpoints: EndpointOptions,
     election: ElectionOptions,
     queue: QueueOptions,
 ) -> int:
     """
-    Run an operator from the handlers in PATHS, or in handlers.py, until it receives a signal.
+    Run an operator from the handlers in PATHS (default: handlers.py) until it receives a signal.
 
-    The first SIGINT or SIGTERM lets running handlers finish, the second stops everything immediately.
+    The first SIGINT or SIGTERM lets running handlers finish; the second stops the process immediately.
+
+    Example: opkit run handlers.py -n shop --metrics :8080
     """
     if namespaces and clusterwide:
         raise click.UsageError("either --namespace or --all-namespaces can be used, not both")
@@ -246,7 +255,7 @@ def run(
         raise click.UsageError("--kubeconfig and --context can't be combined with --embedded")
     if processes is not None and sys.platform == "win32":
         raise click.UsageError("--processes does not work on Windows")
-    member, version = this_one(), this_version()
+    member, version = current_worker(), this_version()
     # A child process uses its parent's server.
     reservation = _reserve_embedded() if embedded and member is None and version is None else None
     objects = _load_manifests(applied) if reservation else []
@@ -255,11 +264,11 @@ def run(
         kubeconfig = os.environ["KUBECONFIG"]
     if member is None and processes is not None and processes > 1:
         if reservation is None:
-            return _share(processes, doors, contextlib.nullcontext())
+            return _share(processes, endpoints, contextlib.nullcontext())
         plan = load(paths, modules).compile()  # for its CRDs: the handlers run in the child processes
-        return _share(processes, doors, _embedded(reservation, objects, data, plan))
+        return _share(processes, endpoints, _embedded(reservation, objects, data, plan))
     link = member.open_link() if member is not None else None
-    # From here on mistakes are in files; until here in the command itself, which exits with 2.
+    # Errors above are usage errors (exit status 2); errors below are in the user's files.
     settings = Settings() if member is None else member.settings()
     if strategy is not None:
         settings.reconcile.strategy = ReconcileStrategy(strategy)
@@ -281,7 +290,7 @@ def run(
         kubeconfig=kubeconfig,
         context=context,
         give_up=leave_to_others,
-        whereabouts=member.pod_identity if member is not None else PodIdentity.here(port=doors.port("--trigger")),
+        whereabouts=member.pod_identity if member is not None else PodIdentity.here(port=endpoints.port("--trigger")),
     )
     if embedded and os.environ.get("KUBECONFIG") != kubeconfig:
         logger.warning(
@@ -290,7 +299,7 @@ def run(
         )
     if embedded and operator.plan.logins:
         logger.info("Login handlers are skipped: the operator connects only to the embedded API server.")
-    listeners = doors.listeners(One(operator))
+    listeners = endpoints.listeners(OperatorRoutes(operator))
     idle = None
     if summary is not None:
         from opkit._cli.until_idle import IdleWatch
@@ -300,50 +309,50 @@ def run(
         version.await_turn(operator)
     with contextlib.ExitStack() as stack:
         stack.enter_context(chosen_cluster(kubeconfig, context))
-        # Before any code of the author's can fork.
-        stack.enter_context(children_hear_their_own_signals())
+        # Install this before user code can fork.
+        stack.enter_context(default_signals_in_forks())
         runner = stack.enter_context(asyncio.Runner(loop_factory=_loop_factory()))
         server = _embedded(reservation, objects, data, operator.plan) if reservation else None
         shown = offered(operator) if link is None else _answering(link, operator)
-        signals = Signals(operator, is_told=member is not None)
+        signals = Signals(operator, is_child=member is not None)
         status = 1
         try:
-            status = runner.run(_run(operator, idle, signals, server=server, doors=opened(listeners), shown=shown))
+            status = runner.run(_run(operator, idle, signals, server=server, endpoints=opened(listeners), shown=shown))
         finally:
             signals.bound_the_end(status)
-        # Before the runner closes: it would wait for them without a limit.
+        # Cancel tasks here, because closing the runner would wait for them without a timeout.
         unstoppable = runner.run(_cancel_tasks())
         if stuck := [f"{what} is still running in a thread" for what in operator.stuck()] + unstoppable:
             click.get_current_context().close()  # removes the embedded server's kubeconfig
-            # They would be waited for for ever: threads by the interpreter, tasks by the runner.
+            # The interpreter would wait forever for the threads, and the runner for the tasks.
             leave_behind(stuck, status)
     return status
 
 
 def _answering(link: socket.socket, operator: Operator) -> contextlib.AbstractAsyncContextManager[None]:
-    from opkit._cli.supervisor.responses import answering
+    from opkit._cli.supervisor.responses import serving_parent
 
-    return answering(link, operator)
+    return serving_parent(link, operator)
 
 
-def _share(count: int, doors: Doors, server: contextlib.AbstractAsyncContextManager[None]) -> int:
-    """Run so many processes of this very command line, as one operator."""
+def _share(count: int, endpoints: EndpointOptions, server: contextlib.AbstractAsyncContextManager[None]) -> int:
+    """Run `count` child processes with this command line, and present them as one operator."""
     from opkit._cli.supervisor import parent
     from opkit._cli.supervisor.supervisor import Supervisor
-    from opkit._cli.supervisor.worker import turns
+    from opkit._cli.supervisor.worker import log_lock
 
-    async def main(turns: int) -> int:
-        supervisor = Supervisor(count, turns, doors.port("--trigger"))
-        listeners = doors.listeners(parent.shown(supervisor)) if doors.asked else []
-        return await parent.run(supervisor, server=server, doors=opened(listeners))
+    async def main(lock_file: int) -> int:
+        supervisor = Supervisor(count, lock_file, endpoints.port("--trigger"))
+        listeners = endpoints.listeners(parent.shown(supervisor)) if endpoints.requested else []
+        return await parent.run(supervisor, server=server, endpoints=opened(listeners))
 
-    with asyncio.Runner(loop_factory=_loop_factory()) as runner, turns() as (file, turn):
-        take_turns(turn)
+    with asyncio.Runner(loop_factory=_loop_factory()) as runner, log_lock() as (file, lock):
+        use_log_lock(lock)
         return runner.run(main(file))
 
 
 def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """uvloop's loop where it is installed."""
+    """Return uvloop's loop factory if uvloop is installed."""
     try:
         import uvloop
     except ImportError:
@@ -358,7 +367,7 @@ async def _run(
     signals: Signals,
     *,
     server: contextlib.AbstractAsyncContextManager[None] | None,
-    doors: contextlib.AbstractAsyncContextManager[object],
+    endpoints: contextlib.AbstractAsyncContextManager[object],
     shown: contextlib.AbstractAsyncContextManager[object],
 ) -> int:
     loop = asyncio.get_running_loop()
@@ -366,19 +375,19 @@ async def _run(
         stack.enter_context(signals.heard(loop))
         # Importing kopf can take seconds, which the watchdog and the probes would report as a blocked loop.
         import_library("opkit._client.remote")
-        # Around everything, the startup handlers too: they can block the loop as well as any.
-        stack.enter_context(Watchdog(loop, shutdown_timeout=signals.patience, give_up=signals.give_up))
+        # Start the watchdog first, since startup handlers can block the loop too.
+        stack.enter_context(Watchdog(loop, shutdown_timeout=signals.time_left, give_up=signals.give_up))
         if server is not None:
             await stack.enter_async_context(server)
-        # Open before the operator starts and until it has stopped: probes are answered, and last counts shown.
-        await stack.enter_async_context(doors)
+        # Serve from before startup until after shutdown, so that probes and the final scrape succeed.
+        await stack.enter_async_context(endpoints)
         await stack.enter_async_context(shown)
         waiting = asyncio.create_task(idle.run(), name="until idle") if idle else None
         try:
             await operator.run()
         except ApiError as error:
             raise CredentialsError(
-                f"the API server refuses the credentials ({error}); check the kubeconfig in "
+                f"the API server rejected the credentials ({error}); check the kubeconfig in "
                 f"{os.environ.get('KUBECONFIG') or '~/.kube/config'}"
             ) from error
         finally:
@@ -388,12 +397,12 @@ async def _run(
 
 
 async def _cancel_tasks() -> list[str]:
-    """Cancel what handlers have started and forgotten; the names of tasks that don't let themselves be cancelled."""
+    """Cancel the tasks that handlers left running, and describe those that ignore cancellation."""
     tasks = asyncio.all_tasks() - {asyncio.current_task()}
     for task in tasks:
         task.cancel()
-    pending = (await asyncio.wait(tasks, timeout=_LAST_WORDS))[1] if tasks else set()
-    return [f"the task {task.get_name()} refuses to be cancelled" for task in pending]
+    pending = (await asyncio.wait(tasks, timeout=_CANCEL_TIMEOUT))[1] if tasks else set()
+    return [f"the task {task.get_name()} ignores cancellation" for task in pending]
 
 
 def _reserve_embedded() -> Reservation:
@@ -414,7 +423,7 @@ def _load_manifests(paths: tuple[str, ...]) -> list[dict[str, Any]]:
     """Read the files of --apply, so that an invalid one is reported before the slow imports of handlers and kopf."""
     from opkit._apiserver.http import manifests
 
-    with told_plainly():
+    with report_errors():
         return manifests.load(paths)
 
 
@@ -422,8 +431,8 @@ def _load_manifests(paths: tuple[str, ...]) -> list[dict[str, Any]]:
 async def _embedded(
     reservation: Reservation, objects: list[dict[str, Any]], data: str | None, plan: Plan
 ) -> AsyncIterator[None]:
-    """An API server in this process, which the operator connects to over HTTP as to any other."""
-    # Loaded here: an operator on a real cluster needs no server.
+    """Run an API server in this process. The operator connects to it over HTTP."""
+    # Imported lazily, because an operator on a real cluster does not need it.
     from opkit._apiserver.http.embedded import embedded_server
 
     async with embedded_server(

@@ -1,23 +1,13 @@
 """
-Signals: the first asks the operator to stop, the second ends the process; neither waits for a loop that is blocked.
+Handle SIGINT and SIGTERM: the first starts a graceful shutdown, and the second exits immediately.
 
-Takes an operator; ends the process itself where nothing else does: what blocks the loop for longer than the grace
-allows, and what is left behind once the operator has ended (threads, processes, tasks that go on). Never judges what is
-worth waiting for within the grace.
+Both work while the event loop is blocked. Python runs signal handlers only between bytecodes of the main thread, so a
+long C call or a lock delays them. A separate thread therefore reads the wakeup descriptor (`signal.set_wakeup_fd`),
+which is written immediately. The process also exits if a blocked loop or leftover threads, processes or tasks outlast
+the grace period.
 
-The signal thread: hears signals while the main thread can't.
-
-Python runs signal handlers in the main thread, between two of its steps. None comes while that thread is in a call that
-no signal interrupts: a long computation in C, a lock, a sleep that began just as the signal came. The wakeup descriptor
-is written to at once, whatever the main thread does (https://docs.python.org/3/library/signal.html#signal.set_wakeup_fd).
-
-Takes the function to tell; passes on to the loop what the loop would have read. Never judges what a signal means.
-
-Fork signals: processes that handlers fork get signals of their own.
-
-A fork inherits how its parent hears of signals: the handlers, and the socket that wakes the parent's loop. A signal
-to the child would be told to the operator, which would stop, while the child would go on. So a child goes back to what
-a new process does, and no signal reaches it before: one that comes that early waits.
+A forked child inherits the signal handlers and the wakeup descriptor, so a signal sent to it would stop the operator
+instead. Signals are therefore blocked during a fork, and the child gets the default handlers.
 """
 
 from __future__ import annotations
@@ -37,17 +27,17 @@ from typing import NoReturn, Protocol
 
 from opkit._core.config.settings import Settings
 
-_NOBODY = -1
+_NO_DESCRIPTOR = -1
 
 
 class SignalThread:
-    """Tells `hear` of each signal that has a handler, in a thread of its own, for the time of a `with` block."""
+    """Call `callback` from a separate thread for each handled signal, for the duration of a `with` block."""
 
-    def __init__(self, hear: Callable[[int], None]) -> None:
-        self._hear = hear
+    def __init__(self, callback: Callable[[int], None]) -> None:
+        self._hear = callback
         self._read, self._write = socket.socketpair()
         self._write.setblocking(False)
-        self._before = _NOBODY
+        self._before = _NO_DESCRIPTOR
         self._is_closing = False
         self._thread = threading.Thread(target=self._listen, name="opkit-signals", daemon=True)
 
@@ -61,7 +51,7 @@ class SignalThread:
     ) -> None:
         self._is_closing = True
         signal.set_wakeup_fd(self._before)
-        # Closing is not enough: processes that were forked have it open too.
+        # Closing is not enough, because forked processes also hold the socket open.
         self._write.shutdown(socket.SHUT_WR)
         self._thread.join()
         self._write.close()
@@ -69,9 +59,9 @@ class SignalThread:
 
     def regain(self) -> bool:
         """
-        Take the wakeup descriptor; whether another had it, so that signals were missed here.
+        Install the wakeup descriptor, and return whether it had been replaced, so that signals may have been missed.
 
-        `loop.add_signal_handler` takes it each time. To be called in the main thread.
+        Every `loop.add_signal_handler` call replaces it. Call this in the main thread.
         """
         if self._is_closing:
             return False
@@ -85,21 +75,21 @@ class SignalThread:
         while numbers := self._read.recv(64):
             for number in numbers:
                 self._hear(number)
-            if self._before != _NOBODY:
-                # Full or closed: then the loop is awake, or gone.
+            if self._before != _NO_DESCRIPTOR:
+                # If the loop's descriptor is full or closed, the loop is already awake or has ended.
                 with contextlib.suppress(OSError):
                     os.write(self._before, numbers)
 
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
-# Forks can't be unregistered from, so it is done once, and counts while an operator runs.
+# Fork hooks cannot be unregistered, so they are registered once and act only while an operator runs.
 _registered = False
 _running = 0
 
 
 class _Blocked(threading.local):
-    """What a thread that forks had blocked before; `None` if nothing was changed for the fork."""
+    """Hold the forking thread's previous signal mask, or `None` if the mask was not changed."""
 
     before: set[int | signal.Signals] | None = None
 
@@ -108,8 +98,8 @@ _blocked = _Blocked()
 
 
 @contextlib.contextmanager
-def children_hear_their_own_signals() -> Iterator[None]:
-    """While the block runs, forked children get the usual signal handlers."""
+def default_signals_in_forks() -> Iterator[None]:
+    """Give forked children the default signal handlers for the duration of the block."""
     global _registered, _running
     if not _registered:
         os.register_at_fork(before=_block, after_in_parent=_unblock, after_in_child=_reset)
@@ -122,7 +112,7 @@ def children_hear_their_own_signals() -> Iterator[None]:
 
 
 def _block() -> None:
-    """Let signals wait, for the thread that is about to fork and for its child. Other threads still take them."""
+    """Block signals in the forking thread and its child. Other threads still receive them."""
     _blocked.before = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS) if _running else None
 
 
@@ -132,11 +122,11 @@ def _unblock() -> None:
 
 
 def _reset() -> None:
-    """What a new process does with signals. Runs in the child, in whichever thread has forked: now the main one."""
+    """Restore the default signal handling in a forked child."""
     if _blocked.before is None:
         return
     signal.set_wakeup_fd(-1)
-    # What a Python handler raises here would be lost, so a SIGINT that has come already ends the child itself.
+    # A KeyboardInterrupt raised in a fork hook is lost, so a pending SIGINT must terminate the child directly.
     interrupt = signal.SIG_DFL if signal.SIGINT in signal.sigpending() else signal.default_int_handler
     for number in _SIGNALS:
         signal.signal(number, interrupt if number is signal.SIGINT else signal.SIG_DFL)
@@ -145,17 +135,17 @@ def _reset() -> None:
 
 logger = logging.getLogger("opkit.run")
 
-# Seconds beyond the grace: for the ways of the operator's own, which end in order what the grace has cut off.
-_BEYOND = 5.0
+# Seconds after the grace period for the operator to clean up the handlers that it cancelled.
+_CLEANUP_TIME = 5.0
 
-# Seconds for writing what a process says last: a pipe can be full, and whoever is blocked can hold its lock.
-_LAST_WORDS = 1.0
+# Seconds to write the final log lines. The pipe may be full, or a blocked thread may hold the logging lock.
+_FLUSH_TIMEOUT = 1.0
 
 _NUMBERS = (signal.SIGINT, signal.SIGTERM)
 
 
 STUCK = 70
-"""The status with which a process leaves that could not stop its work for another replica."""
+"""The exit status of a process that could not stop its work before another replica takes over."""
 
 
 class Stoppable(Protocol):
@@ -168,12 +158,12 @@ class Stoppable(Protocol):
 
 
 class Signals:
-    """What this process has heard, and what it does about it."""
+    """Stop an operator on signals, and enforce the shutdown deadline."""
 
-    def __init__(self, operator: Stoppable, *, is_told: bool = False) -> None:
-        """`is_told`: another process hears the user's signals, says so, and passes them on."""
+    def __init__(self, operator: Stoppable, *, is_child: bool = False) -> None:
+        """Set `is_child` if a parent process receives, logs and forwards the user's signals."""
         self._operator = operator
-        self._level = logging.DEBUG if is_told else logging.INFO
+        self._level = logging.DEBUG if is_child else logging.INFO
         self._first = 0
         self._at: float | None = None
         self._thread: SignalThread | None = None
@@ -181,24 +171,26 @@ class Signals:
 
     @contextlib.contextmanager
     def heard(self, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
-        """Hear signals from now on, even while something blocks this loop. To be called in the main thread, in it."""
+        """
+        Handle signals during the block, even while the loop is blocked. Call this from the loop, in the main thread.
+        """
         for number in _NUMBERS:
             signal.signal(number, self._interrupt)
         self._loop = loop
         try:
-            with SignalThread(self._overhear) as self._thread:
+            with SignalThread(self._on_signal_in_thread) as self._thread:
                 yield
         finally:
-            # What comes later still ends the process: the main thread hears it.
+            # Later signals still end the process, through the main thread's handler.
             self._thread = self._loop = None
 
-    def _overhear(self, number: int) -> None:
-        """In the signal thread. It hears what others have handlers for, too."""
+    def _on_signal_in_thread(self, number: int) -> None:
+        """Handle a signal in the signal thread, unless other code has installed its own handler."""
         if self._has_handler(number):
             self._hear(number)
 
     def _interrupt(self, number: int, frame: FrameType | None) -> None:
-        """In the main thread, when it comes to it: what the signal thread has not heard, or left to who calls this."""
+        """Handle a signal in the main thread if the signal thread missed or skipped it."""
         if self._thread is None or not self._has_handler(number) or self._thread.regain():
             self._hear(number)
 
@@ -207,72 +199,72 @@ class Signals:
 
     def _hear(self, number: int) -> None:
         if self._at is not None or self._operator.is_stopping:
-            _leave(128 + number, logging.WARNING, "Stopped immediately by a second signal.")
-        # The system's clock: the loop's may stand still just when it matters.
+            _exit(128 + number, logging.WARNING, "Stopped immediately by a second signal.")
+        # Use the system clock, because the loop's time may not advance while it is blocked.
         self._first, self._at = number, time.monotonic()
         self._operator.stop()
         if self._loop is not None:
-            # In the loop: whoever blocks it may hold what logging needs.
-            self._loop.call_soon_threadsafe(self._tell, signal.Signals(number))
+            # Log from the loop, because the code that blocks it may hold the logging lock.
+            self._loop.call_soon_threadsafe(self._log_stop, signal.Signals(number))
 
-    def _tell(self, number: signal.Signals) -> None:
+    def _log_stop(self, number: signal.Signals) -> None:
         logger.log(self._level, "Stopping on %s: running handlers may finish; a second signal stops them.", number.name)
 
-    def patience(self) -> float | None:
-        """Seconds for which a loop that is blocked may still be waited for; `None` as long as nothing is to stop."""
+    def time_left(self) -> float | None:
+        """Return the seconds left to wait for a blocked loop, or `None` if no signal has arrived."""
         if self._at is None:
             return None
-        return max(0.0, self._at + self._operator.settings.shutdown.grace - time.monotonic()) + _BEYOND
+        return max(0.0, self._at + self._operator.settings.shutdown.grace - time.monotonic()) + _CLEANUP_TIME
 
     def give_up(self, who: str) -> None:
-        """The loop is blocked for too long: end the process, as a second signal would."""
-        _leave(
+        """Exit as on a second signal, because the loop has been blocked for too long."""
+        _exit(
             128 + self._first,
             logging.ERROR,
             f"The event loop is still blocked by {who}, so a graceful stop is impossible: exiting.",
         )
 
     def bound_the_end(self, status: int) -> None:
-        """The operator has ended, by a signal: what goes on in this process gets what is left of the grace."""
-        patience = self.patience()
-        if patience is not None:
-            last = threading.Timer(patience, lambda: leave_behind(_left(), status))
-            # It must not be what the process waits for.
+        """After a signal, exit when the grace period ends, even if threads or processes are still running."""
+        time_left = self.time_left()
+        if time_left is not None:
+            last = threading.Timer(time_left, lambda: leave_behind(_left(), status))
+            # The timer itself must not keep the process alive.
             last.daemon = True
             last.start()
 
 
 def leave_behind(what: Sequence[str], status: int) -> None:
-    """Name what nothing can end but the end of the process, and end it."""
-    _leave(status, logging.WARNING, *(f"{one}, and is left behind." for one in what))
+    """Log the work that cannot be stopped, and exit."""
+    _exit(status, logging.WARNING, *(f"{one}; exiting without waiting for it." for one in what))
 
 
 def leave_to_others(what: Sequence[str]) -> None:
-    """Another replica is about to work, and this goes on here: end the process. Can be called from any thread."""
-    goes_on = "does not end, though another process may begin it now: exiting."
-    _leave(STUCK, logging.ERROR, *(f"{one} {goes_on}" for one in what))
+    """Exit because work is still running that another replica is about to take over. Thread-safe."""
+    suffix = "is still running, but another process may now take over its work: exiting."
+    _exit(STUCK, logging.ERROR, *(f"{one} {suffix}" for one in what))
 
 
 def _left() -> list[str]:
-    """What keeps an interpreter from its end."""
+    """Describe the threads and processes that keep the interpreter from exiting."""
     import multiprocessing
 
     threads = [one.name for one in threading.enumerate() if not one.daemon and one is not threading.main_thread()]
-    # An interpreter joins them at its end, however long they take.
+    # The interpreter joins these at exit, without a timeout.
     processes = [one.name for one in multiprocessing.active_children() if not one.daemon]
     return [f"The thread {one} is still running" for one in threads] + [
         f"The process {one} is still running" for one in processes
     ]
 
 
-def _leave(status: int, level: int, *last_words: str) -> NoReturn:
-    """End the process, whatever its threads do; never held up by a reader who does not take the last words."""
+def _exit(status: int, level: int, *messages: str) -> NoReturn:
+    """Log the messages and exit, without waiting for threads or for a blocked log stream."""
     try:
-        bound = threading.Timer(_LAST_WORDS, os._exit, [status])
+        bound = threading.Timer(_FLUSH_TIMEOUT, os._exit, [status])
         bound.daemon = True
         bound.start()
-        for words in last_words:
-            logger.log(level, "%s", words)
+        for message in messages:
+            logger.log(level, "%s", message)
         sys.stdout.flush()
         sys.stderr.flush()
     finally:

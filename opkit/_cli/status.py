@@ -1,4 +1,4 @@
-"""`opkit status`: what a running operator does, and what it does not manage to do."""
+"""Implement `opkit status`, which summarizes a running operator."""
 
 from __future__ import annotations
 
@@ -10,24 +10,28 @@ from typing import Any
 import click
 
 from opkit._cli.output import echo
-from opkit._cli.status_client import Running, asking
+from opkit._cli.status_client import StatusClient, status_client_options
 from opkit._endpoints.status.formatting import because, duration, one_line, table
 
-# Rows of each list; `opkit status -o json` has more.
+# The maximum rows per list; `opkit status -o json` returns more.
 _SHOWN = 10
 
-# Seconds by which an event loop may be late before it is worth a line.
+# The event loop lag, in seconds, from which a warning is shown.
 _LATE = 0.5
 
 
 @click.command()
-@click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True)
-@asking
-def status(running: Running, output: str) -> None:
+@click.option(
+    "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
+)
+@status_client_options
+def status(running: StatusClient, output: str) -> None:
     """
-    Show what a running operator serves, what runs, and what fails.
+    Show a running operator's controllers, active reconciles and failing objects.
 
-    Without --url it is the operator that runs here. The exit status is 1 if it can't be reached.
+    Without --url, the operator running on this machine is queried. The exit status is 1 if it is unreachable.
+
+    Example: kubectl exec deploy/shop-operator -- opkit status
     """
     found = running.get("overview")
     for state in ("running", "failing"):
@@ -36,7 +40,7 @@ def status(running: Running, output: str) -> None:
 
 
 def shown(found: dict[str, Any]) -> Iterator[str]:
-    """The parts of the text, the most urgent first."""
+    """Yield the sections of the output, most important first."""
     yield "\n".join(_headline(found["operator"]))
     yield table([_HEAD, *map(_controller, found["controllers"])])
     if found["running"]:
@@ -61,7 +65,7 @@ def _headline(operator: dict[str, Any]) -> Iterator[str]:
     )
     yield from (f"Process {one['process']} {one['silence']}." for one in several if one["silence"])
     if operator["lag"] >= _LATE:
-        yield f"Its event loop is late by {duration(operator['lag'])}: something blocks it, see the log."
+        yield f"The event loop lags by {duration(operator['lag'])}; see the log for the code that blocks it."
 
 
 _HEAD = ("CONTROLLER", "OBJECTS", "RUNNING", "DUE", "SCHEDULED", "FAILING", "RUNS/MIN", "FAILED/MIN", "P50", "P99")
@@ -121,8 +125,8 @@ def _failure(one: dict[str, Any]) -> Sequence[str]:
 
 def _next(one: dict[str, Any]) -> str:
     if one["state"] == "running":
-        return "runs now"
-    return "when it changes" if one["due_in"] is None else f"in {duration(one['due_in'])}" if one["due_in"] else "now"
+        return "running"
+    return "on change" if one["due_in"] is None else f"in {duration(one['due_in'])}" if one["due_in"] else "now"
 
 
 def _name(one: dict[str, Any]) -> str:
@@ -131,7 +135,7 @@ def _name(one: dict[str, Any]) -> str:
 
 def _unserved(found: dict[str, Any]) -> Iterator[str]:
     if not (found["operator"]["ready"] or found["streams"]):
-        return  # what there is to be watched is not known yet, or not any more
+        return  # before startup and after shutdown, the watched resources are unknown
     for name in dict.fromkeys(one["resource"] for one in found["controllers"] if not one["served"]):
         yield f"{name} is not watched: its CustomResourceDefinition or its namespace is missing."
 
@@ -139,14 +143,17 @@ def _unserved(found: dict[str, Any]) -> Iterator[str]:
 def _streams(streams: Sequence[dict[str, Any]]) -> Iterator[str]:
     for one in streams:
         if one["problem"]:
-            yield f"{one['stream']} can't be watched: {one_line(one['problem'])}"
+            yield f"Cannot watch {one['stream']}: {one_line(one['problem'])}"
         elif not one["listed"]:
             yield f"{one['stream']} has not been listed yet ({one['failures']} failures in a row)."
         elif one["silent"]:
-            yield f"{one['stream']} has been silent for {duration(one['silent_for'])}: changes may be missing."
+            yield (
+                f"{one['stream']} has had no event or bookmark for {duration(one['silent_for'])}; the cache "
+                "may be stale."
+            )
 
 
 def _polls(polls: dict[str, str]) -> Iterator[str]:
     for name, error in polls.items():
         if error != "ok":
-            yield f"The poll {name} fails: {one_line(error)}"
+            yield f"Poll {name} is failing: {one_line(error)}"

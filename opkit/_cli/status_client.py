@@ -1,9 +1,4 @@
-"""
-Asking: how `opkit status` and `opkit explain` reach a running operator.
-
-Takes a URL, or finds the operator of the same user on this machine; gives the answers of its API. Needs nothing but the
-standard library.
-"""
+"""Query the status API of a running operator, by URL or through its Unix socket, using only the standard library."""
 
 from __future__ import annotations
 
@@ -23,23 +18,23 @@ from opkit._core.files import reader
 from opkit._core.safe_text import without_credentials
 from opkit._endpoints.status import sockets
 
-# Seconds for an answer. A loop that needs longer is blocked, and that is worth to be told.
-_PATIENCE = 10.0
+# The request timeout in seconds. A slower response indicates a blocked event loop.
+_TIMEOUT = 10.0
 
 _NONE = (
-    "no operator of this user is running here; ask in its pod with `kubectl exec`, or start it with --page ADDRESS and "
-    "name its URL with --url"
+    "no operator is running on this machine as this user; run this command in its pod with `kubectl "
+    "exec`, or start it with --page ADDRESS and pass --url"
 )
 
 
-class Unknown(click.ClickException):
-    """The operator was reached, and knows nothing of what was asked for."""
+class NotFoundFailure(click.ClickException):
+    """Report, with exit status 3, that the requested object or resource was not found."""
 
     exit_code = 3
 
 
-class Running:
-    """A running operator."""
+class StatusClient:
+    """Send requests to the status API of a running operator."""
 
     def __init__(self, what: str, connect: Callable[[], http.client.HTTPConnection], prefix: str, token: str) -> None:
         self._what = what
@@ -48,24 +43,24 @@ class Running:
         self._headers = {"Authorization": f"Bearer {token}".encode()} if token else {}
 
     def get(self, *path: str, **query: object) -> Any:
-        """The answer to a question. Raises `Failure`, and `Unknown`."""
+        """Return the JSON response to a GET request. Raises `Failure` and `NotFoundFailure`."""
         with self._asked(path, query) as response:
             try:
                 return json.load(response)
             except (OSError, ValueError, http.client.HTTPException) as error:
-                raise Failure(f"{self._what} gives no readable answer: {error}") from error
+                raise Failure(f"{self._what} returned an invalid response: {error}") from error
 
     def follow(self, *path: str, **query: object) -> Iterator[Any]:
-        """The events of a stream, until it ends."""
+        """Yield server-sent events until the response ends."""
         with self._asked(path, query) as response:
             try:
                 for line in response:
                     if line.startswith(b"data: "):
                         yield json.loads(line.removeprefix(b"data: "))
             except TimeoutError as error:
-                raise Failure(f"{self._what} does not answer any more") from error
+                raise Failure(f"{self._what} stopped responding") from error
             except (OSError, http.client.HTTPException):
-                return  # the operator has ended
+                return  # the operator has exited
 
     def _asked(self, path: tuple[str, ...], query: dict[str, object]) -> http.client.HTTPResponse:
         words = "/".join(urllib.parse.quote(one, safe="") for one in path)
@@ -75,17 +70,20 @@ class Running:
             connection.request("GET", url, headers=self._headers)
             response = connection.getresponse()
         except TimeoutError as error:
-            raise Failure(f"{self._what} does not answer: something may block its event loop") from error
-        except (OSError, ValueError, http.client.HTTPException) as error:  # a name can be none that any host has
-            raise Failure(f"{self._what} can't be reached: {getattr(error, 'strerror', None) or error}") from error
+            raise Failure(f"{self._what} is not responding; its event loop may be blocked") from error
+        except (OSError, ValueError, http.client.HTTPException) as error:  # ValueError: an invalid host name
+            raise Failure(f"cannot connect to {self._what}: {getattr(error, 'strerror', None) or error}") from error
         if response.status == 200:
             return response
         with response:
             message = _message(response.read())
         if response.status == 404 and message:
-            raise Unknown(message)
-        hint = "; give it with --token-file" if response.status == 401 else ""
-        raise Failure(f"{self._what} refuses: {message or f'status {response.status}, so it may be no opkit'}{hint}")
+            raise NotFoundFailure(message)
+        hint = "; pass it with --token-file" if response.status == 401 else ""
+        raise Failure(
+            f"{self._what} returned HTTP {response.status}: "
+            f"{message or 'check the URL and the log of the operator'}{hint}"
+        )
 
 
 def _message(body: bytes) -> str:
@@ -95,14 +93,14 @@ def _message(body: bytes) -> str:
         return ""
 
 
-def asking(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The options that choose an operator, which is given to the command as `running`."""
+def status_client_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the options that select an operator, which the command receives as `running`."""
 
     @click.option(
-        "--url", metavar="URL", envvar="OPKIT_URL", help="Where the operator serves --page.  [env: OPKIT_URL]"
+        "--url", metavar="URL", envvar="OPKIT_URL", help="The URL of the operator's --page address.  [env: OPKIT_URL]"
     )
-    @click.option("--token-file", metavar="FILE", help="A file with the token of its --page-token.")
-    @click.option("--pid", type=int, metavar="PID", help="Which one to ask, if several are running here.")
+    @click.option("--token-file", metavar="FILE", help="A file with the bearer token for --url.")
+    @click.option("--pid", type=int, metavar="PID", help="The operator's process ID, if several run on this machine.")
     @functools.wraps(function)
     def wrapper(url: str | None, token_file: str | None, pid: int | None, **options: Any) -> Any:
         if url is not None and pid is not None:
@@ -112,8 +110,8 @@ def asking(function: Callable[..., Any]) -> Callable[..., Any]:
     return wrapper
 
 
-def at_url(url: str, token_file: str | None) -> Running:
-    """The operator that serves its state at this URL."""
+def at_url(url: str, token_file: str | None) -> StatusClient:
+    """Return a client for the status API at a URL."""
     shown = without_credentials(url)
     try:
         parts = urllib.parse.urlsplit(url if "://" in url else f"http://{url}")
@@ -125,21 +123,21 @@ def at_url(url: str, token_file: str | None) -> Running:
     try:
         token = reader.read_token(token_file) if token_file is not None else ""
     except OSError as error:
-        raise click.UsageError(f"the token can't be read from {token_file}: {error.strerror}") from error
+        raise click.UsageError(f"cannot read the token from {token_file}: {error.strerror}") from error
     except reader.FileError as error:
         raise click.UsageError(str(error)) from None
     kind = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
-    connect = functools.partial(kind, host, port, timeout=_PATIENCE)
-    return Running(f"the operator at {shown}", connect, parts.path.rstrip("/"), token)
+    connect = functools.partial(kind, host, port, timeout=_TIMEOUT)
+    return StatusClient(f"the operator at {shown}", connect, parts.path.rstrip("/"), token)
 
 
-def _here(pid: int | None) -> Running:
-    """The operator that runs on this machine, for this user."""
+def _here(pid: int | None) -> StatusClient:
+    """Return a client for the operator that this user runs on this machine."""
     found = sockets.living() if hasattr(socket, "AF_UNIX") else []
     if pid is not None:
         found = [path for path in found if sockets.pid_of(path) == pid]
     if not found:
-        raise Failure(_NONE if pid is None else f"no operator of this user is running here as process {pid}")
+        raise Failure(_NONE if pid is None else f"process {pid} is not an operator of this user")
     if len(found) > 1:
         raise UsageFailure(
             f"several operators are running here, choose one with --pid: {', '.join(map(_named, found))}"
@@ -148,25 +146,25 @@ def _here(pid: int | None) -> Running:
 
 
 def _named(path: Path) -> str:
-    """An operator as a person knows it: its process, and its files."""
+    """Describe a local operator by its process ID and handler files."""
     try:
         files = " ".join(_behind(path).get("overview")["operator"]["files"])
     except Failure:
-        files = "does not answer"
+        files = "not responding"
     return f"{sockets.pid_of(path)} ({files})"
 
 
 class _UnixConnection(http.client.HTTPConnection):
-    """HTTP over a Unix socket."""
+    """Connect to an HTTP server on a Unix socket."""
 
     def __init__(self, path: Path) -> None:
-        super().__init__("localhost", timeout=_PATIENCE)
+        super().__init__("localhost", timeout=_TIMEOUT)
         self._path = path
 
     def connect(self) -> None:
         self.sock = sockets.connect(self._path)
-        self.sock.settimeout(_PATIENCE)
+        self.sock.settimeout(_TIMEOUT)
 
 
-def _behind(path: Path) -> Running:
-    return Running(f"process {sockets.pid_of(path)}", functools.partial(_UnixConnection, path), "", "")
+def _behind(path: Path) -> StatusClient:
+    return StatusClient(f"process {sockets.pid_of(path)}", functools.partial(_UnixConnection, path), "", "")

@@ -1,4 +1,4 @@
-"""The summary of a run: what was called for which object, how often, and how it ended last."""
+"""Summarize the handler calls of `opkit run --until-idle`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from opkit._runtime.observers.observer import Observer
 
 
 class Summary(Observer):
-    """Collects calls, and prints them as a table."""
+    """Collect handler calls, and format them as a table."""
 
     def __init__(self) -> None:
         self._calls: dict[tuple[str, str, str], list[Call]] = {}
@@ -25,11 +25,11 @@ class Summary(Observer):
 
     @property
     def failed(self) -> bool:
-        """Whether anything failed last, or opkit itself did."""
+        """Return whether any handler's last call failed, or opkit hit an internal error."""
         return bool(self.bugs) or any(calls[-1].outcome is Outcome.FAILURE for calls in self._calls.values())
 
     def keep_failing(self, attempts: int) -> set[str]:
-        """The objects (UID) of which a handler's last so many calls failed."""
+        """Return the UIDs of the objects for which a handler's last `attempts` calls all failed."""
         return {
             calls[-1].uid
             for calls in self._calls.values()
@@ -47,5 +47,5 @@ class Summary(Observer):
             last = calls[-1]
             message = str(last.error or "") or (last.result.message if last.result is not None else "")
             if last.outcome is Outcome.SUCCESS and last.result is not None and last.result.requeue_after is not None:
-                message = f"again in {last.result.requeue_after:g} s"
+                message = f"requeue in {last.result.requeue_after:g} s"
             yield controller, where, handler, str(len(calls)), str(last.outcome or "running"), one_line(message)

@@ -1,4 +1,4 @@
-"""`opkit version`: what runs here, for a bug report."""
+"""Implement `opkit version`."""
 
 from __future__ import annotations
 

@@ -1,9 +1,4 @@
-"""
-Breaking changes: what an API server would refuse, drop or stop to serve after a definition has changed.
-
-Takes two bodies of a CustomResourceDefinition, the one in use and the next; gives a line for each change that objects
-or clients of today may not survive. Pure.
-"""
+"""Compare two versions of a CRD, and list the changes that can break existing objects or clients."""
 
 from __future__ import annotations
 
@@ -15,36 +10,36 @@ from opkit._core.api.body import Raw
 
 Schema = Mapping[str, Any]
 
-# Limits, and when the new one is the narrower.
+# For each constraint, the comparison that is true when the new value is stricter.
 _LIMITS: Mapping[str, Callable[[Any, Any], bool]] = {
     **dict.fromkeys(("minimum", "minLength", "minItems", "minProperties"), operator.gt),
     **dict.fromkeys(("maximum", "maxLength", "maxItems", "maxProperties"), operator.lt),
     **dict.fromkeys(("pattern", "format", "multipleOf"), operator.ne),
 }
 
-# Without them, anything goes.
+# Boolean constraints, which are stricter when set.
 _FLAGS = ("exclusiveMinimum", "exclusiveMaximum", "uniqueItems")
 
 
 def breaking_changes(old: Raw, new: Raw) -> Iterator[str]:
-    """Each breaking change in one line, with the version and the path of the field."""
+    """Yield one line per breaking change, with the API version and the field path."""
     before, after = old["spec"], new["spec"]
     for what, was, now in (
         ("scope", before["scope"], after["scope"]),
         ("kind", before["names"]["kind"], after["names"]["kind"]),
     ):
         if was != now:
-            yield f"the {what} is {now}, and was {was}"
+            yield f"the {what} changed from {was} to {now}"
     served = {version["name"]: version for version in after["versions"] if version["served"]}
     for version in before["versions"]:
         name = version["name"]
         if not version["served"]:
             continue
         if name not in served:
-            yield f"{name} is not served any more"
+            yield f"{name} is no longer served"
             continue
         for resource in sorted((version.get("subresources") or {}).keys() - (served[name].get("subresources") or {})):
-            yield f"{name} has no subresource {resource} any more"
+            yield f"{name} no longer has the {resource} subresource"
         for change in _narrowed(_schema(version), _schema(served[name]), ""):
             yield f"{name}: {change}"
 
@@ -54,21 +49,21 @@ def _schema(version: Raw) -> Schema:
 
 
 def _narrowed(old: Schema, new: Schema, path: str) -> Iterator[str]:
-    """What is narrower in the new schema of one field, and in those below."""
+    """Yield the ways in which the new schema of a field, or of a nested field, is stricter."""
     where = path or "the object"
     if old.get("type") != new.get("type") and not new.get("x-kubernetes-int-or-string"):
-        yield f"{where} is {_type(new)}, and was {_type(old)}"
+        yield f"{where} changed from {_type(old)} to {_type(new)}"
         return
     yield from _values(old, new, where)
     fields, kept = old.get("properties") or {}, new.get("properties") or {}
     for name in sorted(set(new.get("required") or ()) - set(old.get("required") or ())):
         if "default" not in kept.get(name, {}):
-            yield f"{_below(path, name)} is required now"
+            yield f"{_below(path, name)} is now required"
     for name, schema in fields.items():
         if name in kept:
             yield from _narrowed(schema, kept[name], _below(path, name))
         elif not new.get("x-kubernetes-preserve-unknown-fields"):
-            yield f"{_below(path, name)} is gone"
+            yield f"{_below(path, name)} was removed"
     for word, mark in (("items", "[]"), ("additionalProperties", ".*")):
         if isinstance(old.get(word), Mapping) and isinstance(new.get(word), Mapping):
             yield from _narrowed(old[word], new[word], path + mark)
@@ -78,21 +73,21 @@ def _values(old: Schema, new: Schema, where: str) -> Iterator[str]:
     if "enum" in new:
         lost = [value for value in old["enum"] if value not in new["enum"]] if "enum" in old else None
         if lost is None:
-            yield f"{where} must be one of {_listed(new['enum'])} now"
+            yield f"{where} must now be one of {_listed(new['enum'])}"
         elif lost:
-            yield f"{where} can't be {_listed(lost)} any more"
+            yield f"{where} can no longer be {_listed(lost)}"
     for word, is_narrower in _LIMITS.items():
         if word in new and (word not in old or is_narrower(new[word], old[word])):
-            yield f"{where} has the {word} {new[word]} now" + (f", and had {old[word]}" if word in old else "")
+            yield f"{where} now has {word} {new[word]}" + (f" (was {old[word]})" if word in old else "")
     for word in _FLAGS:
         if new.get(word) and not old.get(word):
-            yield f"{where} has {word} now"
+            yield f"{where} now has {word}"
     if old.get("nullable") and not new.get("nullable"):
-        yield f"{where} can't be null any more"
+        yield f"{where} can no longer be null"
 
 
 def _type(schema: Schema) -> str:
-    return str(schema.get("type") or "of any type")
+    return str(schema.get("type") or "any type")
 
 
 def _below(path: str, name: str) -> str:

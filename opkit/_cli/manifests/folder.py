@@ -1,8 +1,7 @@
 """
-A folder of generated files: written, or compared with what should be there.
+Write generated files to a directory, or compare them with its contents.
 
-Takes texts by file names. Files without the mark of generated ones are somebody else's: they are never deleted, and
-never missed.
+Other files in the directory are never deleted or reported as stale, unless they start with the generated-file marker.
 """
 
 from __future__ import annotations
@@ -20,9 +19,9 @@ from opkit.errors import OpkitError
 
 def write(folder: Path, files: Mapping[str, str], *, whole: bool = False, replace: bool = True) -> Iterator[str]:
     """
-    Write the files that differ, and delete what is left over; a line for each.
+    Write the files that changed, and yield a line for each action.
 
-    `whole`: definitions that are not among the files belong to no class any more. `replace`: also files that are there.
+    With `whole`, delete generated CRD files that are not in `files`. Without `replace`, keep existing files.
     """
     for name, text in files.items():
         there = _read(folder / name)
@@ -36,7 +35,7 @@ def write(folder: Path, files: Mapping[str, str], *, whole: bool = False, replac
 
 
 def differences(folder: Path, files: Mapping[str, str], *, whole: bool) -> Iterator[str]:
-    """A unified diff for each file that is not as it should be, from what is there to what should be."""
+    """Yield a unified diff for each file that is out of date."""
     wanted = {folder / name: text for name, text in files.items()}
     if whole:
         wanted |= dict.fromkeys(_left_over(folder, files), "")
@@ -53,10 +52,10 @@ def differences(folder: Path, files: Mapping[str, str], *, whole: bool) -> Itera
 
 
 def broken(folder: Path, definitions: Iterable[Raw]) -> Iterator[str]:
-    """What these definitions would break for those who use the ones in the folder."""
+    """Yield the breaking changes from the CRDs in the directory to the given ones."""
     definitions = list(definitions)
     for path in _left_over(folder, {file_of(one): "" for one in definitions}):
-        yield f"{path.stem}: no class defines it any more"
+        yield f"{path.stem}: no longer defined by any class"
     for definition in definitions:
         name = definition["metadata"]["name"]
         path = folder / file_of(definition)
@@ -85,7 +84,7 @@ def _read(path: Path) -> str | None:
 
 
 def _left_over(folder: Path, files: Mapping[str, str]) -> list[Path]:
-    """Generated definitions that are not among the files."""
+    """Return the generated CRD files that are not in `files`."""
     there = sorted((folder / DEFINITIONS).glob("*.yaml"))
     return [
         path for path in there if f"{DEFINITIONS}/{path.name}" not in files and (_read(path) or "").startswith(MARK)

@@ -25,8 +25,8 @@ _HOME = "/app"
 
 # 65532 is the unprivileged user of distroless images.
 _DOCKERFILE = """\
-# Made by opkit generate, once: it is yours from here on.
-# Build it in this folder: docker build -t IMAGE .
+# Created by opkit generate. You can edit this file; only --force overwrites it.
+# Build it in this directory: docker build -t IMAGE .
 ARG PYTHON=python:3.13-slim
 
 FROM ${{PYTHON}} AS build
@@ -48,7 +48,7 @@ CMD {command}
 """
 
 _IGNORED = """\
-# Made by opkit generate, once: it is yours from here on.
+# Created by opkit generate. You can edit this file; only --force overwrites it.
 .*
 **/__pycache__
 **/.venv
@@ -75,15 +75,15 @@ _LOCKED_SOURCE = re.compile(rf'\{{ (?:git = |url = |registry = "{_REMOTE}|path =
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Source:
-    """The folder that becomes `/app` in the image, and what `opkit run` is given there."""
+class BuildContext:
+    """Hold the directory that becomes `/app` in the image, and the handler arguments for `opkit run`."""
 
     folder: Path
     handlers: tuple[str, ...]
 
     @classmethod
-    def of(cls, paths: Iterable[str], modules: Iterable[str]) -> Source:
-        """That of the handlers on a command line. Modules are looked for in the current folder."""
+    def of(cls, paths: Iterable[str], modules: Iterable[str]) -> BuildContext:
+        """Locate the handlers given on a command line. Modules are assumed to be in the current directory."""
         places = [_meant(Path(path).absolute()) for path in paths]
         modules = tuple(modules)
         roots = [*map(_root, places), *([Path.cwd()] if modules else [])]
@@ -95,7 +95,7 @@ class Source:
 class Image:
     """Describe the image of one operator."""
 
-    def __init__(self, source: Source, plan: Plan, opkit: OpkitSource | None) -> None:
+    def __init__(self, source: BuildContext, plan: Plan, opkit: OpkitSource | None) -> None:
         """Read the project's dependencies. `opkit` is the source that the user named. Raises `OpkitError`."""
         self._source = source
         self._extras = _extras(plan)
@@ -178,17 +178,17 @@ def _without_comments(file: Path) -> str:
 
 
 def _extras(plan: Plan) -> list[str]:
-    """The extras of opkit that the handlers can't do without."""
+    """Return the opkit extras that the handlers require."""
     clients = {library for handler in plan.handlers() for _, library in handler.clients}
     return sorted({"metrics", *clients, *(("models",) if plan.definitions else ())})
 
 
 def _meant(place: Path) -> Path:
-    """The file that a folder stands for, if it does: whoever names either gets the same manifests."""
+    """Resolve a directory to its handlers.py, if any, so that both paths give the same manifests."""
     handlers = place / "handlers.py"
     return handlers if handlers.is_file() else place
 
 
 def _root(place: Path) -> Path:
-    """The folder in which Python looks when it loads from here: a package lies in it, a folder of files is it."""
+    """Return the import root for a path: the parent of a file or package, or else the directory itself."""
     return place if place.is_dir() and not (place / "__init__.py").is_file() else place.parent

@@ -1,8 +1,4 @@
-"""
-The installation: under which names an operator is put into a cluster, and with which options it runs there.
-
-A value, made from the command line. What it holds is not in the handlers, so manifests depend on it as well.
-"""
+"""Hold the names and options with which an operator is installed in a cluster."""
 
 from __future__ import annotations
 
@@ -14,28 +10,28 @@ from opkit._core.config.settings import LeaderElectionMode
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class Installation:
-    """One operator in one cluster."""
+    """Describe one installation of an operator, as given on the command line."""
 
     name: str
-    """That of the Deployment and the service account."""
+    """The name of the Deployment and the ServiceAccount."""
     namespace: str
-    """Where the operator itself is."""
+    """The namespace that the operator runs in."""
     image: str
     handlers: tuple[str, ...]
-    """What `opkit run` is given to find the handlers in the image."""
+    """The `opkit run` arguments that locate the handlers in the image."""
     served: tuple[str, ...] = ()
-    """Namespaces whose objects it reconciles, by names and patterns; none means all."""
+    """The names or patterns of the watched namespaces; empty for all."""
     election: LeaderElectionMode = LeaderElectionMode.NONE
     lease: str | None = None
     lease_namespace: str | None = None
     metrics_tls: str | None = None
-    """The folder with the certificate of the metrics, in the container."""
+    """The path in the container at which the metrics certificate is mounted."""
     is_namespace_named: bool = False
     """Whether the user chose the namespace. Other workloads may use it then."""
     create_namespace: bool = True
 
     def metadata(self, namespace: str | None) -> Raw:
-        """The metadata of an object of the operator's; without a namespace, of one that is in none."""
+        """Return the metadata for one of the operator's objects. `namespace` is `None` for a cluster-scoped one."""
         place = {} if namespace is None else {"namespace": namespace}
         return {"name": self.name, **place, "labels": {**self.selector, "app.kubernetes.io/managed-by": "opkit"}}
 
@@ -56,30 +52,30 @@ class Installation:
 
     @property
     def selector(self) -> Raw:
-        """The labels by which its pods are found."""
+        """Return the labels that select the operator's pods."""
         return {"app.kubernetes.io/name": self.name}
 
     @property
     def metrics_secret(self) -> str:
-        """The Secret with the certificate of the metrics, which somebody else makes, such as cert-manager."""
+        """Return the name of the Secret with the metrics certificate. The user creates it, e.g. with cert-manager."""
         return f"{self.name}-metrics-tls"
 
     @property
     def is_elected(self) -> bool:
-        """Whether there are several replicas, which agree on who works."""
+        """Return whether leader election is enabled."""
         return self.election is not LeaderElectionMode.NONE
 
     @property
     def lease_home(self) -> str:
-        """The namespace of the Leases."""
+        """Return the namespace of the Leases."""
         return self.lease_namespace or self.namespace
 
     @property
     def has_patterns(self) -> bool:
-        """Whether namespaces have to be watched to know which are served. The marks are those of kopf's patterns."""
+        """Return whether a namespace is given as a kopf-style pattern, which requires watching Namespaces."""
         return any(mark in name for name in self.served for mark in "*?!,[")
 
     @property
     def places(self) -> tuple[str | None, ...]:
-        """The namespaces in which rights are needed; `None` stands for the whole cluster."""
+        """Return the namespaces that need RBAC permissions; `None` means cluster-wide."""
         return (None,) if not self.served or self.has_patterns else tuple(sorted(set(self.served)))

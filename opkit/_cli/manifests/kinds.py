@@ -48,7 +48,7 @@ _MORE_NAMESPACED = {
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Kind:
+class RbacKind:
     """Describe a resource as far as RBAC rules need it."""
 
     group: str
@@ -57,7 +57,7 @@ class Kind:
     has_status: bool = True
     other_names: frozenset[str] = frozenset()
     is_known: bool = True
-    """Whether its plural and scope are facts, and not assumptions."""
+    """Whether the plural and the scope are known rather than assumed."""
     is_external: bool = False
     """Whether it needs a CRD that opkit does not generate."""
 
@@ -72,12 +72,12 @@ class Kind:
 class Kinds:
     """Look up kinds in the CRDs of typed resources, the built-in kinds and the kinds from CRD files, in this order."""
 
-    def __init__(self, definitions: Iterable[Raw] = (), from_files: Iterable[Kind] = ()) -> None:
+    def __init__(self, definitions: Iterable[Raw] = (), from_files: Iterable[RbacKind] = ()) -> None:
         self._known = [*map(kind_of, definitions), *_builtin(), *from_files]
-        self.assumed: dict[Kind, None] = {}
+        self.assumed: dict[RbacKind, None] = {}
         """The kinds that were looked up and not found, as an ordered set."""
 
-    def find(self, selector: ResourceSelector) -> Kind:
+    def find(self, selector: ResourceSelector) -> RbacKind:
         """Return the kind that a selector names. Raises `ValueError` with one sentence."""
         found = next((kind for kind in self._known if kind.is_meant_by(selector)), None)
         if found is not None:
@@ -88,31 +88,31 @@ class Kinds:
             raise ValueError(f"{selector.name} is a kind: rules need its plural, as in `kubectl api-resources`")
         return self.named(selector.group, selector.name)
 
-    def named(self, group: str, plural: str) -> Kind:
+    def named(self, group: str, plural: str) -> RbacKind:
         """Return the kind with this plural, or an assumed one."""
         for kind in self._known:
             if (kind.group, kind.plural) == (group, plural):
                 return kind
         for table, namespaced in ((_MORE_CLUSTER_SCOPED, False), (_MORE_NAMESPACED, True)):
             if plural in table.get(group, "").split():
-                return Kind(group, plural, namespaced)
-        kind = Kind(group, plural, is_known=False, is_external=True)
+                return RbacKind(group, plural, namespaced)
+        kind = RbacKind(group, plural, is_known=False, is_external=True)
         self.assumed[kind] = None
         return kind
 
 
-def _builtin() -> Iterator[Kind]:
+def _builtin() -> Iterator[RbacKind]:
     for kind in builtin_kinds():
         names = frozenset({kind.kind, kind.singular, *kind.short_names})
         has_status = any(version.has_status for version in kind.versions)
-        yield Kind(kind.group, kind.plural, kind.namespaced, has_status, names)
+        yield RbacKind(kind.group, kind.plural, kind.namespaced, has_status, names)
 
 
-def kind_of(crd: Raw, *, is_external: bool = False) -> Kind:
+def kind_of(crd: Raw, *, is_external: bool = False) -> RbacKind:
     """Return the kind that a CRD defines."""
     spec = crd["spec"]
     names = spec["names"]
-    return Kind(
+    return RbacKind(
         spec["group"],
         names["plural"],
         {"Namespaced": True, "Cluster": False}[spec["scope"]],
@@ -123,7 +123,7 @@ def kind_of(crd: Raw, *, is_external: bool = False) -> Kind:
     )
 
 
-def kinds_in_files(folders: Iterable[Path], warn: Warn) -> Iterator[Kind]:
+def kinds_in_files(folders: Iterable[Path], warn: Warn) -> Iterator[RbacKind]:
     """Yield the kinds of the CRD files beside the handlers, nearest first."""
     for file, crd in find_crds(folders, warn):
         # A kustomize patch of a CRD has no names, and says nothing about the kind.

@@ -1,8 +1,4 @@
-"""
-Manifests: which objects an operator needs, in which files.
-
-Takes a plan and an installation; gives texts by the names of their files, or all objects as one text for `kubectl`.
-"""
+"""Assemble an operator's manifests, as files or as one stream for kubectl."""
 
 from __future__ import annotations
 
@@ -11,22 +7,22 @@ import re
 from collections.abc import Iterable, Sequence
 
 from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.kinds import Kind, Kinds
+from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._cli.manifests.monitoring import monitoring
 from opkit._cli.manifests.roles import account, roles
-from opkit._cli.manifests.rules import Place, Rule
+from opkit._cli.manifests.rules import RoleScope, Rule
 from opkit._cli.manifests.serialization import as_yaml
 from opkit._cli.manifests.workload import deployment, lease, namespace
 from opkit._core.api.body import Raw
 from opkit._registry.plan.plan import Plan
 
 MARK = "# Made by opkit generate: change the handlers or its options, and run it again.\n"
-"""The first line of each file; those without it are somebody else's."""
+"""The first line of each generated file, which distinguishes it from the user's files."""
 
 DEFINITIONS, RBAC, OPERATOR, MONITORING = "crds", "rbac.yaml", "operator.yaml", "monitoring.yaml"
 KUSTOMIZATION = "kustomization.yaml"
 
-# What has to be there before others: a namespace before what is in it, an account before its pods.
+# Apply order: a Namespace precedes its contents, and a ServiceAccount precedes its pods.
 _ORDER = (
     "Namespace",
     "CustomResourceDefinition",
@@ -37,12 +33,12 @@ _ORDER = (
     "RoleBinding",
 )
 
-# A colon before a slash is that of a registry's port.
+# A colon before a slash introduces the registry's port, not a tag.
 _IMAGE = re.compile(r"(?P<name>.*?)(:(?P<tag>[^:/@]+))?(@(?P<digest>.*))?", re.DOTALL)
 
 
 class Part(enum.StrEnum):
-    """What can be generated."""
+    """Name the parts that can be generated."""
 
     CRD = "crd"
     RBAC = "rbac"
@@ -53,17 +49,19 @@ class Part(enum.StrEnum):
 
 
 class Manifests:
-    """All manifests of one operator."""
+    """Build the manifests of one operator."""
 
-    def __init__(self, plan: Plan, installation: Installation, rules: dict[Place, list[Rule]], kinds: Kinds) -> None:
+    def __init__(
+        self, plan: Plan, installation: Installation, rules: dict[RoleScope, list[Rule]], kinds: Kinds
+    ) -> None:
         self.definitions: Sequence[Raw] = plan.definitions
         self.undefined = _undefined(plan, kinds)
-        """Custom resources whose definition is the author's to write."""
+        """The custom resources whose CRDs the user must provide."""
         self._installation = installation
         self._rules = rules
 
     def objects(self, part: Part, *, monitored: bool) -> dict[str, list[Raw]]:
-        """The objects of a part, by the names of their files. `monitored`: monitoring is a part of all."""
+        """Return the objects of a part by file name. With `monitored`, `all` includes monitoring."""
         installation = self._installation
         found: dict[str, list[Raw]] = {}
         if part in (Part.CRD, Part.ALL):
@@ -78,7 +76,7 @@ class Manifests:
         return found
 
     def in_order(self, part: Part, *, monitored: bool) -> list[Raw]:
-        """The objects of a part, with their namespace, in an order in which they can be applied."""
+        """Return the objects of a part, including their Namespace, in apply order."""
         objects = [one for found in self.objects(part, monitored=monitored).values() for one in found]
         home = namespace(self._installation)
         if home is not None and part in (Part.RBAC, Part.MONITORING):
@@ -86,7 +84,7 @@ class Manifests:
         return sorted(objects, key=lambda one: _ORDER.index(one["kind"]) if one["kind"] in _ORDER else len(_ORDER))
 
     def files(self, part: Part, *, monitored: bool) -> dict[str, str]:
-        """The files of a part by their names. Of all, the monitoring is there, but only `monitored` makes it count."""
+        """Return a part's files by name. `all` always has monitoring.yaml, but lists it only with `monitored`."""
         written = {name: MARK + as_yaml(found) for name, found in self.objects(part, monitored=True).items()}
         if part is Part.ALL:
             used = [name for name in sorted(written) if monitored or name != MONITORING]
@@ -94,14 +92,14 @@ class Manifests:
         return written
 
     def comment(self) -> str:
-        """Which definitions are missing here, as a comment."""
+        """Return a YAML comment that lists the CRDs that are not generated."""
         if not self.undefined:
             return ""
         names = ", ".join(map(str, self.undefined))
-        return f"# Not defined by a class of the handlers, so apply their definitions too: {names}\n"
+        return f"# No handler class defines these resources, so apply their CRDs separately: {names}\n"
 
     def _kustomization(self, files: Iterable[str]) -> Raw:
-        # Only what the kustomize in every kubectl since 1.14 knows.
+        # Use only fields that the kustomize in kubectl 1.14 supports.
         return {
             "apiVersion": "kustomize.config.k8s.io/v1beta1",
             "kind": "Kustomization",
@@ -111,20 +109,20 @@ class Manifests:
 
 
 def _image(image: str) -> Raw:
-    """An image as kustomize names it: the tag or the digest is what a release changes."""
+    """Return the kustomize `images` entry for an image reference."""
     found = _IMAGE.fullmatch(image)
-    assert found is not None  # anything is a name
+    assert found is not None  # the pattern matches any string
     if found["digest"]:
         return {"name": found["name"], "digest": found["digest"]}
     return {"name": found["name"], "newTag": found["tag"] or "latest"}
 
 
 def file_of(definition: Raw) -> str:
-    """The name of the file that a definition is in."""
+    """Return the relative path of a CRD's file."""
     return f"{DEFINITIONS}/{definition['metadata']['name']}.yaml"
 
 
-def _undefined(plan: Plan, kinds: Kinds) -> list[Kind]:
+def _undefined(plan: Plan, kinds: Kinds) -> list[RbacKind]:
     """Return the primary resources of the plan that are neither typed nor built in."""
     found = (kinds.find(resource.resource) for resource in plan.resources)
     return sorted({kind for kind in found if kind.is_external}, key=str)

@@ -1,8 +1,7 @@
 """
-Monitoring: what the Prometheus operator needs to scrape an operator, and to alert about it.
+Generate the Service, ServiceMonitor and PrometheusRule for the Prometheus Operator.
 
-Takes an installation, gives objects. The alerts are those of `alerts.yaml`, which holds for all operators; here each
-looks at this one alone.
+The rules come from `alerts.yaml`, and are restricted to one installation.
 """
 
 from __future__ import annotations
@@ -20,12 +19,12 @@ from opkit._core.api.body import Raw
 
 _API = "monitoring.coreos.com/v1"
 
-# The names of metrics in expressions, with the labels that are asked for already.
+# Matches a metric name and its label matchers in a PromQL expression.
 _METRIC = re.compile(r"\b((?:opkit|controller_runtime|workqueue|leader_election)_\w+)(?:\{([^}]*)\})?")
 
 
 def monitoring(installation: Installation) -> Iterator[Raw]:
-    """The Service, the ServiceMonitor and the PrometheusRule."""
+    """Yield the Service, the ServiceMonitor and the PrometheusRule."""
     metadata = installation.metadata(installation.namespace)
     port = {"name": "metrics", "port": METRICS_PORT, "targetPort": "metrics"}
     spec = {"selector": installation.selector, "ports": [port]}
@@ -35,7 +34,7 @@ def monitoring(installation: Installation) -> Iterator[Raw]:
         "kind": "ServiceMonitor",
         "metadata": metadata,
         "spec": {
-            # So the job is called as the operator is.
+            # This makes the `job` label the operator's name.
             "jobLabel": "app.kubernetes.io/name",
             "selector": {"matchLabels": installation.selector},
             "endpoints": [{"port": "metrics", **_scheme(installation)}],
@@ -53,7 +52,7 @@ def _scheme(installation: Installation) -> Raw:
 
 
 def alerts(installation: Installation) -> list[Raw]:
-    """The groups of alerts about this operator."""
+    """Return the alert groups, restricted to this installation's namespace and job."""
     text = importlib.resources.files("opkit._cli.manifests").joinpath("alerts.yaml").read_text(encoding="utf-8")
     groups: list[Raw] = yaml.safe_load(text)["groups"]
     ours = f'namespace="{installation.namespace}",job="{installation.name}"'

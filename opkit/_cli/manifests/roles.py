@@ -1,27 +1,23 @@
-"""
-Roles: rules as the objects that give them to the operator's service account.
-
-Takes the rules of each place; gives the account, and a role with its binding for each place.
-"""
+"""Generate the operator's ServiceAccount, roles and role bindings."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.rules import Place, Rule
+from opkit._cli.manifests.rules import RoleScope, Rule
 from opkit._core.api.body import Raw
 
 _GROUP = "rbac.authorization.k8s.io"
 
 
 def account(installation: Installation) -> Raw:
-    """The service account that the operator runs as."""
+    """Return the operator's ServiceAccount."""
     return {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": installation.metadata(installation.namespace)}
 
 
-def roles(installation: Installation, rules: Mapping[Place, Sequence[Rule]]) -> Iterator[Raw]:
-    """The roles and their bindings."""
+def roles(installation: Installation, rules: Mapping[RoleScope, Sequence[Rule]]) -> Iterator[Raw]:
+    """Yield a role and a binding for each namespace, and for the cluster scope."""
     subject = {"kind": "ServiceAccount", "name": installation.name, "namespace": installation.namespace}
     for place, found in rules.items():
         kind = "ClusterRole" if place is None else "Role"
@@ -37,7 +33,7 @@ def roles(installation: Installation, rules: Mapping[Place, Sequence[Rule]]) -> 
 
 
 def _written(rules: Iterable[Rule]) -> list[Raw]:
-    """The rules of a role; resources of one group with the same verbs share one, as controller-gen writes them."""
+    """Return a role's rules, merging resources with the same group and verbs as controller-gen does."""
     shared: dict[tuple[str, tuple[str, ...], tuple[str, ...]], list[str]] = {}
     for rule in rules:
         shared.setdefault((rule.group, rule.verbs, rule.names), []).append(rule.resource)

@@ -1,8 +1,7 @@
 """
-Rules: the smallest set of rights under which an operator does its work.
+Derive the minimal RBAC rules of an operator from its plan and installation.
 
-Takes a plan and an installation; gives the rules for each namespace, and for the whole cluster. They have to allow what
-the flow asks of a server: `tests/e2e/kube/test_generated.py` has operators work under them.
+The rules must allow every request that the runtime makes. `tests/e2e/kube/test_generated.py` runs operators under them.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ import itertools
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from opkit._cli.manifests.installation import Installation
-from opkit._cli.manifests.kinds import Kind, Kinds
+from opkit._cli.manifests.kinds import Kinds, RbacKind
 from opkit._cli.manifests.usage import Usage
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import LeaderElectionMode
@@ -24,18 +23,18 @@ from opkit.errors import Problem, RegistrationError
 
 _FOLLOW = ("get", "list", "watch")
 
-# What handlers may do with objects that they own. An apply needs `create` too, for what is not there yet.
+# Verbs for owned objects. Server-side apply needs `create` for objects that do not exist yet.
 _OWNED = ("create", "delete", "patch")
 
 _EVENTS = ("create", "patch")
 
-Place = str | None
-"""A namespace; `None` is the whole cluster."""
+RoleScope = str | None
+"""A namespace, or `None` for the cluster scope."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True, order=True)
 class Rule:
-    """Verbs on one resource, maybe of some objects only."""
+    """Allow verbs on one resource, optionally only on named objects."""
 
     group: str
     resource: str
@@ -44,33 +43,33 @@ class Rule:
 
 
 class Rules:
-    """The rules of all places, while they are collected: one for each resource."""
+    """Collect RBAC rules, merged per namespace and resource."""
 
     def __init__(self, installation: Installation) -> None:
         self._installation = installation
-        self._verbs: dict[Place, dict[tuple[str, str, tuple[str, ...]], set[str]]] = {}
+        self._verbs: dict[RoleScope, dict[tuple[str, str, tuple[str, ...]], set[str]]] = {}
 
     def add(
-        self, group: str, resource: str, verbs: Iterable[str], *, names: tuple[str, ...] = (), at: Iterable[Place]
+        self, group: str, resource: str, verbs: Iterable[str], *, names: tuple[str, ...] = (), at: Iterable[RoleScope]
     ) -> None:
         for place in at:
             self._verbs.setdefault(place, {}).setdefault((group, resource, names), set()).update(verbs)
 
-    def on(self, kind: Kind, verbs: Iterable[str], subresource: str = "") -> None:
-        """Verbs on a kind, wherever its objects are served."""
+    def on(self, kind: RbacKind, verbs: Iterable[str], subresource: str = "") -> None:
+        """Allow verbs on a kind in every namespace where it is watched."""
         resource = f"{kind.plural}/{subresource}" if subresource else kind.plural
         self.add(kind.group, resource, verbs, at=self.places_of(kind))
 
-    def places_of(self, kind: Kind) -> tuple[Place, ...]:
+    def places_of(self, kind: RbacKind) -> tuple[RoleScope, ...]:
         return self._installation.places if kind.namespaced else (None,)
 
-    def places_of_events(self, kind: Kind) -> tuple[Place, ...]:
-        """Where Events about the objects of a kind are: those about objects without a namespace are in `default`."""
+    def places_of_events(self, kind: RbacKind) -> tuple[RoleScope, ...]:
+        """Return the namespaces of a kind's Events. Events about cluster-scoped objects go to `default`."""
         places = self._installation.places
         return places if kind.namespaced or None in places else ("default",)
 
-    def found(self) -> dict[Place, list[Rule]]:
-        """All of them, in a fixed order: first the cluster's, then those of each namespace."""
+    def found(self) -> dict[RoleScope, list[Rule]]:
+        """Return the sorted rules: cluster-wide ones first, then those of each namespace."""
         return {
             place: sorted(Rule(*key, tuple(sorted(verbs))) for key, verbs in self._verbs[place].items())
             for place in sorted(self._verbs, key=lambda place: (place is not None, place))
@@ -79,11 +78,11 @@ class Rules:
 
 def rules_for(
     plan: Plan, installation: Installation, usage: Usage | None = None, kinds: Kinds | None = None
-) -> dict[Place, list[Rule]]:
+) -> dict[RoleScope, list[Rule]]:
     """
-    The rules by place. With `usage`, what tests have used stands in for guesses.
+    Return the rules by namespace. With `usage`, the verbs recorded in tests replace the default write verbs.
 
-    Raises `RegistrationError` with a problem for each resource that is named in a way that no rule can be.
+    Raises `RegistrationError` for resources whose group or plural cannot be determined.
     """
     rules = Rules(installation)
     kinds = kinds or Kinds(plan.definitions)
@@ -109,8 +108,8 @@ def assumptions(kinds: Kinds, installation: Installation) -> Iterator[str]:
         )
 
 
-def not_allowed(usage: Usage, rules: Mapping[Place, Iterable[Rule]]) -> Iterator[str]:
-    """What tests have used and no rule allows, each with the line that declares it."""
+def not_allowed(usage: Usage, rules: Mapping[RoleScope, Iterable[Rule]]) -> Iterator[str]:
+    """Yield a message for each recorded request that no rule allows, with the `opkit.rbac` call that fixes it."""
     rest = {key: set(verbs) for key, verbs in usage.used.items()}
     for rule in itertools.chain.from_iterable(rules.values()):
         rest.get((rule.group, rule.resource), set()).difference_update(rule.verbs)
@@ -125,7 +124,7 @@ def not_allowed(usage: Usage, rules: Mapping[Place, Iterable[Rule]]) -> Iterator
 
 
 class _Plan:
-    """The resources of a plan, one after the other, and what is wrong with their names."""
+    """Add the rules for the resources of a plan, and collect problems with their names."""
 
     def __init__(self, rules: Rules, kinds: Kinds, usage: Usage | None) -> None:
         self._rules = rules
@@ -134,7 +133,7 @@ class _Plan:
         self.problems: list[Problem] = []
 
     def add(self, resource: ResourcePlan) -> None:
-        """The rules for one resource and those that are secondary to it."""
+        """Add the rules for a primary resource and its secondary resources."""
         for kind in self._named([resource.resource], resource.controllers[0].reconcile):
             self._add_primary(kind, has_finalizers=bool(resource.finalizers))
         for controller in resource.controllers:
@@ -144,19 +143,19 @@ class _Plan:
             for kind in self._named([secondary.resource], secondary.mapper):
                 self._rules.on(kind, _FOLLOW)
 
-    def _add_primary(self, kind: Kind, *, has_finalizers: bool) -> None:
+    def _add_primary(self, kind: RbacKind, *, has_finalizers: bool) -> None:
         self._rules.on(kind, {*_FOLLOW, *(("patch",) if has_finalizers else self._used(kind, ("patch",)))})
         if kind.has_status and (written := self._used(kind, ("patch",), "status")):
             self._rules.on(kind, {"get", *written}, "status")
-        # An owner that blocks its deletion until its children are gone: some clusters, such as OpenShift, ask for it.
+        # Some clusters, such as OpenShift, require this to set `blockOwnerDeletion` on an owner reference.
         self._rules.on(kind, ("update",), "finalizers")
         self._rules.add("", "events", _EVENTS, at=self._rules.places_of_events(kind))
 
-    def _used(self, kind: Kind, guess: Collection[str], subresource: str = "") -> Collection[str]:
-        """The verbs that tests have used, or else a guess."""
+    def _used(self, kind: RbacKind, guess: Collection[str], subresource: str = "") -> Collection[str]:
+        """Return the verbs recorded in tests, or `guess` if there is no recording."""
         return guess if self._usage is None else self._usage.verbs(kind, subresource)
 
-    def _named(self, selectors: Iterable[ResourceSelector], handler: Handler) -> Iterator[Kind]:
+    def _named(self, selectors: Iterable[ResourceSelector], handler: Handler) -> Iterator[RbacKind]:
         for selector in selectors:
             try:
                 yield self._kinds.find(selector)
@@ -165,9 +164,9 @@ class _Plan:
 
 
 def _add_installation(rules: Rules, installation: Installation) -> None:
-    """What the operator needs for itself, whatever it reconciles."""
+    """Add the rules that the runtime itself needs: CRDs, Namespaces and Leases."""
     if None in installation.places:
-        # `get` tells a definition that is gone from one that is not served for a moment.
+        # `get` distinguishes a deleted CRD from one that is temporarily not served.
         rules.add("apiextensions.k8s.io", "customresourcedefinitions", _FOLLOW, at=(None,))
     if installation.has_patterns:
         rules.add("", "namespaces", ("list", "watch"), at=(None,))

@@ -1,15 +1,11 @@
-"""
-Usage: what handlers have asked of the API server in tests.
-
-A file of `pytest --opkit-rbac`, as rules in the words of a Role. Gives the verbs for a resource.
-"""
+"""Read and write the file in which `pytest --opkit-rbac` records API requests as RBAC rules."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
 
-from opkit._cli.manifests.kinds import Kind
+from opkit._cli.manifests.kinds import RbacKind
 from opkit._core.files import reader
 from opkit.errors import OpkitError
 
@@ -18,18 +14,18 @@ Used = Mapping[tuple[str, str], frozenset[str]]
 
 
 class UnusableUsage(OpkitError):
-    """The file can't be read, or is not one of `pytest --opkit-rbac`."""
+    """Report a file that is unreadable or was not written by `pytest --opkit-rbac`."""
 
 
 class Usage:
-    """What was used."""
+    """Hold the verbs that tests used on each resource."""
 
     def __init__(self, used: Used) -> None:
         self.used = used
 
     @classmethod
     def read(cls, file: str) -> Usage:
-        """Raises `UnusableUsage`."""
+        """Read a usage file. Raises `UnusableUsage`."""
         try:
             (document,) = reader.read_documents(file)
             rules = document["rules"]
@@ -42,20 +38,20 @@ class Usage:
                 }
             )
         except OSError as error:
-            raise UnusableUsage(f"{file} can't be read: {error.strerror}") from error
+            raise UnusableUsage(f"cannot read {file}: {error.strerror}") from error
         except reader.FileError as error:
-            raise UnusableUsage(f"{file} is no file of `pytest --opkit-rbac`: {error}") from error
+            raise UnusableUsage(f"{file} was not written by `pytest --opkit-rbac`: {error}") from error
         except (ValueError, TypeError, KeyError) as error:
-            raise UnusableUsage(f"{file} is no file of `pytest --opkit-rbac`") from error
+            raise UnusableUsage(f"{file} was not written by `pytest --opkit-rbac`") from error
 
-    def verbs(self, kind: Kind, subresource: str = "") -> frozenset[str]:
-        """What was done with the objects of a kind, or with a subresource of theirs."""
+    def verbs(self, kind: RbacKind, subresource: str = "") -> frozenset[str]:
+        """Return the verbs used on a kind or on one of its subresources."""
         resource = f"{kind.plural}/{subresource}" if subresource else kind.plural
         return self.used.get((kind.group, resource), frozenset())
 
 
 def as_file(used: Iterable[tuple[str, str, str]]) -> str:
-    """Group, resource and verb of each request as the text of such a file."""
+    """Serialize (group, resource, verb) triples as a usage file."""
     verbs: dict[tuple[str, str], set[str]] = {}
     for group, resource, verb in used:
         verbs.setdefault((group, resource), set()).add(verb)

@@ -1,8 +1,4 @@
-"""
-The workload: the namespace of an operator, and the Deployment that runs it there.
-
-Takes an installation, gives objects. The pods are allowed where Pod Security asks for the level `restricted`.
-"""
+"""Generate the operator's Namespace, Lease and Deployment. The pods meet the `restricted` Pod Security level."""
 
 from __future__ import annotations
 
@@ -17,13 +13,13 @@ from opkit._core.config.settings import LeaderElectionMode, ShutdownSettings
 
 HEALTH_PORT, METRICS_PORT = 8081, 8080
 
-# Not among the ports of the container: it is on its loopback, where only `kubectl port-forward` gets.
+# Not declared as a container port: the web UI listens on loopback, for `kubectl port-forward`.
 PAGE_PORT = 8091
 
 _OF_THE_PLATFORM = re.compile(r"default|kube-(system|public|node-lease)|openshift(-operators)?")
 
-# Seconds beyond the grace of handlers: for what follows them, and for the interpreter.
-_LAST_WORDS = 15
+# Seconds added to the handlers' grace period, for cleanup and interpreter shutdown.
+_EXIT_TIME = 15
 
 
 def namespace(installation: Installation) -> Raw | None:
@@ -45,9 +41,9 @@ def namespace(installation: Installation) -> Raw | None:
 
 def lease(installation: Installation) -> Raw | None:
     """
-    An empty Lease for replicas of which one leads: without it, the very first one would wait for a while.
+    Return an empty Lease in `single` election mode, so that the first replica can lead immediately.
 
-    One that is missing may have been deleted while its holder works.
+    A replica waits before it creates a missing Lease, which may have been deleted while its holder is still working.
     """
     if installation.election is not LeaderElectionMode.SINGLE:
         return None
@@ -56,8 +52,8 @@ def lease(installation: Installation) -> Raw | None:
 
 
 def deployment(installation: Installation) -> Raw:
-    """The operator: one pod, or two where they agree on who works."""
-    # Without an election, two pods would both work on every object: the old one has to be gone first.
+    """Return the Deployment: one replica, or two with leader election."""
+    # Without leader election, the old pod must stop first, or both would reconcile every object.
     strategy: Raw = {"type": "Recreate"}
     if installation.is_elected:
         strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
@@ -81,7 +77,7 @@ def _pod(installation: Installation) -> Raw:
         volumes.append({"name": "metrics-tls", "secret": {"secretName": installation.metrics_secret}})
     return {
         "serviceAccountName": installation.name,
-        "terminationGracePeriodSeconds": int(ShutdownSettings.grace) + _LAST_WORDS,
+        "terminationGracePeriodSeconds": int(ShutdownSettings.grace) + _EXIT_TIME,
         # No user or group ID: OpenShift admits only those of the namespace's range, and the image has its own.
         "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
         "containers": [_container(installation)],
@@ -105,7 +101,7 @@ def _container(installation: Installation) -> Raw:
         "startupProbe": _probe("/healthz", periodSeconds=2, failureThreshold=60),
         "livenessProbe": _probe("/healthz", periodSeconds=20, timeoutSeconds=5),
         "readinessProbe": _probe("/readyz", periodSeconds=10, timeoutSeconds=5),
-        # No limit for the CPU: an operator needs much of it when it starts, and little afterwards.
+        # No CPU limit: an operator needs much CPU at startup and little afterwards.
         "resources": {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}},
         "securityContext": {
             "allowPrivilegeEscalation": False,
@@ -121,7 +117,7 @@ def _probe(path: str, **times: int) -> Raw:
 
 
 def _arguments(installation: Installation) -> Iterator[str]:
-    """The command line of the container, behind `opkit`."""
+    """Yield the container's arguments."""
     yield "run"
     yield from installation.handlers
     yield from (f"--namespace={name}" for name in installation.served)
@@ -148,5 +144,5 @@ def _environment(installation: Installation) -> Iterator[dict[str, Any]]:
     for name, path in fields.items():
         yield {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}
     if installation.is_elected:
-        # With the pod's UID, a container that is started again takes its own Lease at once.
+        # Together with the pod's UID, this lets a restarted container reacquire its Lease immediately.
         yield {"name": "CONTAINER_NAME", "value": "operator"}

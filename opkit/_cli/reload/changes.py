@@ -1,9 +1,4 @@
-"""
-Changes: files, and whether they have changed.
-
-Takes a function that finds the files, which may be others each time. Looks at their times and sizes twice a second:
-that needs no library, and works on every file system.
-"""
+"""Detect file changes by polling modification times and sizes, which works on every file system without a library."""
 
 from __future__ import annotations
 
@@ -12,28 +7,28 @@ import math
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-# Seconds between two looks.
-_LOOK = 0.5
+# Seconds between polls.
+_POLL_INTERVAL = 0.5
 
 Stamp = tuple[int, int]
 
 
-class Watched:
-    """What is found now, as it is now."""
+class FileWatcher:
+    """Watch the files that a function returns. The set of files may change between polls."""
 
     def __init__(self, find: Callable[[], Iterable[Path]], since: float = math.inf) -> None:
-        """What was written after `since`, in nanoseconds of the time of day, has changed already."""
+        """Take the first snapshot. Files modified after `since` (Unix time in nanoseconds) count as changed."""
         self._find = find
         self._seen = {path: stamp if stamp[0] < since else None for path, stamp in self._look().items()}
 
     async def change(self) -> list[Path]:
-        """Wait for files that are new, changed or gone."""
+        """Wait until files are created, modified or deleted, and return them."""
         while True:
             now = self._look()
             if changed := [path for path in now.keys() | self._seen if now.get(path) != self._seen.get(path)]:
                 self._seen = dict(now)
                 return sorted(changed)
-            await asyncio.sleep(_LOOK)
+            await asyncio.sleep(_POLL_INTERVAL)
 
     def _look(self) -> dict[Path, Stamp]:
         return {path: stamp for path in self._find() if (stamp := _stamp(path))}

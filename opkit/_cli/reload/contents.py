@@ -1,7 +1,7 @@
 """
-Contents: what is in an embedded cluster because files say so: manifests, and the definitions of typed classes.
+Apply manifest files and generated CRDs to the embedded API server.
 
-Applies what has changed in the files, and nothing else: the author may have changed the objects since.
+Only objects whose manifests changed are applied again, so that edits made with kubectl survive.
 """
 
 from __future__ import annotations
@@ -15,21 +15,21 @@ from opkit._core.api.body import Raw, reference
 
 
 class Contents:
-    """The contents of one cluster."""
+    """Keep an embedded API server up to date with manifest files."""
 
     def __init__(self, store: Store, manifests: Sequence[str | Path]) -> None:
         self._store = store
         self._manifests = manifests
         self._applied: dict[tuple[str, str], Raw] = {}
-        """What each object was last said to be, by its kind and name."""
+        """The last applied manifest of each object, by kind and name."""
 
     def files(self) -> Iterator[Path]:
-        """The files that there are now. Raises `ManifestError`."""
+        """Yield the current manifest files. Raises `ManifestError`."""
         for path in self._manifests:
             yield from files_in(Path(path))
 
     async def renew(self, definitions: Sequence[Raw]) -> None:
-        """Apply what is new in files and definitions. Raises `ManifestError` and `ApiError`."""
+        """Apply the new or changed manifests and CRDs. Raises `ManifestError` and `ApiError`."""
         for body in after(definitions, load(self._manifests)):
             key = body["kind"], reference(body)
             if self._applied.get(key) != body:

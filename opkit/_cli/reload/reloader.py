@@ -1,8 +1,7 @@
 """
-Versions: one process after the other, each with the newest handlers that can be loaded.
+Run the operator in a child process, and replace that process when files change.
 
-Takes the command that runs the operator, and where its files are. A version that can't be loaded says why by itself,
-and the one before goes on. Never loads a handler.
+If the new version fails to load, it prints its own error and the previous version keeps running.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, 
 from pathlib import Path
 from typing import Any, TypeVar
 
-from opkit._cli.reload.changes import Watched
+from opkit._cli.reload.changes import FileWatcher
 from opkit._cli.reload.worker import GO, VARIABLE
 from opkit._registry.plan.printing import short_path
 from opkit.errors import OpkitError
@@ -26,30 +25,30 @@ from opkit.errors import OpkitError
 A = TypeVar("A")
 B = TypeVar("B")
 
-# Seconds that running handlers get when a new version is ready.
+# Seconds that running handlers get to finish once a new version is ready.
 _GRACE = 5.0
 
-_MISUSED = 2
-"""The exit status for mistakes in the command itself, which no change of a file puts right."""
+_USAGE_ERROR = 2
+"""The exit status of a usage error, which no file change can fix."""
 
-Say = Callable[[str], None]
+Log = Callable[[str], None]
 Install = Callable[[Sequence[dict[str, Any]]], Awaitable[None]]
-"""Brings the definitions of a version into the cluster. Raises `OpkitError` for those that are refused."""
+"""A function that applies a version's CRDs. It raises `OpkitError` if they are rejected."""
 
 
 class Version:
-    """One process, from its start to its end."""
+    """Manage the child process that runs one version of the operator."""
 
     def __init__(self, process: asyncio.subprocess.Process, link: socket.socket) -> None:
         self.since = time.time_ns()
-        """It reads its files after this."""
+        """The start time in nanoseconds. The process reads its files later than this."""
         self._process = process
         self._link = link
         self._is_stopping = False
 
     @classmethod
     async def start(cls, command: Sequence[str]) -> Version:
-        """Start it. It loads its handlers, and waits."""
+        """Start a process that loads the handlers and then waits for `begin`."""
         ours, theirs = socket.socketpair()
         ours.setblocking(False)
         with theirs:
@@ -58,13 +57,13 @@ class Version:
                 stdin=asyncio.subprocess.DEVNULL,
                 env={**os.environ, VARIABLE: str(theirs.fileno())},
                 pass_fds=[theirs.fileno()],
-                # What a terminal sends to all that run in it is for the parent.
+                # Only the parent should receive the terminal's signals.
                 start_new_session=True,
             )
         return cls(process, ours)
 
-    async def told(self) -> dict[str, Any] | None:
-        """What it consists of; `None` if it ends instead."""
+    async def report(self) -> dict[str, Any] | None:
+        """Wait for the process to report its files and CRDs. Return `None` if it exits first."""
         text = b""
         with contextlib.suppress(ConnectionError):
             while part := await asyncio.get_running_loop().sock_recv(self._link, 2**16):
@@ -75,20 +74,20 @@ class Version:
         return None
 
     def begin(self) -> None:
-        """Let it work."""
+        """Let the process start its operator."""
         with contextlib.suppress(ConnectionError):
             self._link.send(GO)
 
     async def end(self) -> int:
-        """Wait for its end; the exit status, as a shell has it."""
+        """Wait for the process to exit, and return its shell-style exit status."""
         status = await self._process.wait()
-        self.kill()  # what it has left behind
+        self.kill()  # its leftover subprocesses
         self._link.close()
         return status if status >= 0 else 128 - status
 
     async def stop(self, grace: float | None = _GRACE) -> int:
-        """Let it end in order, within the grace if there is one."""
-        if not self._is_stopping:  # a second signal would not let it finish
+        """Stop the process gracefully, and kill it after `grace` seconds unless that is `None`."""
+        if not self._is_stopping:  # a second signal would abort its graceful shutdown
             self._is_stopping = True
             with contextlib.suppress(ProcessLookupError):
                 self._process.terminate()
@@ -100,13 +99,13 @@ class Version:
         return await self.end()
 
     def kill(self) -> None:
-        """End it at once, with all that it has started."""
+        """Kill the process and its subprocesses."""
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self._process.pid, signal.SIGKILL)
 
 
-class Versions:
-    """One version after the other."""
+class Reloader:
+    """Start a new version of the operator whenever its files change."""
 
     def __init__(
         self,
@@ -115,26 +114,26 @@ class Versions:
         *,
         others: Callable[[], Iterable[Path]],
         install: Install,
-        say: Say,
+        log: Log,
     ) -> None:
-        """`places` are the files and folders with the handlers; `others` finds what else a version depends on."""
+        """Watch the handler files and directories in `places`, and the manifest files that `others` returns."""
         self._command = command
         self._folders = {place if place.is_dir() else place.parent for place in places}
         self._files: set[Path] = set()
         self._others = others
         self._install = install
-        self._say = say
+        self._log = log
         self._definitions: Sequence[dict[str, Any]] | None = None
-        """Those of the newest version; `None` while it can't be loaded."""
+        """The CRDs of the newest version; `None` while it fails to load."""
         self._now: Version | None = None
         self._next: Version | None = None
 
     async def run(self) -> int:
-        """Run until this is cancelled, or the command itself turns out to be wrong; the exit status."""
+        """Run until cancelled or until the command reports a usage error, and return the exit status."""
         try:
             while (watched := await self._renew()) is not None:
                 await self._until(watched)
-            return _MISUSED
+            return _USAGE_ERROR
         finally:
             if self._next is not None:
                 await self._next.stop(0)
@@ -142,39 +141,39 @@ class Versions:
                 await self._now.stop(None)
 
     def kill(self) -> None:
-        """End all at once."""
+        """Kill the current and the next version."""
         for version in (self._now, self._next):
             if version is not None:
                 version.kill()
 
-    async def _renew(self) -> Watched | None:
-        """Start the next version, and let it take over if it can; what there is to be watched then."""
+    async def _renew(self) -> FileWatcher | None:
+        """Start the next version, switch to it if it loads, and return the files to watch."""
         self._definitions = None
         self._next = version = await Version.start(self._command)
-        # A version may be stuck in its first line: the next change has to end that.
-        told, changed = await _either(version.told(), Watched(self._all_around, version.since).change())
-        if told is not None and await self._can_install(told["definitions"]):
-            await self._replace(version, map(Path, told["files"]))
-            self._definitions = told["definitions"]
-            return Watched(lambda: {*self._files, *self._others()}, version.since)
-        status = await (version.end() if told is None and changed is None else version.stop(0))
+        # A version can hang while importing, so the next file change must be able to cancel it.
+        report, changed = await _either(version.report(), FileWatcher(self._all_around, version.since).change())
+        if report is not None and await self._can_install(report["definitions"]):
+            await self._replace(version, map(Path, report["files"]))
+            self._definitions = report["definitions"]
+            return FileWatcher(lambda: {*self._files, *self._others()}, version.since)
+        status = await (version.end() if report is None and changed is None else version.stop(0))
         self._next = None
-        if status == _MISUSED and not self._files:
+        if status == _USAGE_ERROR and not self._files:
             return None
         if changed is None:
-            self._say("The version before goes on." if self._now is not None else "Waiting for a change.")
-        return Watched(self._all_around, version.since)
+            self._log("The previous version keeps running." if self._now is not None else "Waiting for a file change.")
+        return FileWatcher(self._all_around, version.since)
 
     async def _can_install(self, definitions: Sequence[dict[str, Any]]) -> bool:
         try:
             await self._install(definitions)
         except OpkitError as error:
-            self._say(f"Error: {error}")
+            self._log(f"Error: {error}")
             return False
         return True
 
     async def _replace(self, version: Version, files: Iterable[Path]) -> None:
-        """Let a version begin as soon as the one before has ended."""
+        """Stop the current version, then let the new one begin."""
         if self._now is not None:
             await self._now.stop()
         self._now, self._next = version, None
@@ -183,33 +182,33 @@ class Versions:
         version.begin()
 
     def _all_around(self) -> Iterator[Path]:
-        """All that could make a version load that can't be loaded now: also files that are still missing."""
+        """Yield every file whose change could fix a load error, including files that were not imported yet."""
         yield from self._others()
         for folder in self._folders:
             yield from folder.glob("*.py")
 
-    async def _until(self, watched: Watched) -> None:
-        """Wait until there has to be another version. What belongs in the cluster is brought there without one."""
+    async def _until(self, watched: FileWatcher) -> None:
+        """Wait for a change that needs a restart. Changed manifests are applied without one."""
         while True:
             changed = await self._change(watched)
-            self._say(f"Changed: {', '.join(short_path(str(path)) for path in changed)}")
+            self._log(f"Changed: {', '.join(short_path(str(path)) for path in changed)}")
             if self._definitions is None or not set(self._others()).issuperset(changed):
                 return
             await self._can_install(self._definitions)
 
-    async def _change(self, watched: Watched) -> list[Path]:
-        """Wait for a change. An operator that ends by itself meanwhile is not started again before that."""
+    async def _change(self, watched: FileWatcher) -> list[Path]:
+        """Wait for a file change. An operator that exits meanwhile is not restarted until then."""
         if self._now is not None:
             status, changed = await _either(self._now.end(), watched.change())
             if changed is not None:
                 return changed
             self._now = self._definitions = None
-            self._say(f"The operator has ended with the status {status}. A change starts it again.")
+            self._log(f"The operator exited with status {status}. Change a file to restart it.")
         return await watched.change()
 
 
 async def _either(one: Coroutine[Any, Any, A], other: Coroutine[Any, Any, B]) -> tuple[A | None, B | None]:
-    """Wait for the first of two; the other one is cancelled, and gives nothing."""
+    """Wait for the first of two coroutines. The other is cancelled, and its result is `None`."""
     tasks = asyncio.ensure_future(one), asyncio.ensure_future(other)
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

@@ -1,8 +1,8 @@
 """
-The successor: what a process knows of being the next version of an operator.
+Implement the child's side of `opkit dev`.
 
-It loads its handlers while the version before still works, tells its parent what it consists of, and begins when that
-lets it. When the parent is gone, it stops.
+The child loads its handlers while the previous version is still running, reports its files and CRDs, and waits for the
+parent's go-ahead. It stops when the parent exits.
 """
 
 from __future__ import annotations
@@ -20,20 +20,20 @@ from opkit._registry.loader.isolation import import_library
 from opkit._runtime.operator import Operator
 
 VARIABLE = "OPKIT_SUCCESSOR"
-"""Names the descriptor of the socket to the parent."""
+"""The environment variable with the descriptor of the socket to the parent."""
 
 GO = b"!"
 
 
 class Successor:
-    """This process, as the next version."""
+    """Represent this process as a child of `opkit dev`."""
 
     def __init__(self, link: socket.socket) -> None:
         self._link = link
 
     def await_turn(self, operator: Operator) -> None:
-        """Tell what the operator consists of, and wait until it may begin. Ends the process if the parent is gone."""
-        # What takes longest: meanwhile the version before still works.
+        """Report the operator's files and CRDs, and wait for the go-ahead. Exit if the parent is gone."""
+        # Do the slowest import while the previous version is still running.
         import_library("opkit._client.remote")
         message = {"files": loaded_files(), "definitions": operator.plan.definitions}
         try:
@@ -42,24 +42,24 @@ class Successor:
                 sys.exit(1)
         except ConnectionError:
             sys.exit(1)
-        # Not in the loop: that may be blocked when the parent ends, and would not stop then.
+        # Use a thread, because the event loop may be blocked when the parent exits.
         threading.Thread(target=self._outlive, args=(operator,), name="opkit-link", daemon=True).start()
 
     def _outlive(self, operator: Operator) -> None:
-        """Wait for the end of the parent, which sends nothing any more."""
+        """Stop this process when the parent closes the socket."""
         try:
             self._link.recv(1)
         except OSError:
             pass
-        if not operator.is_stopping:  # a second signal would not let it finish
+        if not operator.is_stopping:  # a second signal would abort the graceful shutdown
             os.kill(os.getpid(), signal.SIGTERM)
 
 
 @functools.cache
 def this_version() -> Successor | None:
-    """What this process is if `opkit dev` has started it; else `None`."""
+    """Return the link to `opkit dev` if it started this process, otherwise `None`."""
     descriptor = os.environ.pop(VARIABLE, None)
     if descriptor is None:
         return None
-    os.set_inheritable(int(descriptor), False)  # what handlers start would keep it open
+    os.set_inheritable(int(descriptor), False)  # subprocesses of handlers would keep it open
     return Successor(socket.socket(fileno=int(descriptor)))

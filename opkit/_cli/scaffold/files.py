@@ -1,8 +1,4 @@
-"""
-Files: those of a new project, by their names.
-
-Takes the names of its resource; reads the files beside this one, which are about shops.
-"""
+"""Read the project templates, and substitute the new resource's names."""
 
 from __future__ import annotations
 
@@ -10,15 +6,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from opkit._cli.manifests.opkit_source import OpkitSource
-from opkit._cli.scaffold.names import Names
+from opkit._cli.scaffold.names import ResourceNames
 
 _HERE = Path(__file__).parent
 
 _VENDORED = "# opkit is not on PyPI. The Dockerfile and README.md install its wheel from _vendor/."
 
 
-def project_files(names: Names, *, typed: bool, opkit: OpkitSource | None = None) -> dict[str, str]:
-    """All files, by their paths in the project."""
+def project_files(names: ResourceNames, *, typed: bool, opkit: OpkitSource | None = None) -> dict[str, str]:
+    """Return the contents of the project's files by relative path."""
     files = {**_read("common"), **_read("typed" if typed else "plain")}
     opkit = opkit or OpkitSource()
     extras = ["metrics", "models"] if typed else ["metrics"]

@@ -1,8 +1,4 @@
-"""
-Shown: the faces of several processes as those of one operator.
-
-Takes the processes; asks all of them whenever somebody asks here, and gives what `merging` and `series` make of it.
-"""
+"""Serve the endpoints of several processes as one, by forwarding each request and merging the responses."""
 
 from __future__ import annotations
 
@@ -19,46 +15,46 @@ import aiohttp.web
 
 from opkit._cli.supervisor import merging
 from opkit._cli.supervisor import metrics as series
-from opkit._cli.supervisor.child import Answer, Child
+from opkit._cli.supervisor.child import Child, ChildResponse
 from opkit._endpoints import trigger_server
-from opkit._endpoints.dashboard.routes import face as page_face
+from opkit._endpoints.dashboard.routes import face as dashboard_routes
 from opkit._endpoints.server.certificates import reads
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status import token_review
-from opkit._endpoints.status.authentication import Authenticator, Judge, Refusal
+from opkit._endpoints.status.authentication import Authenticator, Rejection, TokenCheck
 from opkit._endpoints.status.explain import Unknown
 from opkit._endpoints.status.objects import NUMBER, Query
-from opkit._endpoints.trigger_server import BUSY, Verdict
+from opkit._endpoints.trigger_server import BUSY, TriggerResult
 
 
-class Shown:
-    """What all processes show together."""
+class MergedRoutes:
+    """Provide route groups that merge the responses of all child processes."""
 
     def __init__(self, children: Sequence[Child]) -> None:
         self._children = children
 
     def health(self, path: str) -> RouteGroup:
-        """The health at this path, and beside it at `/readyz` whether all are ready."""
+        """Return the liveness route at `path`, and `/readyz`, which requires all processes to be ready."""
 
         async def answer_health(request: aiohttp.web.Request) -> aiohttp.web.Response:
-            found, silent = await _asked(self._children, "/healthz")
-            ill = [child.number for child in self._children if not child.is_starting]
-            body = merging.health(found, silent, ill)
+            found, silent = await _json_responses(self._children, "/healthz")
+            unhealthy = [child.number for child in self._children if not child.is_starting]
+            body = merging.health(found, silent, unhealthy)
             return aiohttp.web.json_response(body, status=200 if body["ok"] else 503)
 
         async def answer_readiness(request: aiohttp.web.Request) -> aiohttp.web.Response:
-            body = merging.readiness(*await _asked(self._children, "/readyz"))
+            body = merging.readiness(*await _json_responses(self._children, "/readyz"))
             return aiohttp.web.json_response(body, status=200 if body["ready"] else 503)
 
         routes = (aiohttp.web.get(path, answer_health), aiohttp.web.get("/readyz", answer_readiness))
-        return RouteGroup("the health", routes)
+        return RouteGroup("probes", routes)
 
     def metrics(self) -> RouteGroup:
-        """The metrics of all, with the label `process`."""
+        """Return the route with the metrics of all processes, labeled by `process`."""
 
-        async def answer(request: aiohttp.web.Request) -> aiohttp.web.Response:
-            answers = await _ask(self._children, "/metrics")
-            pages = {number: one.body.decode() for number, one in answers.items() if one.status == 200}
+        async def serve(request: aiohttp.web.Request) -> aiohttp.web.Response:
+            responses = await _request_all(self._children, "/metrics")
+            pages = {number: one.body.decode() for number, one in responses.items() if one.status == 200}
             text = series.merged(pages) + series.counted(
                 "opkit_process_starts_total", {child.number: child.starts for child in self._children}
             )
@@ -67,37 +63,37 @@ class Shown:
                 text += series.counted("certwatcher_read_certificate_errors_total", {0: reads.errors})
             return aiohttp.web.Response(text=text, headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"})
 
-        return RouteGroup("metrics", (aiohttp.web.get("/metrics", answer),))
+        return RouteGroup("metrics", (aiohttp.web.get("/metrics", serve),))
 
     def triggers(self, token: str) -> RouteGroup:
-        """Triggers for those who send this token. The process that has the object takes them."""
-        return trigger_server.face_of(self._trigger, token)
+        """Return the trigger routes, which forward to the process that the object is assigned to."""
+        return trigger_server.route_group_for(self._trigger, token)
 
-    async def _trigger(self, resource: str, namespace: str | None, name: str) -> Verdict:
-        answers = await _ask(self._children, _path("/reconcile", resource, namespace, name), "POST")
-        found = [Verdict(**json.loads(one.body)) for one in answers.values() if one.status == 200]
-        # Where one of them knows the object, the others' not knowing it says nothing.
+    async def _trigger(self, resource: str, namespace: str | None, name: str) -> TriggerResult:
+        responses = await _request_all(self._children, _path("/reconcile", resource, namespace, name), "POST")
+        found = [TriggerResult(**json.loads(one.body)) for one in responses.values() if one.status == 200]
+        # Prefer a process that knows the object over the others' 404 responses.
         return min(found, default=BUSY, key=lambda one: (one.status != 202, one.status != 503))
 
-    def reviews(self) -> Judge:
-        """Tokens are judged by the API server, which the first process that answers asks."""
+    def reviews(self) -> TokenCheck:
+        """Return a function that reviews tokens through the first process that responds."""
         return token_review.Reviews(self._review)
 
-    async def _review(self, token: str) -> Refusal | None:
+    async def _review(self, token: str) -> Rejection | None:
         for child in self._children:
-            answer = await child.ask(token_review.PATH, token=token)
-            if answer is not None and answer.status == 200:
-                found = json.loads(answer.body)
+            response = await child.ask(token_review.PATH, token=token)
+            if response is not None and response.status == 200:
+                found = json.loads(response.body)
                 return (found[0], found[1]) if found is not None else None
-        return 500, "none of its processes answers yet"
+        return 500, "no process of the operator is responding yet"
 
-    def state(self, guard: Authenticator) -> RouteGroup:
-        """The state, for those whom the guard lets pass."""
-        return page_face(State(self._children), guard)
+    def state(self, authenticator: Authenticator) -> RouteGroup:
+        """Return the routes of the status API and the web UI."""
+        return dashboard_routes(MergedStatus(self._children), authenticator)
 
 
-class State:
-    """The state of all, with the methods of `opkit._endpoints.status.state.State`."""
+class MergedStatus:
+    """Merge the status of all processes, with the interface of `opkit._endpoints.status.state`."""
 
     running = staticmethod(contextlib.nullcontext)
 
@@ -105,14 +101,14 @@ class State:
         self._children = children
 
     async def overview(self) -> dict[str, Any]:
-        found, silent = await _asked(self._children, "/api/v1/overview")
+        found, silent = await _json_responses(self._children, "/api/v1/overview")
         if not found:
-            message = json.dumps({"message": "none of its processes answers yet"})
+            message = json.dumps({"message": "no process of the operator is responding yet"})
             raise aiohttp.web.HTTPServiceUnavailable(text=message, content_type="application/json")
         return merging.overview(found, silent, os.getpid())
 
     async def objects(self, query: Query) -> dict[str, Any]:
-        """A page of objects: by process, then as each of them has it."""
+        """Return a page of objects, ordered by process first."""
         rows: list[dict[str, Any]] = []
         begin, _, after = query.after.partition(" ")
         for child in self._children:
@@ -121,7 +117,7 @@ class State:
             if len(rows) == query.limit:
                 return {"objects": rows, "next": f"{child.number} "}
             wanted = dataclasses.replace(query, limit=query.limit - len(rows), after=after, is_ours=True)
-            found, _ = await _asked([child], f"/api/v1/objects?{wanted.as_text()}")
+            found, _ = await _json_responses([child], f"/api/v1/objects?{wanted.as_text()}")
             for page in found.values():
                 rows += page["objects"]
                 if page["next"] is not None:
@@ -130,20 +126,23 @@ class State:
         return {"objects": rows, "next": None}
 
     async def failures(self) -> dict[str, Any]:
-        found, _ = await _asked(self._children, "/api/v1/failures")
+        found, _ = await _json_responses(self._children, "/api/v1/failures")
         return merging.failures(found.values())
 
     async def explain(self, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
-        """One object. Raises `Unknown`."""
-        answers = await _ask(self._children, _path("/api/v1/objects", resource, namespace or "-", name))
-        if known := [json.loads(one.body) for one in answers.values() if one.status == 200]:
+        """Return the decisions about one object. Raises `UnknownObject`."""
+        responses = await _request_all(self._children, _path("/api/v1/objects", resource, namespace or "-", name))
+        if known := [json.loads(one.body) for one in responses.values() if one.status == 200]:
             return merging.explained(known)
         raise Unknown(
-            next((json.loads(one.body)["message"] for one in answers.values()), "none of the processes answers")
+            next(
+                (json.loads(one.body)["message"] for one in responses.values()),
+                "no process of the operator is responding",
+            )
         )
 
     async def plan(self) -> dict[str, Any]:
-        found, _ = await _asked(self._children, "/api/v1/plan")
+        found, _ = await _json_responses(self._children, "/api/v1/plan")
         return next(iter(found.values()), {})
 
 
@@ -151,14 +150,14 @@ def _path(begin: str, *parts: str | None) -> str:
     return "/".join((begin, *(urllib.parse.quote(part, safe="") for part in parts if part is not None)))
 
 
-async def _ask(children: Sequence[Child], path: str, method: str = "GET") -> dict[int, Answer]:
-    """The answers of those that answer, by their numbers."""
-    answers = await asyncio.gather(*(child.ask(path, method) for child in children))
-    return {child.number: one for child, one in zip(children, answers, strict=True) if one is not None}
+async def _request_all(children: Sequence[Child], path: str, method: str = "GET") -> dict[int, ChildResponse]:
+    """Send a request to all processes, and return the responses by process number."""
+    responses = await asyncio.gather(*(child.ask(path, method) for child in children))
+    return {child.number: one for child, one in zip(children, responses, strict=True) if one is not None}
 
 
-async def _asked(children: Sequence[Child], path: str) -> tuple[dict[int, Any], dict[int, str]]:
-    """What they answer as JSON, and why the others don't. That of an ill process is an answer, too."""
-    answers = await _ask(children, path)
-    found = {number: json.loads(one.body) for number, one in answers.items() if one.status in (200, 503)}
+async def _json_responses(children: Sequence[Child], path: str) -> tuple[dict[int, Any], dict[int, str]]:
+    """Return the JSON responses, including unhealthy (503) ones, and the reason for each missing response."""
+    responses = await _request_all(children, path)
+    found = {number: json.loads(one.body) for number, one in responses.items() if one.status in (200, 503)}
     return found, {child.number: child.silence for child in children if child.number not in found}

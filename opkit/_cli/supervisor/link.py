@@ -1,9 +1,8 @@
 """
-The link: a socket between the parent and one of its processes.
+Define the protocol on the socket between the supervisor and a child.
 
-The parent first says when the process may load the handlers. Then it sends connections, on which the process answers
-HTTP: so nothing has to be writable, and nobody else gets there. The process sends how far it has come. Either end is
-closed by the system when its owner ends, however that happens.
+The parent sends a go-ahead, and then passes connections on which the child serves HTTP. This needs no writable
+directory, and no other process can connect. The child sends its startup progress.
 """
 
 from __future__ import annotations
@@ -12,22 +11,22 @@ import enum
 import socket
 
 GO = b"!"
-"""Load the handlers."""
+"""The go-ahead to load the handlers."""
 
 
 class Progress(enum.Enum):
-    """How far a process has come."""
+    """Name the startup stages that a child reports."""
 
     ANSWERING = b"a"
-    """It has loaded what it is to run, and takes connections."""
+    """The handlers are loaded, and the child accepts connections."""
     CONNECTED = b"c"
-    """Its startup handlers are done, and the API server has taken its credentials."""
+    """The startup handlers have finished, and the API server has accepted the credentials."""
     AT_WORK = b"w"
-    """Everything is listed, and it takes part."""
+    """The caches are synced, and the child has joined the ring."""
 
 
 def call(link: socket.socket) -> socket.socket:
-    """A new connection to the process behind a link. Raises `OSError` if it takes none."""
+    """Open a connection to the child. Raises `OSError` if it cannot be passed."""
     ours, theirs = socket.socketpair()
     with theirs:
         try:
@@ -39,7 +38,7 @@ def call(link: socket.socket) -> socket.socket:
 
 
 def called(link: socket.socket) -> socket.socket | None:
-    """Wait for the next connection; `None` if the parent is gone."""
+    """Wait for the next connection from the parent. Return `None` if the parent has exited."""
     try:
         message, descriptors, _, _ = socket.recv_fds(link, 1, 1)
     except OSError:

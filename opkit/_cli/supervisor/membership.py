@@ -1,8 +1,8 @@
 """
-Membership: whether this process is one of several.
+Detect whether this process is a child of the supervisor.
 
-Its parent says so by one variable of the environment, which is taken away at once: what handlers start is none of them.
-Whoever is alone loads nothing of what several processes need.
+The parent sets an environment variable, which is removed immediately so that subprocesses of handlers do not inherit
+it. This module is separate so that a single process imports no supervisor code.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ import os
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from opkit._cli.supervisor.worker import Member
+    from opkit._cli.supervisor.worker import WorkerInfo
 
 VARIABLE = "OPKIT_PROCESS"
 
 
 @functools.cache
-def this_one() -> Member | None:
-    """What this process is among several; `None` if it is alone, or the parent."""
+def current_worker() -> WorkerInfo | None:
+    """Return this process's description if it is a child of the supervisor, otherwise `None`."""
     text = os.environ.pop(VARIABLE, None)
     if text is None:
         return None

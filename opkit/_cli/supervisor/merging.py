@@ -1,8 +1,7 @@
 """
-Merging: what several processes say, as if one said it.
+Merge the health and status responses of several processes into one response of the same form.
 
-Takes the answers of those that have answered, by their numbers, and of the others why they have not; gives an answer of
-the same form. Pure. What is wrong with one of them is wrong with all, and says whose it is.
+A problem in one process is reported for the whole operator, with that process's number.
 """
 
 from __future__ import annotations
@@ -12,22 +11,22 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from opkit._endpoints.health import Phase
-from opkit._endpoints.status.failures import NAMED, WAYS
+from opkit._endpoints.status.failures import MAX_GROUPS, NAMED
 
-Answers = Mapping[int, dict[str, Any]]
+Responses = Mapping[int, dict[str, Any]]
 
 Silent = Mapping[int, str]
-"""Why a process gives no answer, in words that follow its name."""
+"""The reason why each process did not respond, as a phrase that follows its name."""
 
-# The first of these that is true of one process is true of all.
+# The merged phase is the first of these that any process is in.
 _PHASES = (Phase.STARTING, Phase.LISTING, Phase.STOPPING, Phase.CUT_OFF, Phase.STANDBY, Phase.READY)
 
 
-def health(found: Answers, silent: Silent, ill: Iterable[int]) -> dict[str, Any]:
-    """As `/healthz` has it. Of those that are silent, some are `ill`; the others are being started."""
+def health(found: Responses, silent: Silent, unhealthy: Iterable[int]) -> dict[str, Any]:
+    """Merge `/healthz` responses. A process that did not respond fails its check only if it is in `unhealthy`."""
     checks = _named((number, one["checks"]) for number, one in found.items())
-    ill = frozenset(ill)
-    checks |= {f"process {number}": {"ok": number not in ill, "detail": why} for number, why in silent.items()}
+    unhealthy = frozenset(unhealthy)
+    checks |= {f"process {number}": {"ok": number not in unhealthy, "detail": why} for number, why in silent.items()}
     return {
         "ok": all(check["ok"] for check in checks.values()),
         "checks": checks,
@@ -42,7 +41,7 @@ def _named(parts: Iterable[tuple[int, Mapping[str, Any]]]) -> dict[str, Any]:
 
 
 def _polls(found: Iterable[Mapping[str, Any]]) -> dict[str, str]:
-    """Each poll, with the first message of a process in which it fails."""
+    """Merge the poll states, keeping the first error of each poll."""
     merged: dict[str, str] = {}
     for one in found:
         for name, state in one["polls"].items():
@@ -51,8 +50,8 @@ def _polls(found: Iterable[Mapping[str, Any]]) -> dict[str, str]:
     return merged
 
 
-def readiness(found: Answers, silent: Silent) -> dict[str, Any]:
-    """As `/readyz` has it: all of them have to be ready."""
+def readiness(found: Responses, silent: Silent) -> dict[str, Any]:
+    """Merge `/readyz` responses. The operator is ready if all processes are."""
     states = {
         **found,
         **{number: {"ready": False, "phase": Phase.STARTING, "reason": f"it {why}"} for number, why in silent.items()},
@@ -66,8 +65,8 @@ def readiness(found: Answers, silent: Silent) -> dict[str, Any]:
     }
 
 
-def overview(found: Answers, silent: Silent, pid: int) -> dict[str, Any]:
-    """As `/api/v1/overview` has it, with a row for each process. One at least has answered."""
+def overview(found: Responses, silent: Silent, pid: int) -> dict[str, Any]:
+    """Merge one or more `/api/v1/overview` responses, and add a row for each process."""
     operators = {number: one["operator"] for number, one in found.items()}
     return {
         "operator": _operator(operators, silent, pid),
@@ -77,7 +76,7 @@ def overview(found: Answers, silent: Silent, pid: int) -> dict[str, Any]:
     }
 
 
-def _operator(found: Answers, silent: Silent, pid: int) -> dict[str, Any]:
+def _operator(found: Responses, silent: Silent, pid: int) -> dict[str, Any]:
     first = next(iter(found.values()))
     shown = ("pid", "ready", "phase", "reason", "leadership", "lag")
     rows: dict[int, Any] = {number: {"silence": why} for number, why in silent.items()}
@@ -96,7 +95,7 @@ def _operator(found: Answers, silent: Silent, pid: int) -> dict[str, Any]:
 
 
 def _leadership(parts: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    """What all of them have of the objects."""
+    """Sum the shard counts of all processes."""
     sums = {key: sum(one[key] or 0 for one in parts) for key in ("slots", "taking")}
     return {**parts[0], "identity": None, "term": None, **sums}
 
@@ -113,13 +112,12 @@ def _any_text(values: Iterable[str | None]) -> str | None:
 
 
 def _sums(values: Iterable[Sequence[int]]) -> list[int]:
-    """Series that end now: those of processes that began later are shorter."""
+    """Sum time series aligned at their ends. Those of younger processes are shorter."""
     newest_first = itertools.zip_longest(*map(reversed, values), fillvalue=0)
     return [sum(together) for together in newest_first][::-1]
 
 
-# Every process knows all objects, and works on some of them. Of durations, the longest says enough: there is no way to
-# find the one of all from those of each.
+# Every process knows all objects, but reconciles only some. Percentiles cannot be merged, so the highest is shown.
 _CONTROLLER: Mapping[str, _Rule] = {
     "served": any, "objects": max, "running": sum, "limit": sum, "due": sum, "scheduled": sum, "failing": sum,
     "runs_per_minute": sum, "failures_per_minute": sum, "p50": _most, "p99": _most, "history": _sums,
@@ -133,8 +131,8 @@ _STREAM: Mapping[str, _Rule] = {
 }
 
 
-def _together(found: Answers, part: str, key: str, rules: Mapping[str, _Rule]) -> list[dict[str, Any]]:
-    """The rows of all that have the same name, as one."""
+def _together(found: Responses, part: str, key: str, rules: Mapping[str, _Rule]) -> list[dict[str, Any]]:
+    """Merge the rows that have the same key, field by field."""
     rows: dict[str, list[dict[str, Any]]] = {}
     for one in found.values():
         for row in one[part]:
@@ -145,16 +143,16 @@ def _together(found: Answers, part: str, key: str, rules: Mapping[str, _Rule]) -
 
 
 def failures(found: Iterable[dict[str, Any]]) -> dict[str, Any]:
-    """As `/api/v1/failures` has it: a way of failing is the same in all processes."""
-    ways: dict[tuple[str, str], dict[str, Any]] = {}
-    for one in (way for answer in found for way in answer["failures"]):
-        before = ways.setdefault((one["controller"], one["id"]), {**one, "count": 0, "objects": []})
+    """Merge `/api/v1/failures` responses, adding up the groups with the same controller and ID."""
+    groups: dict[tuple[str, str], dict[str, Any]] = {}
+    for one in (group for response in found for group in response["failures"]):
+        before = groups.setdefault((one["controller"], one["id"]), {**one, "count": 0, "objects": []})
         before["count"] += one["count"]
         before["objects"] = (before["objects"] + one["objects"])[:NAMED]
-    return {"failures": sorted(ways.values(), key=lambda way: -way["count"])[:WAYS]}
+    return {"failures": sorted(groups.values(), key=lambda group: -group["count"])[:MAX_GROUPS]}
 
 
 def explained(found: Iterable[dict[str, Any]]) -> dict[str, Any]:
-    """What is said of an object by the process that has it; if none has it, what the first one says."""
+    """Return the response of the process that the object is assigned to, or else the first response."""
     found = list(found)
     return next((one for one in found if one["elsewhere"] is None), found[0])

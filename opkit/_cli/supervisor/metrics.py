@@ -1,9 +1,4 @@
-"""
-Series: the metrics of several processes as one page.
-
-Takes pages in Prometheus' text format; gives one with the same series, each with the label `process`. Pure, and without
-the library: nothing is read of a value.
-"""
+"""Merge the Prometheus text output of several processes, adding the label `process` to each series."""
 
 from __future__ import annotations
 
@@ -19,7 +14,7 @@ _LABELS = re.compile(r'([^\s=,]+)="((?:[^"\\]|\\.)*)"')
 
 
 def merged(pages: Mapping[int, str]) -> str:
-    """One page of several, by the numbers of their processes. All series of a metric stand together, as they must."""
+    """Merge the metrics of each process, keeping the series of a metric together as the format requires."""
     heads: dict[str, list[str]] = {}
     samples: dict[str, list[str]] = {}
     for number, page in pages.items():
@@ -41,12 +36,12 @@ def _labelled(line: str, number: int) -> str:
     if found is None:
         return line
     labels = found["labels"] or ""
-    if f'{LABEL}="' in labels:  # an author's own: as Prometheus does with labels that it sets itself
+    if f'{LABEL}="' in labels:  # rename the user's own label, as Prometheus does on a conflict
         labels = _LABELS.sub(lambda one: f"exported_{one[0]}" if one[1] == LABEL else one[0], labels)
     return f'{found["name"]}{{{LABEL}="{number}"{"," if labels else ""}{labels}}}{found["value"]}'
 
 
 def counted(name: str, values: Mapping[int, int]) -> str:
-    """A metric of the parent's own, with a value for each process."""
+    """Format one of the parent's own metrics, with a value for each process."""
     head = f"# HELP {name} {FAMILIES[name].help}\n# TYPE {name} {FAMILIES[name].kind}\n"
     return head + "".join(f'{name}{{{LABEL}="{number}"}} {value}\n' for number, value in values.items())

@@ -1,8 +1,7 @@
 """
-Answers: what one of several processes tells its parent.
+Report a child's progress to the supervisor, and serve HTTP on the connections that it passes.
 
-Takes an operator; says how far it has come, and serves its faces on the connections that the parent sends. Nothing is
-loaded for that before the first one. When the parent is gone, the process asks itself to stop, as a signal would.
+The endpoints are imported on the first connection. When the parent exits, the child sends itself SIGTERM.
 """
 
 from __future__ import annotations
@@ -28,20 +27,20 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("opkit.run")
 
-# Seconds between two looks at how far the operator has come, until it has arrived.
-_LOOK = 0.05
+# Seconds between progress checks during startup.
+_POLL_INTERVAL = 0.05
 
 
 @contextlib.asynccontextmanager
-async def answering(link: socket.socket, operator: Operator) -> AsyncIterator[None]:
-    """Answer the parent until the block ends."""
+async def serving_parent(link: socket.socket, operator: Operator) -> AsyncIterator[None]:
+    """Serve the parent's requests until the block ends."""
     loop, recent = asyncio.get_running_loop(), Recent(operator._internals.counters)
     calls: asyncio.Queue[socket.socket] = asyncio.Queue()
-    # Not in the loop: that may be blocked when the parent ends, and would not stop then.
+    # Use a thread, because the event loop may be blocked when the parent exits.
     listening = threading.Thread(target=_listen, args=(link, loop, calls, operator), name="opkit-link", daemon=True)
     async with recent.running():
         tasks = {
-            asyncio.create_task(_serve(calls, operator, recent), name="answers to the parent"),
+            asyncio.create_task(_serve(calls, operator, recent), name="requests from the parent"),
             asyncio.create_task(_report(link, operator), name="progress"),
         }
         listening.start()
@@ -56,58 +55,58 @@ async def answering(link: socket.socket, operator: Operator) -> AsyncIterator[No
 def _listen(
     link: socket.socket, loop: asyncio.AbstractEventLoop, calls: asyncio.Queue[socket.socket], operator: Operator
 ) -> None:
-    """Pass on connections as long as there is a parent."""
+    """Pass connections to the loop until the parent exits, then stop this process."""
     while (connection := called(link)) is not None:
         try:
             loop.call_soon_threadsafe(calls.put_nowait, connection)
         except RuntimeError:  # the loop has ended
             connection.close()
-    if not operator.is_stopping:  # a second signal would not let it finish
-        logger.warning("The process that has started this one is gone, so it stops.")
+    if not operator.is_stopping:  # a second signal would abort the graceful shutdown
+        logger.warning("The parent process has exited; stopping.")
         os.kill(os.getpid(), signal.SIGTERM)
 
 
 async def _report(link: socket.socket, operator: Operator) -> None:
-    """Say when there are answers, when the operator is connected, and when it is at work."""
+    """Report each startup stage to the parent."""
     clock = LoopClock()
-    _say(link, Progress.ANSWERING)
-    while operator.unserved() is None:  # the first answer of the server, which may refuse the credentials
-        await clock.sleep(_LOOK)
-    _say(link, Progress.CONNECTED)
+    _send(link, Progress.ANSWERING)
+    while operator.unserved() is None:  # until the first response, which may reject the credentials
+        await clock.sleep(_POLL_INTERVAL)
+    _send(link, Progress.CONNECTED)
     while not (operator.is_ready and operator.leads):
-        await clock.sleep(_LOOK)
-    _say(link, Progress.AT_WORK)
+        await clock.sleep(_POLL_INTERVAL)
+    _send(link, Progress.AT_WORK)
 
 
-def _say(link: socket.socket, progress: Progress) -> None:
-    with contextlib.suppress(OSError):  # the parent is gone, which is noticed elsewhere
+def _send(link: socket.socket, progress: Progress) -> None:
+    with contextlib.suppress(OSError):  # `_listen` handles the parent's exit
         link.send(progress.value)
 
 
 async def _serve(calls: asyncio.Queue[socket.socket], operator: Operator, recent: Recent) -> None:
     loop, first = asyncio.get_running_loop(), await calls.get()
-    # In a thread: the loop of a busy operator must not stand still for it.
-    faces = await asyncio.to_thread(lambda: list(_faces(operator, recent)))
-    from opkit._endpoints.server.listeners import answering
+    # Import in a thread, to avoid blocking the loop of a busy operator.
+    groups = await asyncio.to_thread(lambda: list(_route_groups(operator, recent)))
+    from opkit._endpoints.server.listeners import serving
 
-    async with answering(faces) as runner:
+    async with serving(groups) as runner:
         assert runner.server is not None
         await loop.connect_accepted_socket(runner.server, first)
         while True:
             await loop.connect_accepted_socket(runner.server, await calls.get())
 
 
-def _faces(operator: Operator, recent: Recent) -> Iterator[RouteGroup]:
-    """All that the parent may ask for. Nobody else gets here, so there are no tokens."""
+def _route_groups(operator: Operator, recent: Recent) -> Iterator[RouteGroup]:
+    """Yield the routes that the parent may request. They need no token, since only the parent can connect."""
     from opkit._endpoints import health, trigger_server
     from opkit._endpoints.status import routes as state
     from opkit._endpoints.status import token_review
     from opkit._endpoints.status.authentication import Authenticator
     from opkit._endpoints.status.state import State
 
-    yield health.face(operator)
-    yield trigger_server.open_face(operator)
-    yield state.face(State(operator, recent), Authenticator())
-    yield token_review.open_face(operator)
-    with contextlib.suppress(ImportError):  # without the extra, the parent does not offer them
-        yield importlib.import_module("opkit._endpoints.metrics.routes").face(operator)
+    yield health.route_group(operator)
+    yield trigger_server.internal_route_group(operator)
+    yield state.route_group(State(operator, recent), Authenticator())
+    yield token_review.internal_route_group(operator)
+    with contextlib.suppress(ImportError):  # without prometheus-client, the parent serves no metrics
+        yield importlib.import_module("opkit._endpoints.metrics.routes").route_group(operator)

@@ -1,9 +1,9 @@
 """
-The supervisor: the parent of several processes.
+Start, restart and stop the child processes.
 
-Starts all of them, but lets one go first until it is connected: what is wrong with the handlers or the credentials is
-told once, and ends all. A process that ends by itself later is started again. The first signal lets all of them stop,
-the second ends them at once. Never loads a handler.
+The first child loads and connects before the others, so an error in the handlers or the credentials is reported once
+and stops them all. A child that exits later is restarted. The first signal stops the children gracefully; the second
+kills them.
 """
 
 from __future__ import annotations
@@ -19,53 +19,53 @@ from collections.abc import Iterator
 
 from opkit._cli.supervisor.child import Child
 from opkit._cli.supervisor.link import Progress
-from opkit._cli.supervisor.worker import Member
+from opkit._cli.supervisor.worker import WorkerInfo
 from opkit._leaderelection.pod_identity import PodIdentity
 
 logger = logging.getLogger("opkit.run")
 
-# Seconds until a process is started again, doubled each time. One that has run for long enough begins anew.
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.5, 30.0
+# The restart delay in seconds doubles each time, and resets after a process has run for `_LONG` seconds.
+_FIRST_DELAY, _MAX_DELAY = 0.5, 30.0
 _LONG = 60.0
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
-class Pauses:
-    """How long to wait until a process is started again."""
+class RestartBackoff:
+    """Compute the exponential delay before a process is restarted."""
 
     def __init__(self) -> None:
-        self._next = _FIRST_PAUSE
+        self._next = _FIRST_DELAY
 
     def after(self, lasted: float) -> float:
-        """Seconds to wait after a process that has lasted for so many."""
-        pause = _FIRST_PAUSE if lasted > _LONG else self._next
-        self._next = min(2 * pause, _LONGEST_PAUSE)
-        return pause
+        """Return the seconds to wait after a process that ran for `lasted` seconds."""
+        delay = _FIRST_DELAY if lasted > _LONG else self._next
+        self._next = min(2 * delay, _MAX_DELAY)
+        return delay
 
 
 class Supervisor:
-    """Runs so many processes until it is told to stop. To be made in the loop that it runs in."""
+    """Keep `count` processes running until stopped. Create it in the loop that runs it."""
 
-    def __init__(self, count: int, turns: int, port: int | None = None) -> None:
-        """`turns` is the descriptor by which they take turns at the log, `port` where triggers are taken for them."""
+    def __init__(self, count: int, log_lock: int, port: int | None = None) -> None:
+        """Prepare the children. `log_lock` is the descriptor of the log lock file, and `port` is the trigger port."""
         place = _place()
-        members = [Member(number, f"{place}/{number}", -1, turns, port) for number in range(1, count + 1)]
-        self.children = [Child(member, self._hear) for member in members]
+        members = [WorkerInfo(number, f"{place}/{number}", -1, log_lock, port) for number in range(1, count + 1)]
+        self.children = [Child(member, self._on_progress) for member in members]
         self._may_load, self._at_once = asyncio.Event(), asyncio.Event()
-        self._at_once.set()  # for the first one
+        self._at_once.set()  # the first child does not wait
         self._has_worked = False
         self._stopping = asyncio.Event()
         self._status = 0
 
-    def _hear(self, progress: Progress) -> None:
-        """One of them has come further."""
+    def _on_progress(self, progress: Progress) -> None:
+        """Record a child's startup progress."""
         if progress is not Progress.ANSWERING:
             self._may_load.set()
         self._has_worked |= progress is Progress.AT_WORK
 
     async def run(self) -> int:
-        """Run until all of them have ended; the exit status."""
+        """Run until all children have exited, and return the exit status."""
         with self._signals():
             try:
                 async with asyncio.TaskGroup() as lives:
@@ -76,34 +76,32 @@ class Supervisor:
         return self._status
 
     async def _keep_alive(self, child: Child) -> None:
-        """Run one of them, again and again, until all are to stop."""
+        """Run a child, and restart it until the supervisor stops."""
         may_load = self._at_once if child is self.children[0] else self._may_load
-        pauses = Pauses()
+        backoff = RestartBackoff()
         while not self._stopping.is_set():
             began = time.monotonic()
             try:
                 status = await child.run(may_load)
             except OSError as error:
-                logger.error("Process %d can't be started: %s", child.number, error)
+                logger.error("Cannot start process %d: %s", child.number, error)
                 status = 1
             if self._stopping.is_set():
-                # One that was still being started has nothing to end, and does not know that signal yet.
+                # A child that is still starting has no SIGTERM handler yet, and has nothing to clean up.
                 self._status = self._status or (status if status != 128 + signal.SIGTERM else 0)
                 return
             if not self._has_worked:
-                self._status = status  # it would be the same again, and for the others
+                self._status = status  # a restart, and the other children, would fail in the same way
                 self.stop()
                 return
-            pause = pauses.after(time.monotonic() - began)
-            logger.error("Process %d has ended %s. It is started again in %g s.", child.number, _how(status), pause)
+            delay = backoff.after(time.monotonic() - began)
+            logger.error("Process %d exited %s; restarting it in %g s.", child.number, _how(status), delay)
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._stopping.wait(), pause)
-
-    # The end.
+                await asyncio.wait_for(self._stopping.wait(), delay)
 
     @contextlib.contextmanager
     def _signals(self) -> Iterator[None]:
-        """Hear signals in this block."""
+        """Handle SIGINT and SIGTERM during the block."""
         loop = asyncio.get_running_loop()
         for number in _SIGNALS:
             loop.add_signal_handler(number, self._heed, number)
@@ -123,7 +121,7 @@ class Supervisor:
             self._end(signal.SIGKILL)
 
     def stop(self) -> None:
-        """Let all of them stop gracefully."""
+        """Stop all children gracefully."""
         self._stopping.set()
         self._end(signal.SIGTERM)
 
@@ -133,15 +131,15 @@ class Supervisor:
 
 
 def _place() -> str:
-    """What no other living parent can have. Each of its processes has a number, and ends before the next one begins."""
-    # All others in a container end with its first process, and before there is the next container. If that is not us,
-    # our processes may outlive us for a while, and whoever starts us again has to wait for their Leases.
+    """Return an ID that no other running supervisor has. With a process number, it identifies one live child."""
+    # If this is PID 1, the children die with it before the container restarts, so the container's ID is safe to reuse.
+    # Otherwise they may outlive it, and the next supervisor must wait for their Leases to expire.
     container = PodIdentity.here().place if os.getpid() == 1 else None
     return container or secrets.token_hex(8)
 
 
 def _how(status: int) -> str:
-    """How a process has ended, for people."""
+    """Describe an exit status for the log."""
     with contextlib.suppress(ValueError):
-        return f"by {signal.Signals(status - 128).name}"
-    return f"with the status {status}"
+        return f"on {signal.Signals(status - 128).name}"
+    return f"with status {status}"

@@ -1,7 +1,7 @@
 """
-The member: what a process knows of being one of several.
+Implement the child's side of `--processes`.
 
-Its parent describes it in a variable of the environment. All else is as on the command line, which is the same for all.
+All children have the same command line. The parent describes each one in an environment variable.
 """
 
 from __future__ import annotations
@@ -24,44 +24,44 @@ from opkit._leaderelection.pod_identity import PodIdentity
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Member:
-    """One of several processes."""
+class WorkerInfo:
+    """Describe one child process."""
 
     number: int
-    """From 1 on; a process that takes the place of another one has its number."""
+    """The process number, starting at 1. A restarted process keeps it."""
     place: str
-    """What only one living process can have: it is started when the one before has ended."""
+    """An ID that at most one live process has, because a replacement starts only after its predecessor has exited."""
     link: int
     """The descriptor of the socket to the parent."""
-    turns: int
-    """That of the file by which they take turns at the log."""
+    log_lock: int
+    """The descriptor of the log lock file."""
     port: int | None = None
-    """Where the parent takes triggers."""
+    """The port on which the parent accepts triggers."""
 
     def as_text(self) -> str:
         return json.dumps(dataclasses.asdict(self))
 
     @property
     def pod_identity(self) -> PodIdentity:
-        """Where others find it in the election."""
+        """Return this process's identity for leader election."""
         here = PodIdentity.here(port=self.port)
         return dataclasses.replace(here, pod=f"{here.pod}-{self.number}", place=self.place)
 
     @property
-    def turn(self) -> Turns:
-        """To be entered for each record of the log."""
-        return Turns(self.turns)
+    def lock(self) -> LogLock:
+        """Return the lock to hold while writing a log record."""
+        return LogLock(self.log_lock)
 
     def settings(self) -> Settings:
-        """The settings to begin with."""
+        """Return the initial settings."""
         settings = _Settings(number=self.number)
         settings.leader_election.mode = LeaderElectionMode.SCOPED
         return settings
 
     def open_link(self) -> socket.socket:
-        """The socket to the parent, once that lets this process go on. Ends the process if the parent is gone."""
-        # What takes longest: those that have waited have to be there soon after the first one, or that begins with all
-        # objects, and hands most of them over again.
+        """Wait for the parent's go-ahead, and return the socket to it. Exit if the parent is gone."""
+        # Do the slowest import before waiting. If the others start late, the first child takes all shards and must hand
+        # most of them over.
         importlib.import_module("opkit._client.remote")
         link = socket.socket(fileno=self.link)
         if link.recv(len(GO)) != GO:
@@ -69,17 +69,17 @@ class Member:
         return link
 
 
-def joined(text: str) -> Member:
-    """Begin to be the member that the parent has described."""
-    member = Member(**json.loads(text))
-    for descriptor in (member.link, member.turns):
-        os.set_inheritable(descriptor, False)  # what handlers start would keep them open
+def joined(text: str) -> WorkerInfo:
+    """Set up this process as the child that the parent described."""
+    member = WorkerInfo(**json.loads(text))
+    for descriptor in (member.link, member.log_lock):
+        os.set_inheritable(descriptor, False)  # subprocesses of handlers would keep them open
     _write_lines()
     return member
 
 
 def _write_lines() -> None:
-    """Write what handlers print by whole lines: all processes have the same output."""
+    """Make stdout and stderr line-buffered, because all processes share them."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(line_buffering=True, write_through=False)
@@ -87,29 +87,29 @@ def _write_lines() -> None:
 
 @dataclasses.dataclass
 class _Settings(Settings):
-    """Settings that startup handlers may change, but for what several processes have to agree on."""
+    """Reject changes by startup handlers to the settings that all processes must share."""
 
     number: int = 0
 
     def check(self) -> None:
         election = self.leader_election
         if election.mode is not LeaderElectionMode.SCOPED:
-            raise ValueError(f"leader_election.mode has to stay scoped with --processes, not {election.mode}")
+            raise ValueError(f"leader_election.mode must be scoped with --processes, not {election.mode}")
         if election.lease_name is None and self.name == type(self).name:
-            raise ValueError("--processes needs a Lease of the operator's own: name it with --lease")
+            raise ValueError("--processes needs a Lease name; pass --lease")
         if election.identity is not None:
-            election.identity = f"{election.identity}-{self.number}"  # they would take each other for one
+            election.identity = f"{election.identity}-{self.number}"  # each process needs its own identity
         super().check()
 
 
-class Turns:
-    """Lets one process at a time write to the log, so that no line ends in another one's."""
+class LogLock:
+    """Let one process at a time write to the log, so that lines do not interleave."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
 
     def __enter__(self) -> None:
-        import fcntl  # there is none on Windows, nor are there several processes
+        import fcntl  # not available on Windows, where --processes is unsupported
 
         fcntl.lockf(self._descriptor, fcntl.LOCK_EX)
 
@@ -122,9 +122,9 @@ class Turns:
 
 
 @contextlib.contextmanager
-def turns() -> Iterator[tuple[int, Turns]]:
-    """A file by which several processes take turns at the log."""
-    # In memory where that is possible: there may be no folder to write to.
+def log_lock() -> Iterator[tuple[int, LogLock]]:
+    """Create the log lock file, and yield its descriptor and its lock."""
+    # Prefer memory, because the file system may be read-only.
     make = getattr(os, "memfd_create", None)
     with tempfile.TemporaryFile() if make is None else open(make("opkit-log"), "wb") as file:
-        yield file.fileno(), Turns(file.fileno())
+        yield file.fileno(), LogLock(file.fileno())

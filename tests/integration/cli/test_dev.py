@@ -136,7 +136,7 @@ def test_a_day_at_work(develop):
     with contextlib.closing(Greeting(kubeconfig)) as greeting:
         greeting.says("Hello you")
         (project.folder / "words.py").write_text("HELLO = ")
-        assert "words.py:1: SyntaxError" in project.said("The version before goes on.")
+        assert "words.py:1: SyntaxError" in project.said("The previous version keeps running.")
         greeting.rename("them")
         greeting.says("Hello them")
         assert b"<title>" in urllib.request.urlopen(page, timeout=10).read()
@@ -164,7 +164,7 @@ def test_on_a_cluster_of_the_authors(develop):
         project = develop(
             {"mine.py": "raise OSError('not today')"}, "mine.py", "--cluster", KUBECONFIG=str(cluster.kubeconfig)
         )
-        assert "mine.py:1: OSError: not today" in project.said("Waiting for a change.")
+        assert "mine.py:1: OSError: not today" in project.said("Waiting for a file change.")
         (project.folder / "mine.py").write_text(CONFIG_MAPS)
         project.said("Caches synced")
         (version,) = project.versions()
@@ -176,9 +176,9 @@ def test_on_a_cluster_of_the_authors(develop):
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [
-        (["--until-idle"], "--until-idle does not go with `opkit dev`"),
+        (["--until-idle"], "--until-idle is not supported by `opkit dev`"),
         (["--kubeconfig", "x"], "add --cluster"),
-        (["--cluster", "--apply", "x"], "which --cluster goes without"),
+        (["--cluster", "--apply", "x"], "cannot be combined with --cluster"),
         (["--no-such-flag"], "No such option"),
     ],
 )

@@ -43,7 +43,7 @@ def test_a_browser_is_for_people(monkeypatch, environment, is_terminal, has_view
 
 def test_it_is_opened_once_it_answers(monkeypatch):
     """Until then there is nothing to see, and it is opened once."""
-    looks, answers = [], dev._answers
+    looks, answers = [], dev._is_listening
 
     async def main():
         opened, loop = asyncio.Future(), asyncio.get_running_loop()

@@ -177,4 +177,4 @@ def test_what_goes_on_after_the_end_is_left_behind(tmp_path, kind):
     assert lasted < 20
     assert "shut down" in said
     if kind in ("thread", "process"):
-        assert f"The {kind} " in said and "is left behind" in said
+        assert f"The {kind} " in said and "exiting without waiting for it" in said

@@ -86,7 +86,7 @@ def test_a_folder_with_something_in_it(folder, opkit_command):
     (folder / "shop").mkdir()
     (folder / "shop" / "mine").write_text("")
     result = opkit_command("init", "shop")
-    assert (result.exit_code, result.stderr) == (1, "Error: shop is there already, and not an empty folder\n")
+    assert (result.exit_code, result.stderr) == (1, "Error: shop already exists and is not an empty directory\n")
     assert [path.name for path in Path("shop").iterdir()] == ["mine"]
 
 

@@ -63,7 +63,7 @@ def test_a_leader_is_named(apply, ask):
     body = lease("one", "web-1_0123456789")
     apply(body)
     text = ask("one").stdout
-    assert "web-1_0123456789 holds the Lease default/one since" in text and "has changed hands 3 times" in text
+    assert "web-1_0123456789 holds the Lease default/one since" in text and "leader transitions: 3" in text
     found = json.loads(ask("one", "--json").stdout)
     assert 0 <= found.pop("age") < 600
     assert found == {
@@ -82,8 +82,8 @@ def test_a_leader_is_named(apply, ask):
 def test_a_leader_that_is_gone_is_told(apply, ask):
     """One that has not renewed its Lease leads no more, though its name is still there; one may also have left."""
     apply(lease("silent", "web-1_0123456789", age=25 * HOUR), lease("free", age=25 * HOUR))
-    assert "It was last renewed 1 d 1 h ago and is free since" in ask("silent").stdout
-    assert ask("free").stdout.startswith("Nobody holds the Lease default/free")
+    assert "It has expired (last renewed 1 d 1 h ago" in ask("silent").stdout
+    assert ask("free").stdout.startswith("The Lease default/free has no holder")
 
 
 @pytest.mark.parametrize(
@@ -106,9 +106,9 @@ def test_where_the_lease_is_looked_for(apply, ask, monkeypatch, arguments, envir
 def test_a_ring_shows_its_members(ring, ask):
     """Those in the map with their slots, and those who are about to join."""
     lines = ask("ring").stdout.splitlines()
-    assert lines[0] == "The ring default/ring has 128 slots by uid. This is its map number 1."
+    assert lines[0] == "The ring default/ring has 128 shards, assigned by uid (shard map epoch 1)."
     assert [line.split()[:2] for line in lines[2:]] == [["web-1", "64"], ["web-2", "64"], ["web-3", "0"]]
-    assert lines[4].endswith("joins with the next map")
+    assert lines[4].endswith("joining")
 
 
 def test_the_owner_of_an_object(ring, apply, ask):
@@ -126,7 +126,7 @@ def test_the_owner_of_an_object(ring, apply, ask):
 @pytest.mark.parametrize(
     ("arguments", "status", "said"),
     [
-        (["none"], 3, "there is no Lease default/none"),
+        (["none"], 3, "Lease default/none not found"),
         (["ring", "--owner", "cm", "none"], 3, "none"),
         (["ring", "--owner", "nothings", "none"], 3, "nothings"),
         (["ring", "--owner", "v1", "none"], 2, "is a version"),
@@ -156,5 +156,5 @@ def test_a_server_without_leases_is_told(cluster, ask):
     """It is another matter than a Lease that is not there."""
     cluster.call(lambda: cluster.faults.fail("get", "leases").once(404, message="could not find the resource"))
     result = ask("one")
-    assert result.exit_code == 1 and "this API server serves no Leases" in result.stderr
+    assert result.exit_code == 1 and "the API server does not serve Leases" in result.stderr
     assert result.stderr.count("\n") == 1

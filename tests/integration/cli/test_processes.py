@@ -150,7 +150,7 @@ def test_they_work_as_one(tmp_path):
         _check_doors(group)
         _check_state(group)
         os.kill(second, signal.SIGKILL)
-        assert eventually(lambda: group.said("Process 2 has ended by SIGKILL. It is started again in 0.5 s."), 10)
+        assert eventually(lambda: group.said("Process 2 exited on SIGKILL; restarting it in 0.5 s."), 10)
         eventually(lambda: len(group.said(" 2 opkit.lease")) == 2, 30)
         assert first in group.working() and second not in group.working()
         group.process.send_signal(signal.SIGTERM)
@@ -175,7 +175,7 @@ def _check_doors(group):
     """Whoever asks sees one operator."""
     health, metrics, triggers = (
         re.search(rf"Serving {what} at (\S+)\.$", group.output.read_text(), re.MULTILINE)[1]
-        for what in ("the health", "metrics", "triggers")
+        for what in ("probes", "metrics", "triggers")
     )
     status, text = get(f"http://{health}/healthz")
     assert status == 200 and {"process 1: lease", "process 2: lease"} <= json.loads(text)["checks"].keys()
@@ -194,7 +194,7 @@ def _check_doors(group):
 
 def _check_state(group):
     """Also `opkit status` and `opkit explain`."""
-    page = re.search(r"Serving the page at (\S+)\.$", group.output.read_text(), re.MULTILINE)[1]
+    page = re.search(r"Serving the web UI at (\S+)\.$", group.output.read_text(), re.MULTILINE)[1]
     names, after = [], ""
     while after is not None:
         found = json.loads(get(f"http://{page}/api/v1/objects?limit=3&after={urllib.parse.quote(after)}")[1])
@@ -264,8 +264,8 @@ def test_credentials_that_are_refused_end_them_all(tmp_path, cluster):
     ("options", "said"),
     [
         (["--until-idle"], "--until-idle is for one replica: it can't be combined with --processes"),
-        (["--leader-election", "single"], "--processes shares the objects: it only works with --leader-election sc"),
-        (["--standalone"], "--processes shares the objects"),
+        (["--leader-election", "single"], "--processes shards the objects, so it only works with --leader-election"),
+        (["--standalone"], "--processes shards the objects"),
     ],
 )
 def test_options_that_exclude_each_other(write, opkit_command, options, said):

@@ -37,7 +37,7 @@ def test_a_thread_that_outlives_the_lead_ends_its_process(site):
     site.api.patch(f"{site.leases}/op", {"spec": {"holderIdentity": "me"}}).ok(200)
     assert leader.process.wait(10) == 70
     ended = time.monotonic()
-    assert leader.said("sleeps on default/a does not end, though another process may begin it now: exiting.")
+    assert leader.said("sleeps on default/a is still running, but another process may now take over its work: exiting.")
     assert site.moment(standby, "a begins") > ended
 
 

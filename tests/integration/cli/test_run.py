@@ -118,7 +118,7 @@ def kubeconfig_for(folder, server, token="wrong"):
         pytest.param(["handlers.py", "--parallel", "0"], "0 is not in the range", id="no-parallel"),
         pytest.param(["handlers.py", "--trigger", ":0"], "--trigger needs --trigger-token FILE", id="no-token"),
         pytest.param(["handlers.py", "--liveness", ":0"], "--liveness needs a URL like http://", id="no-url"),
-        pytest.param(["handlers.py", "--page", "0.0.0.0:0"], "it needs --page-token FILE", id="open-page"),
+        pytest.param(["handlers.py", "--page", "0.0.0.0:0"], "add --page-token FILE", id="open-page"),
         pytest.param(["handlers.py", "--page-name", "x"], "only work with --page ADDRESS", id="no-page"),
         pytest.param(["handlers.py", "--page-tls", "x"], "only work with --page ADDRESS", id="tls-of-no-page"),
         pytest.param(
@@ -522,13 +522,13 @@ def test_doors_are_open_until_the_last_run_has_ended(folder):
                 return error.code, json.load(error) if error.code == 503 else None
 
     with started(folder, *arguments) as process:
-        assert f"Serving the health and triggers at 127.0.0.1:{port}." in wait_for(folder, "hello")
+        assert f"Serving probes and triggers at 127.0.0.1:{port}." in wait_for(folder, "hello")
         assert ask("/live")[0] == 200
         assert ask("/readyz") == (200, {"ready": True, "phase": "ready", "reason": "everything is listed"})
         assert ask("/reconcile/widgets/default/w1")[0] == 405
         process.send_signal(signal.SIGTERM)
         wait_for(folder, "signal")
-        assert ask("/readyz") == (503, {"ready": False, "phase": "stopping", "reason": "it is stopping"})
+        assert ask("/readyz") == (503, {"ready": False, "phase": "stopping", "reason": "shutting down"})
         assert process.wait(20) == 0
 
 
@@ -542,7 +542,7 @@ def test_a_running_operator_can_be_asked(folder, monkeypatch):
         status = run(folder, "status")
         assert status.returncode == 0 and "handlers.py, process" in status.stdout and " is ready" in status.stdout
         explained = run(folder, "explain", "widgets", "w1")
-        assert explained.returncode == 0 and "It was seen for the first time: the handler is to run" in explained.stdout
+        assert explained.returncode == 0 and "Object first seen: reconcile queued" in explained.stdout
         assert run(folder, "explain", "widgets", "nobody").returncode == 3
         with started(folder, *arguments) as other:
             wait_for(folder, "succeeded")

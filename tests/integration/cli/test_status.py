@@ -10,7 +10,7 @@ import threading
 import pytest
 
 from opkit._cli.status import shown
-from opkit._endpoints.status.decisions import told
+from opkit._endpoints.status.decisions import describe_decisions
 from opkit._endpoints.status.formatting import duration, one_line
 
 OPERATOR = {
@@ -123,9 +123,9 @@ def test_troubles_are_named():
     text = "\n".join(shown(found))
     for said in (
         "is NOT READY, listing: not listed yet: pods.v1.",
-        "late by 3 s",
+        "lags by 3 s",
         "pods.v1 has not been listed yet (3 failures in a row)",
-        "webapps has been silent for 3 min",
+        "webapps has had no event or bookmark for 3 min",
         "jobs.v1 can't be watched: refused",
         "gone.example.com is not watched",
         "The poll bills fails: no money",
@@ -175,63 +175,65 @@ def planned(second):
 def test_a_failure_that_goes_on_is_told_once():
     """Until its message is another one, or a run succeeds; and only the newest plan counts."""
     failures = [one for n in range(1, 6) for one in (run(n, "failure", "no", n), planned(n))]
-    lines = list(told([*failures, run(7, "failure", "other", 6), run(8, "success"), run(9, "failure", "no", 1)]))
+    lines = list(
+        describe_decisions([*failures, run(7, "failure", "other", 6), run(8, "success"), run(9, "failure", "no", 1)])
+    )
     assert [(line.at[-8:-6], line.tone, line.text) for line in lines] == [
-        ("01", "failure", "The handler ran for 500 ms because the run before failed, and failed: no"),
-        ("05", "failure", "4 more attempts of the handler failed in the same way, the last one was attempt 5"),
-        ("07", "failure", "The handler ran for 500 ms (attempt 6) because the run before failed, and failed: other"),
-        ("08", "success", "The handler ran for 500 ms because the run before failed: success"),
-        ("09", "failure", "The handler ran for 500 ms because the run before failed, and failed: no"),
+        ("01", "failure", "Reconcile ran for 500 ms because the previous run failed, and failed: no"),
+        ("05", "failure", "4 more attempts failed with the same error; the last was attempt 5"),
+        ("07", "failure", "Reconcile ran for 500 ms (attempt 6) because the previous run failed, and failed: other"),
+        ("08", "success", "Reconcile ran for 500 ms because the previous run failed: success"),
+        ("09", "failure", "Reconcile ran for 500 ms because the previous run failed, and failed: no"),
     ]
 
 
 def test_a_plan_is_told_until_something_comes_of_it():
     """With its moment, which is said in the time zone of whoever reads it."""
-    (plan,) = told([planned(1), planned(2)])
+    (plan,) = describe_decisions([planned(1), planned(2)])
     assert (plan.text, plan.until) == (
-        "The handler is to run next (attempt 2), because the run before failed, at",
+        "Next reconcile (attempt 2), because the previous run failed, at",
         "2026-01-01T00:00:07+00:00",
     )
-    assert [line.tone for line in told([planned(1), run(6, "success")])] == ["success"]
+    assert [line.tone for line in describe_decisions([planned(1), run(6, "success")])] == ["success"]
 
 
 def test_what_somebody_does_begins_anew():
     """What follows from it is told, though the same has happened before."""
     changed = decision("event", 3, type="UPDATED", controller="webapps", accepted=True, by="every filter", changed=[])
-    lines = told([run(1, "success"), run(2, "success"), changed, run(4, "success")])
+    lines = describe_decisions([run(1, "success"), run(2, "success"), changed, run(4, "success")])
     assert [line.text.partition(",")[0] for line in lines[1:3]] == [
-        "The handler ran once more because the run before failed: success",
-        "It changed: the handler is to run",
+        "Reconcile ran once more because the previous run failed: success",
+        "Object updated: reconcile queued",
     ]
-    assert lines[3].text.startswith("The handler ran for")
+    assert lines[3].text.startswith("Reconcile ran for")
 
 
 def test_a_write_that_was_not_needed_is_told_once():
     """A handler that applies the same again and again does nothing."""
     apply = {"verb": "apply", "resource": "services", "subresource": None, "sent": False, "why": "changes nothing"}
-    lines = told([decision("write", second, **apply) for second in range(5)])
+    lines = describe_decisions([decision("write", second, **apply) for second in range(5)])
     assert [line.text for line in lines] == ["Apply of services was not sent: it changes nothing"]
 
 
 @pytest.mark.parametrize(
     ("event", "said"),
     [
-        ({"accepted": True, "by": "every filter"}, "It changed: the handler is to run"),
-        ({"accepted": False, "by": "default"}, "nothing that the handler looks at: it does not run (default filters)"),
+        ({"accepted": True, "by": "every filter"}, "Object updated: reconcile queued"),
+        ({"accepted": False, "by": "default"}, "ignored by the default filters, because no relevant field changed"),
         (
             {"accepted": False, "by": "default", "changed": ["labels"]},
-            "Only its labels changed: the handler runs only for changes of the spec (default filters)",
+            "Update ignored by the default filters: only labels changed, not the spec",
         ),
-        ({"accepted": False, "by": "write-echo"}, "It changed, as the handler has written it: that needs no run"),
+        ({"accepted": False, "by": "write-echo"}, "Update ignored: caused by this controller"),
         (
             {"accepted": False, "by": "paused"},
-            "It changed: the handler does not run, since the filter paused refused that",
+            "Object updated: ignored by the filter paused",
         ),
     ],
 )
 def test_an_event_says_why_nothing_ran(event, said):
     """With the filter that decided."""
-    (line,) = told([decision("event", 1, type="UPDATED", controller="webapps", **event)])
+    (line,) = describe_decisions([decision("event", 1, type="UPDATED", controller="webapps", **event)])
     assert said in line.text
 
 
@@ -275,7 +277,7 @@ def test_a_token_comes_from_a_file(opkit_command, folder, encoding):
     assert asked[0][1]["Authorization"] == "Bearer secret"
 
 
-@pytest.mark.parametrize(("status", "said"), [(401, "a token; give it with --token-file"), (500, "a token")])
+@pytest.mark.parametrize(("status", "said"), [(401, "a token; pass it with --token-file"), (500, "a token")])
 def test_a_refusal_is_told(opkit_command, status, said):
     """In the operator's words, with what helps."""
     with answering(status, {"message": "a token"}) as (url, _):

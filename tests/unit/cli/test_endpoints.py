@@ -6,7 +6,7 @@ import click
 import click.testing
 import pytest
 
-from opkit._cli.endpoints import door_options
+from opkit._cli.endpoints import endpoint_options
 from opkit._endpoints.server.routes import RouteGroup
 
 
@@ -27,7 +27,7 @@ class Shown:
 def asked(*arguments):
     """The listener for the page, and its guard."""
     found = []
-    command = click.command()(door_options(lambda doors: found.append(doors)))
+    command = click.command()(endpoint_options(lambda endpoints: found.append(endpoints)))
     result = click.testing.CliRunner().invoke(command, ["--page", ":0", *map(str, arguments)], catch_exceptions=False)
     assert result.exit_code == 0, result.output
     shown = Shown()

@@ -152,7 +152,7 @@ class TestScope:
         result = generate("rbac", "-n", "a")
         primary = {"webapps", "webapps/status", "webapps/finalizers"}
         assert (granted(result), result.stderr) == ({None: primary, "a": {"configmaps"}, "default": {"events"}}, "")
-        assert "apply their definitions too: webapps.example.com" in generate("crd").stdout
+        assert "apply their CRDs separately: webapps.example.com" in generate("crd").stdout
 
     def test_owned_secondary_and_declared_kinds(self, generate, write, folder):
         crds = [crd("webapps", "Namespaced"), *(crd(name, "Cluster") for name in ("zones", "plans", "tiers"))]
@@ -182,7 +182,7 @@ class TestScope:
 
 def test_what_has_no_class_is_named(generate):
     """Its definition is the author's."""
-    assert generate("crd").stdout.startswith("# Not defined by a class of the handlers")
+    assert generate("crd").stdout.startswith("# No handler class defines these resources")
     assert "webapps.example.com" in generate("crd").stdout
 
 
@@ -243,7 +243,7 @@ class TestFiles:
         result = generate("crd", "--check")
         assert result.exit_code == 1 and "+++ /dev/null" in result.stdout and "mine" not in result.stdout
         result = generate("crd", "--out", "config")
-        assert result.exit_code == 1 and "shops.example.com: no class defines it any more" in result.stderr
+        assert result.exit_code == 1 and "shops.example.com: no longer defined by any class" in result.stderr
         result = generate("crd", "--out", "config", "--allow-breaking")
         assert result.stdout == "deleted config/crds/shops.example.com.yaml\n"
         assert files(folder / "config/crds") == ["mine.yaml"]
@@ -255,7 +255,7 @@ class TestFiles:
         file = folder / "config/crds/shops.example.com.yaml"
         before = file.read_text()
         write(handlers=TYPED.replace("size: int = 1", "size: str = 'm'"))
-        told = "shops.example.com: v1: spec.size is string, and was integer\n"
+        told = "shops.example.com: v1: spec.size changed from integer to string\n"
         for option in ("--check", "--out=config"):
             result = generate("crd", option)
             assert result.exit_code == 1 and told in result.stderr and file.read_text() == before
@@ -267,7 +267,7 @@ def test_a_dockerfile_is_replaced_only_by_force(generate, folder):
     assert "wrote" in generate("dockerfile").stdout
     (folder / "Dockerfile").write_text("mine\n")
     result = generate("dockerfile")
-    assert result.exit_code == 1 and "--force replaces it" in result.stderr
+    assert result.exit_code == 1 and "pass --force to replace it" in result.stderr
     assert (folder / "Dockerfile").read_text() == "mine\n"
     assert generate("dockerfile", "--force").exit_code == 0
     assert (folder / "Dockerfile").read_text() == generate("dockerfile", "--out", "-").stdout
@@ -402,7 +402,9 @@ class TestObserved:
         if text is not None:
             (folder / "used.json").write_text(text)
         result = generate("--observed", "used.json")
-        assert result.exit_code == 1 and result.stderr.startswith("Error: used.json ")
+        assert result.exit_code == 1 and result.stderr.startswith(
+            ("Error: used.json ", "Error: cannot read used.json: ")
+        )
         assert result.stderr.count("\n") == 1
 
 
@@ -410,9 +412,9 @@ class TestObserved:
     ("words", "message"),
     [
         (["-n", "a", "-A"], "either -n or --all-namespaces can be used, not both"),
-        (["--name", "My operator"], "--name 'My operator' can't be a name"),
-        (["--format", "json", "--out", "config"], "--format json is for the standard output"),
-        (["--check", "--out", "-"], "--check is for the files in --out"),
+        (["--name", "My operator"], "--name 'My operator' is not a valid name"),
+        (["--format", "json", "--out", "config"], "--format json only works on standard output"),
+        (["--check", "--out", "-"], "--check compares the manifests in --out"),
         (["dockerfile", "--opkit-source", "."], ". is a directory, which an image build cannot read"),
         (["dockerfile", "--opkit-source", "opkit-k8s"], "opkit-k8s is neither a URL nor an existing wheel"),
         (["rback", "handlers.py"], "no such file or folder: rback"),
@@ -429,7 +431,7 @@ def test_what_may_be_no_plural_is_told(generate, write):
     assert generate("rbac").stderr == ""
     write(handlers=HANDLERS.replace("webapps", "webapp"))
     result = generate("rbac")
-    assert result.exit_code == 0 and result.stderr.startswith("webapp.example.com is taken for a plural")
+    assert result.exit_code == 0 and result.stderr.startswith("webapp.example.com is assumed to be a plural")
 
 
 def test_problems_are_those_of_check(generate, write):
@@ -461,7 +463,7 @@ def test_a_file_in_the_place_of_a_folder(opkit_command, write, folder, out):
     (folder / "there").write_text("")
     result = opkit_command("generate", "crd", "--out", out)
     assert result.exit_code == 2
-    assert result.stderr == f"Error: --out names a folder; for one file, write `opkit generate ... > {out}`\n"
+    assert result.stderr == f"Error: --out must be a directory; for a single file, use `opkit generate ... > {out}`\n"
 
 
 @pytest.mark.parametrize("options", [("--lease", "Bad_"), ("--lease", "good", "--lease-namespace", "Bad_")])

@@ -34,7 +34,7 @@ def test_json_logs_keep_the_message(capsys):
 def test_explain_escapes_the_names_of_owners(opkit_command, monkeypatch):
     found = dict.fromkeys(("namespace", "generation", "finalizers", "deleted", "gone", "elsewhere"))
     found |= {"resource": "pods", "name": "web", "owners": [f"{UNSAFE}\nforged"], "decisions": [], "controllers": []}
-    monkeypatch.setattr(status_client.Running, "get", lambda *_: found)
+    monkeypatch.setattr(status_client.StatusClient, "get", lambda *_: found)
     assert rf"owned by {ESCAPED}\nforged" in opkit_command("explain", "pods", "web", "--url", "127.0.0.1").stdout
 
 

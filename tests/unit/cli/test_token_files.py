@@ -4,7 +4,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from opkit._cli.endpoints import door_options
+from opkit._cli.endpoints import endpoint_options
 
 
 class Tokens:
@@ -13,9 +13,9 @@ class Tokens:
 
 
 @click.command()
-@door_options
-def command(doors):
-    click.echo(repr(doors.asked[0].face(Tokens())))
+@endpoint_options
+def command(endpoints):
+    click.echo(repr(endpoints.requested[0].group(Tokens())))
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

@@ -5,7 +5,7 @@ import logging
 import pytest
 
 import opkit
-from opkit._cli.logs import AuthorsTraceback, LogFormat, configure
+from opkit._cli.logs import LogFormat, UserTracebackFormatter, configure
 from opkit.testing import FakeEventInjector
 
 
@@ -21,7 +21,7 @@ def shown():
     """What the log shows of a handler's failure."""
 
     def shown(handler, *, is_whole=False, **options):
-        formatter, lines = AuthorsTraceback("%(message)s"), []
+        formatter, lines = UserTracebackFormatter("%(message)s"), []
         formatter.is_whole = is_whole
         listener = logging.Handler()
         listener.emit = lambda record: lines.append(formatter.format(record))
@@ -67,7 +67,7 @@ def test_a_fault_of_opkit_is_shown_whole():
         opkit.Retry(initial=-1)
     except ValueError as error:
         error.__traceback__ = error.__traceback__.tb_next  # without the frame of this test
-        text = AuthorsTraceback().formatException((ValueError, error, error.__traceback__))
+        text = UserTracebackFormatter().formatException((ValueError, error, error.__traceback__))
     assert "retry.py" in text
 
 

@@ -1,4 +1,4 @@
-"""The handlers, in virtual time: no cluster, no waiting."""
+"""Test the handlers against a simulated cluster, in virtual time."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -9,7 +9,7 @@ HANDLERS = Path(__file__).with_name("handlers.py")
 Injector = Callable[..., FakeEventInjector]
 
 
-def test_makes_a_deployment(event_injector: Injector) -> None:
+def test_creates_a_deployment(event_injector: Injector) -> None:
     op = event_injector(HANDLERS)
     shop = op.add("shops", "first", spec={"replicas": 2})
     op.drain()
@@ -19,7 +19,7 @@ def test_makes_a_deployment(event_injector: Injector) -> None:
     assert op.get("deployments", "first").spec["replicas"] == 3
 
 
-def test_says_how_many_are_ready(event_injector: Injector) -> None:
+def test_reports_ready_replicas(event_injector: Injector) -> None:
     op = event_injector(HANDLERS)
     shop = op.add("shops", "first", spec={"replicas": 2})
     op.drain()

@@ -22,22 +22,26 @@ def field(**schema):
 @pytest.mark.parametrize(
     ("old", "new", "told"),
     [
-        (field(type="string"), {"properties": {}}, "spec.a is gone"),
-        (field(type="string"), field(type="integer"), "spec.a is integer, and was string"),
-        (field(type="string"), {**field(type="string"), "required": ["a"]}, "spec.a is required now"),
-        ({"properties": {}}, {**field(type="string"), "required": ["a"]}, "spec.a is required now"),
-        (field(enum=["x", "y", "z"]), field(enum=["x"]), "spec.a can't be y, z any more"),
-        (field(type="string"), field(type="string", enum=["x", "y"]), "spec.a must be one of x, y now"),
-        (field(maximum=10), field(maximum=5), "spec.a has the maximum 5 now, and had 10"),
-        (field(), field(minLength=1), "spec.a has the minLength 1 now"),
-        (field(pattern="a"), field(pattern="b"), "spec.a has the pattern b now, and had a"),
-        (field(maximum=5), field(maximum=5, exclusiveMaximum=True), "spec.a has exclusiveMaximum now"),
-        (field(nullable=True), field(), "spec.a can't be null any more"),
-        (field(items=field(type="string")), field(items=field(type="object")), "spec.a[].a is object, and was string"),
+        (field(type="string"), {"properties": {}}, "spec.a was removed"),
+        (field(type="string"), field(type="integer"), "spec.a changed from string to integer"),
+        (field(type="string"), {**field(type="string"), "required": ["a"]}, "spec.a is now required"),
+        ({"properties": {}}, {**field(type="string"), "required": ["a"]}, "spec.a is now required"),
+        (field(enum=["x", "y", "z"]), field(enum=["x"]), "spec.a can no longer be y, z"),
+        (field(type="string"), field(type="string", enum=["x", "y"]), "spec.a must now be one of x, y"),
+        (field(maximum=10), field(maximum=5), "spec.a now has maximum 5 (was 10)"),
+        (field(), field(minLength=1), "spec.a now has minLength 1"),
+        (field(pattern="a"), field(pattern="b"), "spec.a now has pattern b (was a)"),
+        (field(maximum=5), field(maximum=5, exclusiveMaximum=True), "spec.a now has exclusiveMaximum"),
+        (field(nullable=True), field(), "spec.a can no longer be null"),
+        (
+            field(items=field(type="string")),
+            field(items=field(type="object")),
+            "spec.a[].a changed from string to object",
+        ),
         (
             field(additionalProperties=field(maxLength=2)),
             field(additionalProperties=field(maxLength=1)),
-            "spec.a.*.a has the maxLength 1 now, and had 2",
+            "spec.a.*.a now has maxLength 1 (was 2)",
         ),
     ],
 )
@@ -65,9 +69,9 @@ def test_what_is_wider_is_fine(old, new):
 @pytest.mark.parametrize(
     ("change", "told"),
     [
-        ({"scope": "Cluster"}, "the scope is Cluster, and was Namespaced"),
-        ({"served": ("v2",)}, "v1 is not served any more"),
-        ({"subresources": ()}, "v1 has no subresource status any more"),
+        ({"scope": "Cluster"}, "the scope changed from Namespaced to Cluster"),
+        ({"served": ("v2",)}, "v1 is no longer served"),
+        ({"subresources": ()}, "v1 no longer has the status subresource"),
     ],
 )
 def test_what_concerns_all_objects_is_told(change, told):

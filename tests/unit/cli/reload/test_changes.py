@@ -6,12 +6,12 @@ import os
 import pytest
 
 from opkit._cli.reload import changes
-from opkit._cli.reload.changes import Watched
+from opkit._cli.reload.changes import FileWatcher
 
 
 @pytest.fixture(autouse=True)
 def at_once(monkeypatch):
-    monkeypatch.setattr(changes, "_LOOK", 0)
+    monkeypatch.setattr(changes, "_POLL_INTERVAL", 0)
 
 
 @pytest.fixture
@@ -46,7 +46,7 @@ def test_a_change_is_told_once(files, change, told):
     """By the name of the file."""
 
     async def watch():
-        watched = Watched(lambda: files.glob("*.py"))
+        watched = FileWatcher(lambda: files.glob("*.py"))
         change(files)
         return [await _changed(watched), await _changed(watched)]
 
@@ -56,4 +56,4 @@ def test_a_change_is_told_once(files, change, told):
 def test_what_was_written_meanwhile_has_changed(files):
     """Whoever has begun to read at that moment may have read what was there before."""
     os.utime(files / "b.py", ns=(3000, 3000))
-    assert asyncio.run(_changed(Watched(lambda: files.glob("*.py"), since=2000))) == ["b.py"]
+    assert asyncio.run(_changed(FileWatcher(lambda: files.glob("*.py"), since=2000))) == ["b.py"]

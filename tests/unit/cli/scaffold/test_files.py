@@ -5,7 +5,7 @@ from pathlib import Path
 
 import opkit._cli.scaffold
 from opkit._cli.scaffold.files import project_files
-from opkit._cli.scaffold.names import Names
+from opkit._cli.scaffold.names import ResourceNames
 from tests.support import ROOT
 
 FOLDER = Path(opkit._cli.scaffold.__file__).parent
@@ -23,5 +23,5 @@ def test_they_are_part_of_the_package():
 
 def test_names_are_replaced_in_paths_too():
     """A definition stands in the file of its name."""
-    files = project_files(Names.of("cake", "bakery.example.org"), typed=False)
+    files = project_files(ResourceNames.of("cake", "bakery.example.org"), typed=False)
     assert "name: cakes.bakery.example.org" in files["config/crds/cakes.bakery.example.org.yaml"]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from opkit._cli.scaffold.names import Names
+from opkit._cli.scaffold.names import ResourceNames
 
 
 @pytest.mark.parametrize(
@@ -18,27 +18,27 @@ from opkit._cli.scaffold.names import Names
 )
 def test_one_name_gives_all(project, kind, plural):
     """The kind in its usual form, and a plural as kubectl has it."""
-    names = Names.of(project, "example.com")
+    names = ResourceNames.of(project, "example.com")
     assert (names.kind, names.singular, names.plural) == (kind, kind.lower(), plural)
 
 
 def test_a_domain_that_only_looks_like_that_of_kubernetes():
-    assert Names.of("shop", "my-k8s.io").group == "my-k8s.io"
+    assert ResourceNames.of("shop", "my-k8s.io").group == "my-k8s.io"
 
 
 @pytest.mark.parametrize(
     ("project", "group", "kind", "told"),
     [
-        ("3d", "example.com", None, "'3d' can't be a kind: name one with --kind"),
-        ("shop", "example.com", "web-shop", "'web-shop' can't be a kind"),
-        ("shop", "example", None, "'example' can't be an API group"),
-        ("shop", "shops.k8s.io", None, "'shops.k8s.io' can't be an API group: use a domain of yours"),
-        ("event", "example.com", None, "Kubernetes has events already: name another kind with --kind"),
-        ("patch", "example.com", None, "handlers can't call an object 'patch'"),
-        ("class", "example.com", None, "handlers can't call an object 'class'"),
+        ("3d", "example.com", None, "'3d' is not a valid kind: pass --kind"),
+        ("shop", "example.com", "web-shop", "'web-shop' is not a valid kind"),
+        ("shop", "example", None, "'example' is not a valid API group"),
+        ("shop", "shops.k8s.io", None, "'shops.k8s.io' is not a valid API group: use a domain that you own"),
+        ("event", "example.com", None, "events is a built-in resource: choose another kind with --kind"),
+        ("patch", "example.com", None, "'patch' is reserved"),
+        ("class", "example.com", None, "'class' is reserved"),
     ],
 )
 def test_what_can_be_none(project, group, kind, told):
     """One line that says what to do."""
     with pytest.raises(ValueError, match=told):
-        Names.of(project, group, kind)
+        ResourceNames.of(project, group, kind)

@@ -12,7 +12,7 @@ def healthy(**more):
 def test_health_needs_all_to_be_well():
     """It names the one that is not, and adds up what fails."""
     found = {1: healthy(probes={"p": 1}), 2: healthy(checks={"loop": {"ok": False, "detail": "late"}}, probes={"p": 2})}
-    body = merging.health(found, {}, ill=[])
+    body = merging.health(found, {}, unhealthy=[])
     assert not body["ok"] and body["checks"]["process 2: loop"] == {"ok": False, "detail": "late"}
     assert body["failing"] == 2 and body["probes"] == {"process 1: p": 1, "process 2: p": 2}
 

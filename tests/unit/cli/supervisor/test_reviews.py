@@ -5,11 +5,11 @@ import socket
 import types
 
 from opkit._cli.supervisor.child import Child
-from opkit._cli.supervisor.endpoints import Shown
+from opkit._cli.supervisor.endpoints import MergedRoutes
 from opkit._cli.supervisor.link import called
-from opkit._cli.supervisor.worker import Member
-from opkit._endpoints.server.listeners import answering
-from opkit._endpoints.status.token_review import open_face
+from opkit._cli.supervisor.worker import WorkerInfo
+from opkit._endpoints.server.listeners import serving
+from opkit._endpoints.status.token_review import internal_route_group
 
 
 class Server:
@@ -22,7 +22,7 @@ class Server:
 
 
 def child(number):
-    return Child(Member(number, f"place/{number}", -1, -1), lambda progress: None)
+    return Child(WorkerInfo(number, f"place/{number}", -1, -1), lambda progress: None)
 
 
 def test_the_first_process_that_answers_gives_the_verdict():
@@ -31,11 +31,11 @@ def test_the_first_process_that_answers_gives_the_verdict():
     async def main():
         ours, theirs = socket.socketpair()
         silent, working = child(1), child(2)
-        judge = Shown([silent, working]).reviews()
+        judge = MergedRoutes([silent, working]).reviews()
         with ours, theirs:
             assert (await judge("early", 0.0))[0] == 500
             working._link = ours
-            async with answering([open_face(types.SimpleNamespace(cluster=Server()))]) as runner:
+            async with serving([internal_route_group(types.SimpleNamespace(cluster=Server()))]) as runner:
 
                 async def answer(token):
                     asking = asyncio.create_task(judge(token, 0.0))
@@ -44,6 +44,6 @@ def test_the_first_process_that_answers_gives_the_verdict():
                     return await asking
 
                 assert await answer("right") is None
-                assert await answer("wrong") == (401, "the token is wrong")
+                assert await answer("wrong") == (401, "invalid token")
 
     asyncio.run(main())

@@ -4,11 +4,11 @@ import os
 
 import pytest
 
-from opkit._cli.supervisor.membership import VARIABLE, this_one
-from opkit._cli.supervisor.worker import Member
+from opkit._cli.supervisor.membership import VARIABLE, current_worker
+from opkit._cli.supervisor.worker import WorkerInfo
 from opkit._core.config.settings import LeaderElectionMode
 
-MEMBER = Member(2, "here/2", 5, 6, 8090)
+MEMBER = WorkerInfo(2, "here/2", 5, 6, 8090)
 
 
 def test_its_place_is_its_own(monkeypatch):
@@ -22,13 +22,13 @@ def test_its_place_is_its_own(monkeypatch):
 def test_what_handlers_start_is_none_of_them(monkeypatch):
     """The variable is taken away when it has been read."""
     descriptors = os.pipe()
-    monkeypatch.setenv(VARIABLE, Member(2, "here", *descriptors).as_text())
-    this_one.cache_clear()
+    monkeypatch.setenv(VARIABLE, WorkerInfo(2, "here", *descriptors).as_text())
+    current_worker.cache_clear()
     try:
-        assert this_one().number == 2 and VARIABLE not in os.environ
+        assert current_worker().number == 2 and VARIABLE not in os.environ
         assert not any(map(os.get_inheritable, descriptors))
     finally:
-        this_one.cache_clear()
+        current_worker.cache_clear()
         for one in descriptors:
             os.close(one)
 
@@ -48,11 +48,11 @@ def test_the_objects_have_to_be_shared(mode):
     settings.leader_election.lease_name = "shop"
     settings.check()
     settings.leader_election.mode = mode
-    with pytest.raises(ValueError, match="has to stay scoped with --processes"):
+    with pytest.raises(ValueError, match="must be scoped with --processes"):
         settings.check()
 
 
 def test_they_need_a_lease_of_their_own():
     """Or they would share with those of any other operator."""
-    with pytest.raises(ValueError, match="name it with --lease"):
+    with pytest.raises(ValueError, match="pass --lease"):
         MEMBER.settings().check()

@@ -1,4 +1,4 @@
-# The custom resource. It is yours: change it here.
+# The CRD of the custom resource. It is not generated, so edit it here.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

@@ -59,8 +59,8 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: '{{ $labels.job }} in {{ $labels.namespace }} can''t be scraped any more.'
-        description: Look at its pods and their last logs. After an uninstallation this ends within an hour.
+        summary: '{{ $labels.job }} in {{ $labels.namespace }} is down or cannot be scraped.'
+        description: Check its pods and their logs. If it was uninstalled, this alert resolves within an hour.
     - alert: OperatorReconcileErrors
       expr: |
         sum by (namespace, job, controller) (rate(controller_runtime_reconcile_errors_total{namespace="operators",job="shop"}[10m]))
@@ -72,8 +72,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: '{{ $labels.controller }}: {{ $value | humanizePercentage }} of all runs fail.'
-        description: '`opkit status` lists the failing objects with their messages.'
+        summary: '{{ $labels.controller }}: {{ $value | humanizePercentage }} of reconciles are failing.'
+        description: '`opkit status` lists the failing objects with their errors.'
     - alert: OperatorObjectsFailing
       expr: max by (namespace, job, resource) (opkit_objects_failing{namespace="operators",job="shop"}) > 0
       for: "30m"
@@ -81,14 +81,14 @@ spec:
         severity: warning
       annotations:
         summary: '{{ $value }} {{ $labels.resource }} have been failing for half an hour.'
-        description: '`opkit status` lists them with their messages.'
+        description: '`opkit status` lists them with their errors.'
     - alert: OperatorDeletionStuck
       expr: max by (namespace, job, resource) (opkit_oldest_terminating_seconds{namespace="operators",job="shop"}) > 1800
       labels:
         severity: warning
       annotations:
-        summary: One of {{ $labels.resource }} has been in deletion for {{ $value | humanizeDuration }}.
-        description: A finalizer of the operator does not succeed. `opkit status` names the object.
+        summary: An object of {{ $labels.resource }} has been terminating for {{ $value | humanizeDuration }}.
+        description: One of the operator's finalizers is not completing. `opkit status` names the object.
     - alert: OperatorQueueStuck
       expr: |
         sum by (namespace, job, controller) (workqueue_depth{namespace="operators",job="shop"}) > 0
@@ -99,8 +99,8 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: '{{ $labels.controller }}: {{ $value }} objects wait, and no run ends.'
-        description: Runs that hang hold all slots. `opkit status` shows what runs, and for how long.
+        summary: '{{ $labels.controller }}: {{ $value }} objects are queued, and no reconcile is finishing.'
+        description: Stuck reconciles occupy all workers. `opkit status` lists them with their durations.
     - alert: OperatorRunStuck
       expr: |
         max by (namespace, job, controller) (workqueue_longest_running_processor_seconds{namespace="operators",job="shop"}) > 900
@@ -108,16 +108,16 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: '{{ $labels.controller }}: a run has taken {{ $value | humanizeDuration }} so far.'
-        description: '`opkit status` names the object. The controller''s option `timeout` limits the time of a run.'
+        summary: '{{ $labels.controller }}: a reconcile has been running for {{ $value | humanizeDuration }}.'
+        description: '`opkit status` names the object. Set the handler''s `timeout` to limit a reconcile''s duration.'
     - alert: OperatorStreamSilent
       expr: max by (namespace, job, resource) (opkit_stream_silence_seconds{namespace="operators",job="shop"}) > 180
       for: "5m"
       labels:
         severity: critical
       annotations:
-        summary: Nothing has been heard of {{ $labels.resource }} for {{ $value | humanizeDuration }}.
-        description: The operator can't watch them, and misses changes. Its log has the reason.
+        summary: The watch on {{ $labels.resource }} has had no response for {{ $value | humanizeDuration }}.
+        description: The operator is missing changes to this resource. See its log for the cause.
     - alert: OperatorNoLeader
       expr: |
         sum by (namespace, job, name) (leader_election_master_status{namespace="operators",job="shop"}) < 1
@@ -126,8 +126,8 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: No replica leads {{ $labels.name }}, so nothing is reconciled.
-        description: Look at the Lease of that name, and at the logs of the replicas.
+        summary: The Lease {{ $labels.name }} has no leader, so nothing is reconciled.
+        description: Check the Lease and the replicas' logs.
     - alert: OperatorObjectsUnowned
       expr: |
         sum by (namespace, job) (opkit_slots{state="held",namespace="operators",job="shop"})
@@ -136,13 +136,13 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: A part of the objects of {{ $labels.job }} has no replica.
-        description: Look at `opkit lease --lease NAME`, and at the logs of the replicas.
+        summary: Some shards of {{ $labels.job }} are not held by any replica.
+        description: Check `opkit lease --lease NAME` and the replicas' logs.
     - alert: OperatorLoopLate
       expr: max by (namespace, job, instance, pod) (opkit_loop_lag_seconds{namespace="operators",job="shop"}) > 1
       for: "5m"
       labels:
         severity: warning
       annotations:
-        summary: The event loop of {{ $labels.instance }} is late by {{ $value | humanizeDuration }}.
-        description: An `async def` handler blocks it, or the pod has too little CPU.
+        summary: The event loop of {{ $labels.instance }} lags by {{ $value | humanizeDuration }}.
+        description: An `async def` handler is blocking the loop, or the pod has too little CPU.
