@@ -1,15 +1,7 @@
 """
-Metrics of a running operator, in Prometheus' terms and under controller-runtime's names.
+Export an operator's Prometheus metrics from a program that runs its own metrics server.
 
-    families      every metric: its name, type, labels and meaning, as values
-    readings      what each of them is at this moment, read from an operator
-    values        single values of them, for tests
-    collector     the same for `prometheus_client`, for programs with a server of their own
-    page          the face that shows them at `/metrics`
-
-    prometheus_client.REGISTRY.register(opkit.metrics.Collector(operator))
-
-What is counted is counted anyway, as plain numbers. Only `collector` and `page` need prometheus-client.
+`opkit run --metrics ADDRESS` serves the same metrics without any code. Both need prometheus-client.
 """
 
 from __future__ import annotations

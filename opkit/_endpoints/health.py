@@ -26,16 +26,16 @@ if TYPE_CHECKING:
 
     from opkit._runtime.operator import Operator
 
-# Seconds by which the loop may be late. More means that something blocks it: a sync call in an async handler.
+# The event loop lag, in seconds, at which liveness fails. The usual cause is a blocking call in an async handler.
 _MOST_LAG = 5.0
 
-# So many of what is not listed yet are named.
+# The maximum number of unsynced watches named in a message.
 _NAMED = 5
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Check:
-    """One thing that was looked at."""
+    """Hold the result of one liveness check."""
 
     name: str
     ok: bool
@@ -43,41 +43,41 @@ class Check:
 
 
 def check(operator: Operator, clock: Clock, lag: float) -> list[Check]:
-    """All checks of a running operator; `lag` is by how many seconds its loop is late."""
-    checks = [Check("loop", lag < _MOST_LAG, f"late by {lag:.3f} s")]
+    """Run the liveness checks. `lag` is the event loop lag in seconds."""
+    checks = [Check("loop", lag < _MOST_LAG, f"lag {lag:.3f} s")]
     for stream in operator.streams():
         # A watch retries forever, and a new process would do no better.
         failing = f"; failed attempts: {stream.failures}" if stream.problem is not None else ""
         detail = f"last response {clock.now() - stream.last_sign:.0f} s ago{failing}"
         checks.append(Check(f"stream of {stream.scope}", True, detail))
-    checks += [Check(name, False, "has died") for name in operator.dead()]
+    checks += [Check(name, False, "exited unexpectedly") for name in operator.dead()]
     if (leadership := operator.leadership()).mode is not LeaderElectionMode.NONE:
-        left = f", for another {leadership.valid_for:.1f} s at least" if leadership.valid_for is not None else ""
-        # Whatever its state: an election that has died has ended the operator.
+        left = f", valid for at least {leadership.valid_for:.1f} s" if leadership.valid_for is not None else ""
+        # Always healthy: if the election loop dies, the operator exits anyway.
         checks.append(Check("lease", True, f"{leadership.state}{left}"))
     if (queue_client := operator._internals.queue_client) is not None:
-        checks.append(Check("queue", True, queue_client.error or "it answers"))  # a restart would not bring it back
+        checks.append(Check("queue", True, queue_client.error or "reachable"))  # a restart would not fix the backend
     return checks
 
 
 class Phase(enum.StrEnum):
-    """Where an operator is between its start and its end."""
+    """Name the phases of an operator's lifecycle."""
 
     STARTING = "starting"
     """Startup handlers or the login are running, or no replica leads yet."""
     LISTING = "listing"
-    """What there is to serve is not completely known yet."""
+    """API discovery or the initial lists are incomplete."""
     READY = "ready"
     CUT_OFF = "cut off"
     """The shared queue or the Leases can't be used, or every watch is denied."""
     STANDBY = "standby"
-    """Everything is known, and another replica leads."""
+    """The caches are synced, and this replica is not the leader."""
     STOPPING = "stopping"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Readiness:
-    """Whether an operator is ready, and why."""
+    """Hold an operator's phase and the reason for it."""
 
     phase: Phase
     reason: str
@@ -88,39 +88,39 @@ class Readiness:
 
 
 def readiness(operator: Operator) -> Readiness:
-    """Whether an operator is ready at this moment."""
+    """Return the operator's current readiness."""
     if operator.is_stopping:
-        return Readiness(Phase.STOPPING, "it is stopping")
+        return Readiness(Phase.STOPPING, "shutting down")
     if not operator.is_connected:
-        return Readiness(Phase.STARTING, "it is starting: startup handlers and the login come first")
+        return Readiness(Phase.STARTING, "waiting for startup handlers and authentication")
     if operator.unserved() is None:
-        return Readiness(Phase.LISTING, "the API server has not said yet what it serves")
+        return Readiness(Phase.LISTING, "waiting for API discovery")
     if missing := [str(stream.scope) for stream in operator.streams() if not stream.listed]:
         more = f" and {len(missing) - _NAMED} more" if len(missing) > _NAMED else ""
-        return Readiness(Phase.LISTING, f"not listed yet: {', '.join(missing[:_NAMED])}{more}")
+        return Readiness(Phase.LISTING, f"waiting for caches to sync: {', '.join(missing[:_NAMED])}{more}")
     # While one watch works, so does a part of the operator.
     if (streams := operator.streams()) and all(stream.is_denied for stream in streams):
-        return Readiness(Phase.CUT_OFF, "the API server denies every watch; the log has the fix")
+        return Readiness(Phase.CUT_OFF, "the API server denies every watch; see the log for the missing permissions")
     if (queue_client := operator._internals.queue_client) is not None and queue_client.error:
-        return Readiness(Phase.CUT_OFF, f"the shared queue can't be used: {queue_client.error}")
+        return Readiness(Phase.CUT_OFF, f"the shared queue is unavailable: {queue_client.error}")
     leadership = operator.leadership()
     if leadership.problem is not None:
         return Readiness(Phase.CUT_OFF, f"leader election is blocked: {leadership.problem}")
     if operator.leads:
-        does = "it takes from the shared queue" if operator.settings.queue.role is Role.WORK else "everything is listed"
+        does = "processing the shared queue" if operator.settings.queue.role is Role.WORK else ("caches synced")
         return Readiness(Phase.READY, does)
     if leadership.state is ElectionState.SUSPECT:
-        return Readiness(Phase.STANDBY, "everything is listed, and nothing runs, since the Lease can't be renewed")
+        return Readiness(Phase.STANDBY, "caches synced; reconciles are paused until the Lease is renewed")
     if leadership.mode is LeaderElectionMode.SINGLE and not leadership.holder:
         # Only the first write shows whether the Lease can be taken. A rollout must not continue before that.
-        return Readiness(Phase.STARTING, "everything is listed, and no replica holds the Lease yet")
+        return Readiness(Phase.STARTING, "caches synced; no replica holds the Lease yet")
     if leadership.holder:
-        return Readiness(Phase.STANDBY, f"everything is listed, and another replica leads ({leadership.holder})")
-    return Readiness(Phase.STANDBY, "everything is listed, and this replica is waiting to become the leader")
+        return Readiness(Phase.STANDBY, f"caches synced; the leader is {leadership.holder}")
+    return Readiness(Phase.STANDBY, "caches synced; waiting to become the leader")
 
 
 def _as_json(value: Any) -> Any:
-    """Return a probe's result as JSON data, or a description of why it is none."""
+    """Return a probe's result as JSON data, or an error message if it cannot be converted."""
     try:
         return json.loads(json.dumps(value, default=_default), parse_constant=str)
     except Exception as error:  # `default` runs the user's code
@@ -141,8 +141,8 @@ def _default(value: Any) -> Any:
     return list(value) if isinstance(value, Set) else str(value)
 
 
-def face(operator: Operator, path: str = "/healthz") -> RouteGroup:
-    """The health at this path, and beside it at `/readyz` whether the operator is ready."""
+def route_group(operator: Operator, path: str = "/healthz") -> RouteGroup:
+    """Return the liveness route at `path`, and the readiness route at `/readyz`."""
     import aiohttp.web
 
     async def answer_health(request: aiohttp.web.Request) -> aiohttp.web.Response:
@@ -163,4 +163,4 @@ def face(operator: Operator, path: str = "/healthz") -> RouteGroup:
         return aiohttp.web.json_response(body, status=200 if now.is_ready else 503)
 
     routes = (aiohttp.web.get(path, answer_health), aiohttp.web.get("/readyz", answer_readiness))
-    return RouteGroup("the health", routes)
+    return RouteGroup("probes", routes)

@@ -1,9 +1,8 @@
 """
-Triggers from outside over HTTP: `POST /reconcile/<resource>/<namespace>/<name>`, or without a namespace.
+Accept reconcile requests over HTTP at `POST /reconcile/<resource>[/<namespace>]/<name>`.
 
-Takes an operator, or several as one, and a token; asks for runs. Answers 202 when a run was accepted, 404 for an object
-that is not known, 401 without the token, 429 when it is asked too often, 503 while the operator can't accept anything.
-Off unless asked for, on loopback unless told otherwise.
+The status is 202 if the request was queued, 401 without the token, 404 for an unknown object, 429 when rate-limited,
+and 503 while the operator cannot accept requests.
 """
 
 from __future__ import annotations
@@ -26,28 +25,28 @@ from opkit.errors import ApiError, BacklogError, NotFound
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
-# Requests in a second, and at once after a quiet time.
+# The rate limit: requests per second, and the burst size.
 _RATE = 50.0
 _BURST = 200.0
 
-# Marks what comes from another replica.
+# Marks a request that another replica forwarded.
 _FORWARDED = "X-Opkit-Forwarded"
 
-# Seconds for a shared queue to take a trigger: less than those who forward one wait.
+# Seconds for a shared queue to store a trigger. This is shorter than the forwarding timeout.
 _STORING = 4.0
 
-_PATIENCE = aiohttp.ClientTimeout(total=5)
+_FORWARD_TIMEOUT = aiohttp.ClientTimeout(total=5)
 
 
 class Bucket:
-    """A token bucket: so many requests at once, and so many a second after that."""
+    """Limit the request rate with a token bucket."""
 
     def __init__(self) -> None:
         self._left = _BURST
         self._at = -math.inf
 
     def take(self, now: float) -> float:
-        """Take one; the seconds to wait if there is none (0: taken)."""
+        """Take a token and return 0, or return the seconds until one is available."""
         self._left = min(_BURST, self._left + (now - self._at) * _RATE)
         self._at = now
         if self._left < 1:
@@ -56,35 +55,37 @@ class Bucket:
         return 0.0
 
 
-class Verdict(NamedTuple):
-    """What becomes of a trigger."""
+class TriggerResult(NamedTuple):
+    """Hold the outcome of a trigger request."""
 
     status: int
-    """That of HTTP."""
+    """The HTTP status."""
     message: str
     address: str | None = None
-    """Where the replica can be reached that has the object, if it is another one."""
+    """The address of the replica that the object is assigned to, if it is another one."""
 
 
-BUSY = Verdict(503, "the operator is not accepting triggers at the moment")
+BUSY = TriggerResult(503, "the operator is not accepting triggers at the moment")
 
-_UNKNOWN = Verdict(404, "no such object is served here")
+_UNKNOWN = TriggerResult(404, "the object is not in the operator's cache")
 
-Ask = Callable[[str, str | None, str], Awaitable[Verdict]]
-"""Asks for a run of an object, named by resource, namespace and name."""
+Submit = Callable[[str, str | None, str], Awaitable[TriggerResult]]
+"""A function that queues a reconcile, given a resource, a namespace and a name."""
 
 
-async def trigger(operator: Operator, resource: str, namespace: str | None, name: str) -> Verdict:
-    """Ask one operator for a run. To be called in its loop."""
+async def trigger(operator: Operator, resource: str, namespace: str | None, name: str) -> TriggerResult:
+    """Queue a reconcile of an object. Call this in the operator's event loop."""
     if not operator.is_ready:
         return BUSY
     if operator.settings.queue.role is Role.WORK:
-        return Verdict(404, "this process has the role `work` and no cache; send triggers to a process that watches")
+        return TriggerResult(
+            404, "this process has the role `work` and no cache; send triggers to a process that watches"
+        )
     try:
         ResourceSelector.parse(resource)
     except TypeError as error:
-        return Verdict(404, str(error))
-    # Only those with the token get here, so that names can't be probed from outside.
+        return TriggerResult(404, str(error))
+    # The token was already checked, so a 404 reveals no names to unauthenticated clients.
     if not operator.knows(resource, name, namespace):
         return _UNKNOWN
     if operator.trigger(resource, name, namespace):
@@ -97,92 +98,92 @@ async def trigger(operator: Operator, resource: str, namespace: str | None, name
         return BUSY
 
 
-async def _kept(operator: Operator) -> Verdict:
-    """The answer to a trigger that was accepted: with a shared queue, once that has it, so that no crash loses it."""
+async def _kept(operator: Operator) -> TriggerResult:
+    """Acknowledge a trigger. With a shared queue, wait until it is stored, so that a crash cannot lose it."""
     if (queue_client := operator._internals.queue_client) is not None:
         try:
             async with asyncio.timeout(_STORING):
                 await queue_client.outbox.stored()
         except (BacklogError, TimeoutError):
-            return Verdict(503, "the shared queue does not answer")
-    return Verdict(202, "accepted")
+            return TriggerResult(503, "the shared queue is not responding")
+    return TriggerResult(202, "accepted")
 
 
 class _Server:
-    def __init__(self, ask: Ask, token: str) -> None:
+    def __init__(self, submit: Submit, token: str) -> None:
         if not token:
             raise ValueError("the token for triggers is empty")
-        self._ask = ask
+        self._submit = submit
         self._token = token.encode()
         self._bucket = Bucket()
 
     async def answer(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
         if not _is_allowed(request, self._token):
-            return _response(Verdict(401, "a bearer token is needed"))
-        # After the token: whoever has none can't use up the others' share.
+            return _response(TriggerResult(401, "a bearer token is needed"))
+        # Check this after the token, so that unauthenticated clients cannot use up the limit.
         if (wait := self._bucket.take(LoopClock().now())) > 0:
-            return _response(Verdict(429, "too many triggers"), int(wait) + 1)
-        verdict = await self._ask(*_place(request))
-        if verdict.address is not None and _FORWARDED not in request.headers:
-            return await _forwarded(request, verdict.address)
-        return _response(verdict)
+            return _response(TriggerResult(429, "too many triggers"), int(wait) + 1)
+        result = await self._submit(*_place(request))
+        if result.address is not None and _FORWARDED not in request.headers:
+            return await _forwarded(request, result.address)
+        return _response(result)
 
 
 def _place(request: aiohttp.web.Request) -> tuple[str, str | None, str]:
-    """The resource, namespace and name of the object that is meant."""
+    """Return the resource, namespace and name from the request path."""
     place = request.match_info
     return place["resource"], place.get("namespace"), place["name"]
 
 
 def _is_allowed(request: aiohttp.web.Request, token: bytes) -> bool:
     scheme, _, given = request.headers.get("Authorization", "").partition(" ")
-    # In constant time: how much of a guess is right must not show in how long it takes.
+    # Compare in constant time, to prevent timing attacks.
     return scheme.lower() == "bearer" and hmac.compare_digest(given.strip().encode("utf-8", "replace"), token)
 
 
 async def _forwarded(request: aiohttp.web.Request, address: str) -> aiohttp.web.Response:
-    """The answer of the replica that has the object. It passes nothing on, whatever it thinks of that."""
+    """Forward a trigger to the object's replica. A header keeps that replica from forwarding it again."""
     headers = {"Authorization": request.headers["Authorization"], _FORWARDED: "1"}
     try:
         async with (
-            aiohttp.ClientSession(timeout=_PATIENCE) as session,
+            aiohttp.ClientSession(timeout=_FORWARD_TIMEOUT) as session,
             session.post(f"http://{address}{request.rel_url}", headers=headers) as answer,
         ):
             message = str((await answer.json())["message"])
-            return _response(Verdict(answer.status, message), int(answer.headers.get("Retry-After", "1")))
-    except (aiohttp.ClientError, OSError, ValueError, KeyError):  # it has gone, or is about to
-        return _response(Verdict(503, "the replica that has the object gives no answer"))
+            return _response(TriggerResult(answer.status, message), int(answer.headers.get("Retry-After", "1")))
+    except (aiohttp.ClientError, OSError, ValueError, KeyError):  # the replica has exited or is stopping
+        return _response(TriggerResult(503, "the replica that the object is assigned to is not responding"))
 
 
-def _response(verdict: Verdict, wait: int = 1) -> aiohttp.web.Response:
-    headers = {"Retry-After": str(wait)} if verdict.status in (429, 503) else None
-    body = {"message": verdict.message}
-    return aiohttp.web.json_response(body, status=verdict.status, headers=headers)
+def _response(result: TriggerResult, wait: int = 1) -> aiohttp.web.Response:
+    headers = {"Retry-After": str(wait)} if result.status in (429, 503) else None
+    body = {"message": result.message}
+    return aiohttp.web.json_response(body, status=result.status, headers=headers)
 
 
-def face(operator: Operator, token: str) -> RouteGroup:
-    """Triggers for those who send this token."""
+def route_group(operator: Operator, token: str) -> RouteGroup:
+    """Return an operator's trigger routes, protected by a bearer token."""
 
-    async def ask(resource: str, namespace: str | None, name: str) -> Verdict:
+    async def submit(resource: str, namespace: str | None, name: str) -> TriggerResult:
         return await trigger(operator, resource, namespace, name)
 
-    return face_of(ask, token)
+    return route_group_for(submit, token)
 
 
-def face_of(ask: Ask, token: str) -> RouteGroup:
-    """The same for whatever takes triggers."""
-    return _face(_Server(ask, token).answer)
+def route_group_for(submit: Submit, token: str) -> RouteGroup:
+    """Return trigger routes that call `submit`, protected by a bearer token."""
+    return _routes(_Server(submit, token).answer)
 
 
-def open_face(operator: Operator) -> RouteGroup:
-    """The verdicts themselves, without a token: for a place where nobody gets who has not been asked for one."""
+def internal_route_group(operator: Operator) -> RouteGroup:
+    """Return unauthenticated trigger routes for the parent process, which has already checked the token."""
 
     async def answer(request: aiohttp.web.Request) -> aiohttp.web.Response:
         return aiohttp.web.json_response((await trigger(operator, *_place(request)))._asdict())
 
-    return _face(answer)
+    return _routes(answer)
 
 
-def _face(answer: Callable[[aiohttp.web.Request], Awaitable[aiohttp.web.Response]]) -> RouteGroup:
+def _routes(answer: Callable[[aiohttp.web.Request], Awaitable[aiohttp.web.Response]]) -> RouteGroup:
     paths = ("/reconcile/{resource}/{name}", "/reconcile/{resource}/{namespace}/{name}")
     return RouteGroup("triggers", tuple(aiohttp.web.post(path, answer) for path in paths))

@@ -1,9 +1,6 @@
 """
-The page: what a running operator does, for people with a browser.
+Serve the web UI: one HTML document that reads the status API.
 
-One document over the JSON API of `opkit.state`, with its style and its scripts in it: nothing is built, and nothing is
-asked of another host. Everything that it shows is text.
-
-    document    the files of this folder as one
-    face        where it is served, beside the API
+Styles and scripts are inlined, so there is no build step and no request to another host. All data is rendered as text,
+never as markup.
 """

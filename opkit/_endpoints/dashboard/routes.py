@@ -1,12 +1,7 @@
 """
-The face of the page: one document at `/`, beside the API that it asks.
+Serve the web UI at `/`, next to the status API.
 
-The document says nothing of the operator, so it is given to whoever asks this host for it: what it shows, the API
-gives only to those who may know.
-
-The document: the page's files as one.
-
-Takes a nonce, by which the browser knows the style and the script for ours; gives HTML. Knows nothing of an operator.
+The document contains no operator data, so it needs no authentication; the API does.
 """
 
 from __future__ import annotations
@@ -21,18 +16,18 @@ import aiohttp.web
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status import routes as state
 from opkit._endpoints.status.authentication import Authenticator
-from opkit._endpoints.status.state import Source
+from opkit._endpoints.status.state import StatusSource
 
-# In the order in which they build on each other.
-_SCRIPTS = ("dom", "words", "operator", "parts", "overview", "objects", "object", "main")
+# In dependency order.
+_SCRIPTS = ("dom", "format", "operator", "parts", "overview", "objects", "object", "main")
 
 
 def document(nonce: str) -> str:
-    """The page, with this nonce."""
+    """Return the HTML document. The nonce authorizes its inline style and script."""
     return _template().replace("{nonce}", nonce)
 
 
-@functools.cache  # they are part of the package
+@functools.cache  # package files do not change
 def _template() -> str:
     folder = files("opkit._endpoints.dashboard")
     script = "\n".join(folder.joinpath("scripts", f"{name}.js").read_text("utf-8") for name in _SCRIPTS)
@@ -46,14 +41,14 @@ _POLICY = (
 )
 
 
-def face(source: Source, guard: Authenticator) -> RouteGroup:
-    """The page and its API, for those whom the guard lets pass."""
+def face(source: StatusSource, authenticator: Authenticator) -> RouteGroup:
+    """Return the routes of the web UI and the status API."""
 
     async def page(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
         nonce = secrets.token_urlsafe(16)
         headers = {**state.HEADERS, "Content-Security-Policy": _POLICY.format(nonce=nonce)}
         return aiohttp.web.Response(text=document(nonce), content_type="text/html", headers=headers)
 
-    api = state.face(source, guard)
-    root = aiohttp.web.get("/", state.addressed(page, guard))
-    return dataclasses.replace(api, name="the page", routes=(root, *api.routes))
+    api = state.route_group(source, authenticator)
+    root = aiohttp.web.get("/", state.addressed(page, authenticator))
+    return dataclasses.replace(api, name="the web UI", routes=(root, *api.routes))

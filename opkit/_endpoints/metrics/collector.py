@@ -1,8 +1,4 @@
-"""
-The collector: opkit's metrics for `prometheus_client`.
-
-Takes readings; gives the library's families, with bucket bounds spelled as Go spells them. Needs the extra `metrics`.
-"""
+"""Expose opkit's metrics to `prometheus_client`, with bucket bounds formatted as in Go."""
 
 from __future__ import annotations
 
@@ -21,25 +17,36 @@ if TYPE_CHECKING:
 
 class Collector(_Collector):
     """
-    The metrics of one operator, for a registry of `prometheus_client`, in a program with a server of its own.
+    Expose an operator's metrics to a `prometheus_client` registry, for programs that run their own metrics server.
 
-    Can be collected from any thread, before the operator runs and after it has ended.
+    Metrics can be collected from any thread, also before the operator starts and after it stops. Requires the `metrics`
+    extra.
+
+    ```python
+    import prometheus_client
+
+    from opkit.metrics import Collector
+
+    def serve_metrics(operator: opkit.Operator) -> None:
+        prometheus_client.REGISTRY.register(Collector(operator))
+        prometheus_client.start_http_server(8080, addr="127.0.0.1")
+    ```
     """
 
     def __init__(self, operator: Operator) -> None:
         self._operator = operator
 
     def collect(self) -> Iterator[Metric]:
-        """All metrics at this moment. Waits for the operator's loop, which needs a few milliseconds for it."""
+        """Yield the current metrics. Blocks for a few milliseconds while the operator's event loop reads them."""
         yield from metrics_of(self._operator.in_loop(read, self._operator))
 
     def describe(self) -> Iterable[Metric]:
-        """The names alone: a registry asks for them when the collector is registered."""
+        """Return the metrics without samples. A registry calls this when the collector is registered."""
         return metrics_of({family: [] for family in ALL})
 
 
 def metrics_of(readings: Mapping[Family, Iterable[Sample]]) -> Iterator[Metric]:
-    """Readings as the library has them."""
+    """Convert samples to `prometheus_client` metric families."""
     for family, samples in readings.items():
         metric = _KINDS[family.kind](family.name, family.help, labels=family.labels)
         for sample in samples:

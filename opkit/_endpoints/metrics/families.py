@@ -1,8 +1,8 @@
 """
-Families: every metric that opkit shows, as values.
+Define every metric that opkit exports. docs/reference/metrics.md is generated from this list.
 
-The one list of them: readings are made for it, and the table in docs/operating.md is made from it. Names, labels and
-buckets of the first part are those of controller-runtime and client-go, so that their dashboards and alerts fit.
+The first group has the names, labels and buckets of controller-runtime and client-go, so existing dashboards and alerts
+work.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Literal
 
 Kind = Literal["counter", "gauge", "histogram"]
 
-# As Go writes them: Prometheus 2 takes "1" and "1.0" for two series, and every rule on `le="1"` would find nothing.
+# Formatted as in Go: Prometheus 2 treats "1" and "1.0" as different series, which would break rules on `le="1"`.
 RUN_BUCKETS = (
     "0.005", "0.01", "0.025", "0.05", "0.1", "0.15", "0.2", "0.25", "0.3", "0.35", "0.4", "0.45", "0.5", "0.6", "0.7",
     "0.8", "0.9", "1", "1.25", "1.5", "1.75", "2", "2.5", "3", "3.5", "4", "4.5", "5", "6", "7", "8", "9", "10", "15",
@@ -27,246 +27,245 @@ REQUEST_BUCKETS = ("0.005", "0.025", "0.1", "0.25", "0.5", "1", "2", "4", "8", "
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Family:
-    """One metric."""
+    """Describe one metric family."""
 
     name: str
     kind: Kind
     help: str
     labels: tuple[str, ...] = ()
     buckets: tuple[str, ...] = ()
-    """The bounds of a histogram, without the infinite one."""
+    """The upper bounds of a histogram's buckets, excluding +Inf."""
 
 
 _QUEUE = ("name", "controller")
 
 ALL = (
-    # controller-runtime's.
-    Family("controller_runtime_reconcile_total", "counter", "Runs by their result.", ("controller", "result")),
-    Family("controller_runtime_reconcile_errors_total", "counter", "Runs that failed.", ("controller",)),
+    # Compatible with controller-runtime and client-go.
+    Family("controller_runtime_reconcile_total", "counter", "Reconciles by result.", ("controller", "result")),
+    Family("controller_runtime_reconcile_errors_total", "counter", "Failed reconciles.", ("controller",)),
     Family(
         "controller_runtime_terminal_reconcile_errors_total",
         "counter",
-        "Failed runs that are not retried.",
+        "Failed reconciles that are not retried.",
         ("controller",),
     ),
     Family(
         "controller_runtime_reconcile_panics_total",
         "counter",
-        "Runs in which opkit itself failed, not the handler.",
+        "Reconciles that failed because of an error in opkit, not in the handler.",
         ("controller",),
     ),
     Family(
         "controller_runtime_reconcile_timeouts_total",
         "counter",
-        "Runs that took longer than their time limit.",
+        "Reconciles that exceeded their timeout.",
         ("controller",),
     ),
     Family(
         "controller_runtime_reconcile_time_seconds",
         "histogram",
-        "Duration of runs, with finalizers and patches.",
+        "Duration of reconciles, including finalizers and patches.",
         ("controller",),
         RUN_BUCKETS,
     ),
     Family(
         "controller_runtime_max_concurrent_reconciles",
         "gauge",
-        "Runs that may go on at the same time. All controllers of a resource share this limit.",
+        "Maximum number of concurrent reconciles. All controllers of a resource share this limit.",
         ("controller",),
     ),
-    Family("controller_runtime_active_workers", "gauge", "Runs that go on.", ("controller",)),
-    Family("workqueue_depth", "gauge", "Requests that are due and have not begun.", (*_QUEUE, "priority")),
+    Family("controller_runtime_active_workers", "gauge", "Active reconciles.", ("controller",)),
+    Family("workqueue_depth", "gauge", "Requests that are due and have not started.", (*_QUEUE, "priority")),
     Family(
         "workqueue_adds_total",
         "counter",
-        "Requests that were added. Those merged into a waiting one don't count.",
+        "Requests added to the queue, excluding those merged into a waiting request.",
         _QUEUE,
     ),
-    Family(
-        "workqueue_retries_total", "counter", "Requests with a delay: retries, and runs a handler asked for.", _QUEUE
-    ),
+    Family("workqueue_retries_total", "counter", "Requests added with a delay: retries and requeues.", _QUEUE),
     Family(
         "workqueue_queue_duration_seconds",
         "histogram",
-        "Time from when a request was due until its run began.",
+        "Time from when a request was due until its reconcile started.",
         _QUEUE,
         QUEUE_BUCKETS,
     ),
-    Family(
-        "workqueue_work_duration_seconds", "histogram", "Time that requests took to be served.", _QUEUE, QUEUE_BUCKETS
-    ),
-    Family(
-        "workqueue_unfinished_work_seconds", "gauge", "Time that the runs going on have taken so far, added up.", _QUEUE
-    ),
+    Family("workqueue_work_duration_seconds", "histogram", "Time spent processing a request.", _QUEUE, QUEUE_BUCKETS),
+    Family("workqueue_unfinished_work_seconds", "gauge", "Total elapsed time of all active reconciles.", _QUEUE),
     Family(
         "workqueue_longest_running_processor_seconds",
         "gauge",
-        "Time that the longest of them has taken so far.",
+        "Elapsed time of the longest active reconcile.",
         _QUEUE,
     ),
     Family(
         "rest_client_requests_total",
         "counter",
-        "Requests to the API server, each attempt by itself. Without a response the code is `<error>`.",
+        "Requests to the API server, counting each attempt. The code is `<error>` if there was no response.",
         ("code", "method", "host"),
     ),
     Family(
         "rest_client_request_duration_seconds",
         "histogram",
-        "Time until the API server's response, watches left out. Only with `settings.metrics.client_durations`.",
+        "Latency of API requests, excluding watches. Only with `settings.metrics.client_durations`.",
         ("verb", "host"),
         REQUEST_BUCKETS,
     ),
+    Family("certwatcher_read_certificate_total", "counter", "Reads of the TLS certificate. Only with `--metrics-tls`."),
     Family(
-        "certwatcher_read_certificate_total", "counter", "How often a certificate was read. Only with `--metrics-tls`."
+        "certwatcher_read_certificate_errors_total",
+        "counter",
+        "Failed reads of the TLS certificate. Only with `--metrics-tls`.",
     ),
-    Family("certwatcher_read_certificate_errors_total", "counter", "How often that failed. Only with `--metrics-tls`."),
     Family(
         "leader_election_master_status",
         "gauge",
-        "1 for the replica that leads. Only with a leader election.",
+        "1 if this replica is the leader, otherwise 0. Only with leader election.",
         ("name",),
     ),
     Family(
         "leader_election_slowpath_total",
         "counter",
-        "How often the Lease had to be read, since a write of it was refused. Only with a leader election.",
+        "Reads of the Lease after a rejected update. Only with leader election.",
         ("name",),
     ),
-    # opkit's own.
-    Family(
-        "opkit_lease_renew_seconds", "histogram", "Time until renewals of the Lease were answered.", (), REQUEST_BUCKETS
-    ),
-    Family("opkit_lease_transitions_total", "counter", "How often this replica has begun to lead."),
+    # Specific to opkit.
+    Family("opkit_lease_renew_seconds", "histogram", "Latency of Lease renewals.", (), REQUEST_BUCKETS),
+    Family("opkit_lease_transitions_total", "counter", "Times that this replica became the leader."),
     Family(
         "opkit_lease_suspect_total",
         "counter",
-        "How often this replica has paused, because it could not renew its Lease.",
+        "Times that this replica paused because it could not renew its Lease.",
     ),
-    Family("opkit_ring_members", "gauge", "Replicas that share the objects."),
-    Family("opkit_ring_epoch", "gauge", "How often the objects were divided anew."),
+    Family("opkit_ring_members", "gauge", "Replicas among which the objects are sharded."),
+    Family("opkit_ring_epoch", "gauge", "Epoch of the shard map, which increases with each reassignment."),
     Family(
         "opkit_slots",
         "gauge",
-        "Parts of the objects: `all` that there are, and those that this replica has (`held`), or will have as soon "
-        "as nothing runs in them elsewhere (`taking`).",
+        "Shards: `all` in total, `held` by this replica, and `taking` once their reconciles finish on "
+        "the previous replica.",
         ("state",),
     ),
     Family(
         "opkit_handover_seconds",
         "histogram",
-        "Time until this replica had all that it got by a new division of the objects.",
+        "Time until this replica held all shards that a new shard map assigned to it.",
         (),
         REQUEST_BUCKETS,
     ),
     Family(
         "opkit_writes_fenced_total",
         "counter",
-        "Writes that were not sent, because another replica may have led by then, or another worker begun.",
+        "Writes that were not sent because this replica may have lost its leadership or its claim.",
     ),
     Family(
         "opkit_backlog_waiting",
         "gauge",
-        "Entries of the shared queue that are `due`, or `scheduled` for later. Whoever watches counts them every 15 "
-        "seconds; if there are very many, less often.",
+        "Shared queue entries that are `due`, or `scheduled` for later. Watching processes count them "
+        "every 15 seconds, or less often for a very large queue.",
         ("resource", "controller", "state"),
     ),
     Family(
         "opkit_backlog_held",
         "gauge",
-        "Entries of the shared queue that are with workers. Counted likewise.",
+        "Shared queue entries claimed by workers. Counted together with `opkit_backlog_waiting`.",
         ("resource", "controller"),
     ),
     Family(
         "opkit_backlog_take_seconds",
         "histogram",
-        "Time until the shared queue has given out entries.",
+        "Latency of claiming entries from the shared queue.",
         (),
         REQUEST_BUCKETS,
     ),
     Family(
         "opkit_backlog_expired_total",
         "counter",
-        "Entries that this process has put back, because their workers did not come back.",
+        "Shared queue entries that this process requeued because their claims expired.",
     ),
     Family(
         "opkit_backlog_lost_total",
         "counter",
-        "Runs here that did not count any more, because the shared queue could not be reached in time.",
+        "Reconciles whose claim was lost because the shared queue was unreachable.",
     ),
-    Family("opkit_backlog_unsent", "gauge", "Requests that are kept in memory until the shared queue has them."),
+    Family("opkit_backlog_unsent", "gauge", "Requests buffered in memory until the shared queue accepts them."),
     Family(
         "opkit_stream_shards",
         "gauge",
-        "Watches that leave out what other replicas have; `by` tells whether the API server does, or opkit.",
+        "Watches restricted to this replica's shards; `by` is where the filtering happens, `server` or `client`.",
         ("by",),
     ),
-    Family("opkit_info", "gauge", "Always 1; the labels tell the versions.", ("version", "python", "kopf")),
+    Family(
+        "opkit_info",
+        "gauge",
+        "Always 1; the labels give the versions of opkit, Python and kopf.",
+        ("version", "python", "kopf"),
+    ),
     Family(
         "opkit_events_total",
         "counter",
-        "Watch events, and whether they led to a request; `by` names the filter that refused.",
+        "Watch events, and whether they queued a request; `by` names the filter that rejected the event.",
         ("controller", "type", "verdict", "by"),
     ),
-    Family(
-        "opkit_requests_merged_total", "counter", "Requests that were merged into one that waited.", ("controller",)
-    ),
-    Family(
-        "opkit_requests_discarded_total", "counter", "Requests that the conflict strategy dropped.", ("controller",)
-    ),
+    Family("opkit_requests_merged_total", "counter", "Requests merged into a waiting request.", ("controller",)),
+    Family("opkit_requests_discarded_total", "counter", "Requests dropped by the conflict strategy.", ("controller",)),
     Family(
         "opkit_requests_scheduled",
         "gauge",
-        "Requests that are not due yet, by what they wait for.",
+        "Requests that are not due yet, by trigger.",
         ("controller", "trigger"),
     ),
-    Family("opkit_runs_total", "counter", "Calls of handlers by their outcome.", ("controller", "handler", "outcome")),
-    Family("opkit_run_seconds_total", "counter", "Time that these calls took.", ("controller", "handler", "outcome")),
+    Family("opkit_runs_total", "counter", "Handler calls by outcome.", ("controller", "handler", "outcome")),
+    Family(
+        "opkit_run_seconds_total", "counter", "Total duration of handler calls.", ("controller", "handler", "outcome")
+    ),
     Family(
         "opkit_self_triggered_total",
         "counter",
-        "Changes of objects right after their own run that left the spec as it was.",
+        "Object updates that followed the object's own reconcile and did not change its spec.",
         ("controller",),
     ),
-    Family("opkit_filter_errors_total", "counter", "Errors that filters raised.", ("controller", "filter")),
-    Family("opkit_objects", "gauge", "Objects that are known.", ("resource",)),
-    Family("opkit_objects_failing", "gauge", "Objects whose last run failed.", ("resource",)),
-    Family("opkit_objects_invalid", "gauge", "Objects that do not fit the types of their handler.", ("resource",)),
+    Family("opkit_filter_errors_total", "counter", "Exceptions raised by filters.", ("controller", "filter")),
+    Family("opkit_objects", "gauge", "Objects in the cache.", ("resource",)),
+    Family("opkit_objects_failing", "gauge", "Objects whose last reconcile failed.", ("resource",)),
+    Family(
+        "opkit_objects_invalid", "gauge", "Objects that fail validation against their handler's types.", ("resource",)
+    ),
     Family(
         "opkit_objects_terminating",
         "gauge",
-        "Objects that are being deleted and have a finalizer of the operator.",
+        "Objects that are being deleted and still have one of the operator's finalizers.",
         ("resource",),
     ),
     Family(
         "opkit_oldest_terminating_seconds",
         "gauge",
-        "Time since the deletion of the oldest of them was requested.",
+        "Time since the deletion of the oldest terminating object was requested.",
         ("resource",),
     ),
     Family(
         "opkit_stream_silence_seconds",
         "gauge",
-        "Time since the quietest watch last had a response: at most 75 s by default.",
+        "Longest time since a watch of the resource last had a response. At most 75 s on a healthy watch by default.",
         ("resource",),
     ),
-    Family("opkit_streams_failing", "gauge", "Watches that are down.", ("resource",)),
-    Family("opkit_stream_lists_total", "counter", "How often all objects were listed.", ("resource",)),
-    Family("opkit_stream_failures_total", "counter", "Failures of watches by reason.", ("resource", "reason")),
+    Family("opkit_streams_failing", "gauge", "Watches that are failing.", ("resource",)),
+    Family("opkit_stream_lists_total", "counter", "Full lists of the resource.", ("resource",)),
+    Family("opkit_stream_failures_total", "counter", "Watch failures by reason.", ("resource", "reason")),
     Family(
         "opkit_writes_total",
         "counter",
-        "Writes. Those that would have changed nothing were skipped.",
+        "API writes by result. Writes that would change nothing are skipped.",
         ("resource", "verb", "result"),
     ),
-    Family("opkit_kubernetes_events_total", "counter", "Kubernetes Events by what has become of them.", ("result",)),
+    Family("opkit_kubernetes_events_total", "counter", "Kubernetes Events recorded, by result.", ("result",)),
     Family(
         "opkit_process_starts_total",
         "counter",
-        "How often each of several processes was started. Only with `--processes`.",
+        "Starts of each child process. Only with `--processes`.",
         ("process",),
     ),
-    Family("opkit_loop_lag_seconds", "gauge", "How late the event loop is."),
+    Family("opkit_loop_lag_seconds", "gauge", "Event loop lag."),
     Family("opkit_poll_failing", "gauge", "1 if the last call of the poll failed.", ("poll",)),
 )
 

@@ -1,8 +1,7 @@
 """
-The face that shows the metrics at `/metrics`, in the text format that every Prometheus reads.
+Serve `/metrics` in the Prometheus text format, including the user's own `prometheus_client` metrics.
 
-What the author's code has registered with `prometheus_client` is shown beside them. The numbers are read in the loop,
-and written down in a thread, once for all who ask in the meantime.
+Samples are read in the event loop and rendered in a thread. Concurrent scrapes share one rendering.
 """
 
 from __future__ import annotations
@@ -27,27 +26,27 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("opkit.metrics")
 
-# Also where others are asked for: their names of histograms' buckets differ.
+# Sent whatever the client accepts, because other formats spell bucket bounds differently.
 _TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
-def face(operator: Operator) -> RouteGroup:
-    """The metrics of an operator, at `/metrics`."""
-    return RouteGroup("metrics", (aiohttp.web.get("/metrics", Page(operator).answer),))
+def route_group(operator: Operator) -> RouteGroup:
+    """Return the `/metrics` route of an operator."""
+    return RouteGroup("metrics", (aiohttp.web.get("/metrics", MetricsHandler(operator).answer),))
 
 
-class Page:
-    """The metrics of one operator as text."""
+class MetricsHandler:
+    """Render the metrics of one operator."""
 
     def __init__(self, operator: Operator) -> None:
         self._operator = operator
         self._writing: asyncio.Task[bytes] | None = None
         self._is_broken = False
         self._hidden: set[str] = set()
-        versions()  # read from files, which no answer should wait for
+        versions()  # fill the cache now, so that no scrape waits for file reads
 
     async def answer(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
-        """The text; status 500 if a collector of the author's fails."""
+        """Respond with the metrics, or with status 500 if a user's collector fails."""
         if self._writing is None:
             self._writing = asyncio.create_task(self._write(), name="metrics")
             self._writing.add_done_callback(self._written)
@@ -62,39 +61,39 @@ class Page:
         return await asyncio.to_thread(self._render, readings)
 
     def _written(self, writing: asyncio.Task[bytes]) -> None:
-        """Who asks from now on wants newer numbers."""
+        """Let the next scrape start a new rendering, and log the first of consecutive failures."""
         self._writing = None
         error = None if writing.cancelled() else writing.exception()
         if error is not None and not self._is_broken:
-            logger.error("The metrics can't be shown, since a collector failed: %s", error, exc_info=error)
+            logger.error("Cannot serve metrics because a collector failed: %s", error, exc_info=error)
         self._is_broken = error is not None
 
     def _render(self, readings: Mapping[Family, list[Sample]]) -> bytes:
         try:
             return prometheus_client.generate_latest(_Collected(self._all(readings)))
         except (SystemExit, KeyboardInterrupt) as error:
-            # In the loop it would end the operator.
+            # Propagated to the event loop, these would stop the operator.
             raise RuntimeError(f"it raised {type(error).__name__}") from error
 
     def _all(self, readings: Mapping[Family, list[Sample]]) -> Iterator[Metric]:
-        """opkit's own, then what the author's code has registered."""
+        """Yield opkit's metrics, then the user's."""
         yield from (metric for metric in metrics_of(readings) if metric.samples)
         ours = {name for family in readings for name in (family.name, family.name.removesuffix("_total"))}
         for metric in prometheus_client.REGISTRY.collect():
-            # The library adds endings to some names, as `_info`.
+            # prometheus_client adds suffixes such as `_info` to some names.
             taken = max(ours & {metric.name, *(sample.name for sample in metric.samples)}, key=len, default="")
             if not taken:
                 yield metric
             elif taken not in self._hidden:
                 self._hidden.add(taken)
                 logger.warning(
-                    "%s is registered with prometheus_client, but is a metric of opkit's, which is shown instead.",
+                    "Ignoring the metric %s registered with prometheus_client: opkit exports a metric of that name.",
                     taken,
                 )
 
 
 class _Collected(Collector):
-    """Metrics that have been collected, for the library to write down."""
+    """Wrap collected metrics for `prometheus_client.generate_latest`."""
 
     def __init__(self, metrics: Iterable[Metric]) -> None:
         self._metrics = metrics

@@ -1,10 +1,8 @@
 """
-Readings: what every metric is at this moment.
+Read the current value of every metric from an operator.
 
-Takes an operator; gives samples for each family, as plain numbers. Quick, since the loop waits for it: sizes and
-counters are read, requests are counted, and no object is looked at. Label values are names from the plan, of resources
-and of the server, and words from fixed lists: never those of objects, so that there are as many series for a thousand
-of them as for one.
+This blocks the event loop, so it reads only sizes, counters and queues, never object bodies. Label values never come
+from objects, so the number of series does not grow with the number of objects.
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._endpoints.metrics.families import ALL, Family
 from opkit._endpoints.server.certificates import reads
 from opkit._endpoints.server.lag import stats as lag_meter
-from opkit._endpoints.status.controllers import AtWork, at_work
+from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
 
 if TYPE_CHECKING:
     from opkit._runtime.controller.served_resource import ServedResource
@@ -32,33 +30,33 @@ if TYPE_CHECKING:
 
 
 class Buckets(NamedTuple):
-    """The value of a histogram."""
+    """Hold the value of a histogram."""
 
     counts: tuple[int, ...]
-    """How many values lie up to each bound, all smaller ones included; the last one counts them all."""
+    """The cumulative count for each bucket; the last is the total."""
     sum: float
 
 
 class Sample(NamedTuple):
-    """One series of a family, with the values of its labels in their order."""
+    """Hold one series: its label values, in the family's order, and its value."""
 
     labels: tuple[str, ...]
     value: float | Buckets
 
 
 _Reading = tuple[str, tuple[str, ...], float | Buckets]
-"""The name of a family, and a sample of it."""
+"""A family name, label values and a value."""
 
 _TYPES = {"ADDED": "added", "UPDATED": "modified", "DELETED": "deleted"}
 _EVENTS = ("created", "updated", "merged", "dropped", "failed")
 
 
 def read(operator: Operator) -> dict[Family, list[Sample]]:
-    """All metrics of an operator. To be called in its loop's thread."""
+    """Return the samples of all metrics. Call this in the operator's event loop."""
     found: dict[str, list[Sample]] = {family.name: [] for family in ALL}
     for name, labels, value in itertools.chain(
         _counted(operator),
-        _at_work(operator),
+        _gauges(operator),
         _resources(operator),
         _requests(operator),
         _election(operator),
@@ -70,7 +68,7 @@ def read(operator: Operator) -> dict[Family, list[Sample]]:
 
 
 def _counted(operator: Operator) -> Iterator[_Reading]:
-    """What controllers have counted. All of them are there from the start, so that a first failure is an increase."""
+    """Yield the controllers' counters. They exist from the start, so that a first failure shows as an increase."""
     for stats in operator._internals.counters.controllers.values():
         one, queue = (stats.name,), (stats.name, stats.name)
         for result, count in stats.results.items():
@@ -87,11 +85,11 @@ def _counted(operator: Operator) -> Iterator[_Reading]:
         yield "opkit_requests_merged_total", one, stats.merged
         yield "opkit_requests_discarded_total", one, stats.discarded
         yield "opkit_self_triggered_total", one, stats.self_triggered
-        yield from _words(stats)
+        yield from _labeled(stats)
 
 
-def _words(stats: ControllerCounters) -> Iterator[_Reading]:
-    """What a controller has counted by words."""
+def _labeled(stats: ControllerCounters) -> Iterator[_Reading]:
+    """Yield a controller's counters of events, handler calls and filter errors."""
     for (type_, by), count in stats.events.items():
         yield "opkit_events_total", (stats.name, _TYPES[type_], "refused" if by else "accepted", by), count
     for (handler, outcome), (calls, seconds) in stats.calls.items():
@@ -101,9 +99,9 @@ def _words(stats: ControllerCounters) -> Iterator[_Reading]:
         yield "opkit_filter_errors_total", (stats.name, filter_), count
 
 
-def _at_work(operator: Operator) -> Iterator[_Reading]:
-    """What controllers do at this moment; nothing, where their resource is not served."""
-    served = {one.name: one for one in at_work(operator)}
+def _gauges(operator: Operator) -> Iterator[_Reading]:
+    """Yield the controllers' gauges, which are zero while a resource is not served."""
+    served = {one.name: one for one in snapshots(operator)}
     limit = operator.settings.parallel.limit
     for name in operator._internals.counters.controllers:
         one, queue = served.get(name), (name, name)
@@ -117,8 +115,8 @@ def _at_work(operator: Operator) -> Iterator[_Reading]:
             yield "opkit_requests_scheduled", (name, trigger), count
 
 
-def _scheduled(one: AtWork | None) -> dict[str, int]:
-    """What waits for its time, by what it waits for."""
+def _scheduled(one: ControllerSnapshot | None) -> dict[str, int]:
+    """Count the scheduled requests by trigger."""
     found = {"resync": 0, "requeue": 0, "retry": 0}
     for triggers, count in one.scheduled().items() if one is not None else ():
         word = "retry" if Trigger.RETRY in triggers else "resync" if triggers == {Trigger.RESYNC} else "requeue"
@@ -127,17 +125,17 @@ def _scheduled(one: AtWork | None) -> dict[str, int]:
 
 
 def _resources(operator: Operator) -> Iterator[_Reading]:
-    """What is known of the objects, and how the watches are. Versions of one kind show the same objects."""
+    """Yield the object and watch metrics. An object served in several versions counts once."""
     kinds: dict[str, list[ServedResource]] = collections.defaultdict(list)
-    for room in operator._internals.resources():
-        kinds[room.resource.kind_name].append(room)
-    for name, rooms in kinds.items():
-        uids = (uid for room in rooms for store in room.stores.values() for uid in store)
-        known = rooms[0].count() if len(rooms) == 1 else len(set(uids))
-        terminating = {uid: since for room in rooms for uid, since in room.terminating.items()}
+    for served in operator._internals.resources():
+        kinds[served.resource.kind_name].append(served)
+    for name, resources in kinds.items():
+        uids = (uid for served in resources for store in served.stores.values() for uid in store)
+        known = resources[0].count() if len(resources) == 1 else len(set(uids))
+        terminating = {uid: since for served in resources for uid, since in served.terminating.items()}
         yield "opkit_objects", (name,), known
-        yield "opkit_objects_failing", (name,), len({uid for room in rooms for uid in room.failing()})
-        yield "opkit_objects_invalid", (name,), len({uid for room in rooms for uid in room.invalid()})
+        yield "opkit_objects_failing", (name,), len({uid for served in resources for uid in served.failing()})
+        yield "opkit_objects_invalid", (name,), len({uid for served in resources for uid in served.invalid()})
         yield "opkit_objects_terminating", (name,), len(terminating)
         yield "opkit_oldest_terminating_seconds", (name,), _since(min(terminating.values(), default=None), operator)
     yield from _streams(operator)
@@ -155,7 +153,7 @@ def _streams(operator: Operator) -> Iterator[_Reading]:
         by_resource[stream.scope.resource.kind_name].append(stream)
     for name, stats in operator._internals.counters.resources.items():
         streams = by_resource[name]
-        # Without any, as after the definition is gone, nobody is silent.
+        # Report 0 if there is no watch, as after the CRD was deleted.
         silence = max((operator.clock.now() - stream.last_sign for stream in streams), default=0.0)
         yield "opkit_stream_silence_seconds", (name,), silence
         # The count of failures is reset only when a healthy watch ends.
@@ -167,7 +165,7 @@ def _streams(operator: Operator) -> Iterator[_Reading]:
 
 
 def _requests(operator: Operator) -> Iterator[_Reading]:
-    """What has been asked of the API server."""
+    """Yield the metrics of API requests, writes and Events."""
     requests = operator._internals.counters.requests
     for (method, code), count in requests.counts.items():
         yield "rest_client_requests_total", (code, method, requests.host), count
@@ -181,7 +179,7 @@ def _requests(operator: Operator) -> Iterator[_Reading]:
 
 
 def _election(operator: Operator) -> Iterator[_Reading]:
-    """The part in an election, if there is one."""
+    """Yield the leader election metrics, if it is enabled."""
     settings, stats = operator.settings, operator._internals.counters.lease
     if settings.leader_election.mode is LeaderElectionMode.NONE:
         return
@@ -206,7 +204,7 @@ def _election(operator: Operator) -> Iterator[_Reading]:
 
 
 def _backlog(operator: Operator) -> Iterator[_Reading]:
-    """The dealings with a shared queue, if there is one."""
+    """Yield the shared queue metrics, if one is used."""
     if (queue_client := operator._internals.queue_client) is None:
         return
     stats = operator._internals.counters.backlog
@@ -232,9 +230,9 @@ def _process(operator: Operator) -> Iterator[_Reading]:
         yield "certwatcher_read_certificate_errors_total", (), reads.errors
 
 
-@functools.cache  # they are read from files
+@functools.cache  # reads package metadata from disk
 def versions() -> tuple[str, str, str]:
-    """Those of opkit, Python and kopf."""
+    """Return the versions of opkit, Python and kopf."""
     return importlib.metadata.version("opkit-k8s"), platform.python_version(), importlib.metadata.version("kopf")
 
 

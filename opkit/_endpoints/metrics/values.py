@@ -1,8 +1,4 @@
-"""
-Values: one number out of all readings, as a query of Prometheus would give it.
-
-Takes readings, a name and labels; gives the sum of all series that they mean.
-"""
+"""Look up a single metric value by name and labels, for tests."""
 
 from __future__ import annotations
 
@@ -16,7 +12,7 @@ _PARTS = ("_bucket", "_count", "_sum")
 
 
 def value_of(readings: Mapping[Family, Sequence[Sample]], name: str, labels: Mapping[str, str]) -> float:
-    """The sum of a metric's series with these labels. Raises `LookupError` for what there is not."""
+    """Return the sum of the matching series. Raises `LookupError` for an unknown metric, label or bucket."""
     part = next((part for part in _PARTS if name.endswith(part)), "")
     family = FAMILIES.get(name.removesuffix(part) if name not in FAMILIES else name)
     if family is None or (family.kind == "histogram") != (name not in FAMILIES):

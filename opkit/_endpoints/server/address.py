@@ -1,8 +1,4 @@
-"""
-Addresses: where a door is, in the one way in which all options say it.
-
-Takes what a user typed; gives host and port, or says what is wrong in one line that names the option. Opens nothing.
-"""
+"""Parse the listen addresses given in command line options."""
 
 from __future__ import annotations
 
@@ -14,17 +10,17 @@ from typing import NamedTuple
 from opkit._core.safe_text import without_credentials
 
 LOOPBACK = "127.0.0.1"
-"""Where a door is if no host is named: one that anybody can reach has to be asked for."""
+"""The default host, so that exposing an endpoint is always explicit."""
 
 ALL_INTERFACES = "*"
 """The host for every IPv4 and IPv6 address of the machine. `0.0.0.0` and `[::]` each mean one family."""
 
-# A host with colons stands in brackets, or its end could not be told from the port.
+# An IPv6 host needs brackets to separate it from the port.
 _ADDRESS = r"(?:(?:\[(?P<six>[0-9A-Fa-f:.%\w]+)\]|(?P<host>[^\s:/\[\]]+))?:)?(?P<port>[0-9]{1,5})"
 
 
 def is_loopback(host: str) -> bool:
-    """Whether only this machine can be meant by this host."""
+    """Return whether a host is `localhost` or a loopback address."""
     if host.lower() == "localhost":
         return True
     try:
@@ -34,7 +30,7 @@ def is_loopback(host: str) -> bool:
 
 
 class Address(NamedTuple):
-    """A host and a port; port 0 is any that is free."""
+    """Hold a host and a port. Port 0 means any free port."""
 
     host: str
     port: int
@@ -54,13 +50,13 @@ def parse_address(text: str, option: str) -> Address:
 
 def parse_url(url: str, option: str, path: str) -> tuple[Address, str]:
     """
-    The address and the path in `http://host:port/path`; without a path it is the given one.
+    Parse `http://host:port/path` into an address and a path, which defaults to `path`.
 
     Raises `ValueError` that names the option.
     """
     try:
         parts = urllib.parse.urlsplit(url)
-        port = parts.port  # raises for one that no machine has
+        port = parts.port  # raises ValueError if out of range
         if parts.scheme != "http" or "{" in parts.path:
             raise ValueError("not http, or a path with placeholders")
     except ValueError as error:

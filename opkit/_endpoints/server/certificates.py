@@ -1,8 +1,7 @@
 """
-Certificates: TLS from a folder with `tls.crt` and `tls.key`, as a mounted Secret is one.
+Load and reload a TLS certificate from a directory with `tls.crt` and `tls.key`, such as a mounted Secret.
 
-The files may be renewed at any time: they are looked at again and again, and new connections get what was read last.
-A pair that can't be used is told of once and counted, and the one before stays. Never makes a certificate.
+New connections use the latest valid pair. An invalid pair is logged once, counted and ignored.
 """
 
 from __future__ import annotations
@@ -25,33 +24,32 @@ _INTERVAL = 10.0
 
 @dataclasses.dataclass(slots=True)
 class Reads:
-    """How often certificates were read from their files, by all doors of this process."""
+    """Count the certificate reads of all listeners in this process."""
 
     total: int = 0
     errors: int = 0
 
 
 reads = Reads()
-"""The process's counters."""
 
 
 class Certificates:
-    """The pair in one folder."""
+    """Keep a TLS context up to date with the files in a directory."""
 
     def __init__(self, folder: Path) -> None:
-        """Read the files. Raises `OSError`, also for files that are no certificate and its key."""
+        """Load the certificate. Raises `OSError` if the files are unreadable or invalid."""
         self._folder = folder
         self._read: tuple[bytes, bytes] | None = None
         self._is_broken = False
         self._newest = self.context = self._load()
-        # Who listens keeps the context that it was given first, so each handshake is sent on to the newest one.
+        # A listener keeps its initial context, so switch each handshake to the latest one.
         self.context.sni_callback = self._choose
 
     def _choose(self, connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
         connection.context = self._newest
 
     def _load(self) -> ssl.SSLContext:
-        """The context of what the files hold now."""
+        """Return a context for the files' current contents."""
         reads.total += 1
         try:
             certificate, key = self._folder / "tls.crt", self._folder / "tls.key"
@@ -69,19 +67,19 @@ class Certificates:
         return context
 
     def look(self) -> None:
-        """Take what the files hold now, if it can be used."""
+        """Reload the certificate, keeping the previous one if the files are invalid."""
         try:
             self._newest = self._load()
         except OSError as error:
             if not self._is_broken:
-                logger.warning("The certificate in %s can't be used, so the one before stays: %s", self._folder, error)
+                logger.warning("Cannot reload the certificate in %s; keeping the previous one: %s", self._folder, error)
             self._is_broken = True
         else:
             self._is_broken = False
 
     @contextlib.asynccontextmanager
     async def renewing(self) -> AsyncIterator[None]:
-        """Look at the files every 10 seconds until the block ends."""
+        """Reload the certificate every 10 seconds until the block ends."""
         looking = asyncio.create_task(self._keep_looking(), name=f"certificates in {self._folder}")
         try:
             yield

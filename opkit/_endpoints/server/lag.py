@@ -1,8 +1,7 @@
 """
-Lag: by how much the event loop is late.
+Measure the event loop's lag.
 
-There is one meter in a process, `meter`: health, metrics and the state show the same number. It runs while any door is
-open, and costs one timer a second then.
+The probes, metrics and status API share one meter per process. It costs one timer per second while in use.
 """
 
 from __future__ import annotations
@@ -14,11 +13,11 @@ _INTERVAL = 1.0
 
 
 class LagMeter:
-    """Measures by how much the event loop is late."""
+    """Measure how late the event loop runs a periodic timer."""
 
     def __init__(self) -> None:
         self.running = SharedTask(self._run, "lag meter")
-        """Measure until the block ends."""
+        """A context manager that measures for the duration of its block."""
         self._clock: Clock | None = None
         self._due = 0.0
         self._worst = 0.0
@@ -30,20 +29,20 @@ class LagMeter:
             while True:
                 self._due = clock.now() + _INTERVAL
                 await clock.sleep(_INTERVAL)
-                # It fades, so that one slow moment does not count against the operator for ever.
+                # Decay the maximum, so that one stall does not count forever.
                 self._worst = max(self._worst * 0.9, clock.now() - self._due)
         finally:
             self._clock = None
 
     @property
     def is_running(self) -> bool:
-        """Whether it knows anything."""
+        """Return whether the meter is running."""
         return self._clock is not None
 
     def lag(self) -> float:
-        """Seconds: the worst of late, or of this moment; 0 while it does not run. To be called in the loop's thread."""
+        """Return the recent or current lag in seconds, whichever is larger; 0 if stopped. Call this in the loop."""
         return max(self._worst, self._clock.now() - self._due, 0.0) if self._clock is not None else 0.0
 
 
 stats = LagMeter()
-"""The process's meter."""
+"""The meter of this process."""

@@ -1,9 +1,4 @@
-"""
-Listeners: the ports behind the doors.
-
-Takes doors; those with the same host and port share a listener. Opens all of them, and closes them when the block ends,
-answers that are under way first. Never knows what is served.
-"""
+"""Group endpoints by address into listeners, and open and close them."""
 
 from __future__ import annotations
 
@@ -28,46 +23,47 @@ from opkit._endpoints.server.routes import Door, RouteGroup
 
 logger = logging.getLogger("opkit.doors")
 
-# Seconds for answers that are under way when a listener closes.
-_LAST_ANSWERS = 1.0
+# Seconds for in-flight responses to finish when a listener closes.
+_SHUTDOWN_TIMEOUT = 1.0
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Listener:
-    """One port, and the doors that share it."""
+    """Hold an address and the endpoints that share it."""
 
     address: Address
-    doors: tuple[Door, ...]
+    endpoints: tuple[Door, ...]
 
     @property
     def what(self) -> str:
-        return " and ".join(door.face.name for door in self.doors)
+        return " and ".join(endpoint.group.name for endpoint in self.endpoints)
 
     @property
     def certificates(self) -> Path | None:
-        return self.doors[0].certificates
+        return self.endpoints[0].certificates
 
 
 CLOSING = aiohttp.web.AppKey("closing", asyncio.Event)
-"""Set when a listener begins to close: answers that would go on for ever end then."""
+"""The event that is set when a listener starts closing, so that streaming responses end."""
 
 
 class Unavailable(Exception):
-    """A door can't be opened, because of the machine, not of what was asked for."""
+    """Report a listener that cannot be opened, for example because its port is in use."""
 
 
-def arrange(doors: Iterable[Door]) -> list[Listener]:
-    """Let doors with the same host and port share a listener. Raises `ValueError` for those that can't."""
+def arrange(endpoints: Iterable[Door]) -> list[Listener]:
+    """Group the endpoints by address. Raises `ValueError` if their TLS settings or paths conflict."""
     by_address: dict[object, list[Door]] = {}
-    for door in doors:
-        # Whoever asks for any free port gets one of their own.
-        place = door.address if door.address.port else id(door)
-        by_address.setdefault(place, []).append(door)
+    for endpoint in endpoints:
+        # Endpoints with port 0 never share a listener.
+        place = endpoint.address if endpoint.address.port else id(endpoint)
+        by_address.setdefault(place, []).append(endpoint)
     for together in by_address.values():
         for one, other in itertools.combinations(together, 2):
             if one.certificates != other.certificates:
                 raise ValueError(
-                    f"{one.option} and {other.option} share {one.address}, but not their TLS: give one another port"
+                    f"{one.option} and {other.option} share {one.address} but have different TLS "
+                    "settings; use different ports"
                 )
         _check_paths(together)
     return [Listener(together[0].address, tuple(together)) for together in by_address.values()]
@@ -75,20 +71,22 @@ def arrange(doors: Iterable[Door]) -> list[Listener]:
 
 def _check_paths(together: Sequence[Door]) -> None:
     taken: dict[tuple[str, str], str] = {}
-    for door in together:
-        for route in door.face.routes:
+    for endpoint in together:
+        for route in endpoint.group.routes:
             if (before := taken.get((route.method, route.path))) is not None:
-                options = " and ".join(dict.fromkeys((before, door.option)))
-                raise ValueError(f"{options}: {route.path} would be served twice at {door.address}; name another path")
-            taken[route.method, route.path] = door.option
+                options = " and ".join(dict.fromkeys((before, endpoint.option)))
+                raise ValueError(
+                    f"{options}: {route.path} would be served twice at {endpoint.address}; use another path"
+                )
+            taken[route.method, route.path] = endpoint.option
 
 
 @contextlib.asynccontextmanager
 async def opened(listeners: Sequence[Listener]) -> AsyncIterator[list[Address]]:
     """
-    Keep these listeners open until the block ends; gives their addresses, with the ports that they got.
+    Keep the listeners open for the duration of the block, and yield their bound addresses.
 
-    Raises `Unavailable` for a port that is taken, and `ValueError` if it was taken by another of these listeners.
+    Raises `Unavailable` if a port is in use, or `ValueError` if it is used by another of these listeners.
     """
     async with contextlib.AsyncExitStack() as stack:
         await stack.enter_async_context(stats.running())
@@ -99,11 +97,11 @@ async def opened(listeners: Sequence[Listener]) -> AsyncIterator[list[Address]]:
             except OSError as error:
                 if error.errno == errno.EADDRINUSE and any(listener.address.port == port for _, port in found):
                     raise ValueError(
-                        f"{listener.doors[0].option}: another door has port {listener.address.port} already; name the "
-                        "same host for both, so that they share it, or another port"
+                        f"{listener.endpoints[0].option}: port {listener.address.port} is already used by "
+                        "another option; use the same host to share it, or another port"
                     ) from error
                 raise Unavailable(
-                    f"{listener.what} can't be served at {listener.address}: {error.strerror or error}"
+                    f"cannot serve {listener.what} at {listener.address}: {error.strerror or error}"
                 ) from error
         yield found
 
@@ -116,12 +114,12 @@ async def _open(listener: Listener) -> AsyncIterator[Address]:
             certificates = _certificates(listener.certificates)
             context = certificates.context
             await stack.enter_async_context(certificates.renewing())
-        runner = await stack.enter_async_context(answering([door.face for door in listener.doors]))
+        runner = await stack.enter_async_context(serving([endpoint.group for endpoint in listener.endpoints]))
         await _site(runner, listener.address, context).start()
         address = listener.address._replace(port=runner.addresses[0][1])
         logger.info("Serving %s at %s.", listener.what, address)
         yield address
-        logger.debug("No longer serving %s at %s.", listener.what, address)
+        logger.debug("Stopped serving %s at %s.", listener.what, address)
 
 
 def _site(runner: aiohttp.web.AppRunner, address: Address, context: ssl.SSLContext | None) -> aiohttp.web.BaseSite:
@@ -155,10 +153,10 @@ async def _log_failures(request: aiohttp.web.Request, handler: aiohttp.typedefs.
 
 
 @contextlib.asynccontextmanager
-async def answering(faces: Iterable[RouteGroup]) -> AsyncIterator[aiohttp.web.AppRunner]:
-    """A server for these faces, with what runs beside them. It listens nowhere yet."""
-    faces = list(faces)
-    # No face reads bodies, so nothing of any size is taken in.
+async def serving(groups: Iterable[RouteGroup]) -> AsyncIterator[aiohttp.web.AppRunner]:
+    """Yield a server for the route groups, with their background tasks running. It is not bound to an address yet."""
+    groups = list(groups)
+    # No route reads a request body, so keep the limit small.
     app = aiohttp.web.Application(client_max_size=1024, middlewares=[_log_failures])
     app[CLOSING] = closing = asyncio.Event()
 
@@ -166,11 +164,11 @@ async def answering(faces: Iterable[RouteGroup]) -> AsyncIterator[aiohttp.web.Ap
         closing.set()
 
     app.on_shutdown.append(close)
-    app.add_routes([route for face in faces for route in face.routes])
-    runner = aiohttp.web.AppRunner(app, handle_signals=False, access_log=None, shutdown_timeout=_LAST_ANSWERS)
+    app.add_routes([route for group in groups for route in group.routes])
+    runner = aiohttp.web.AppRunner(app, handle_signals=False, access_log=None, shutdown_timeout=_SHUTDOWN_TIMEOUT)
     async with contextlib.AsyncExitStack() as stack:
-        for face in faces:
-            await stack.enter_async_context(face.meanwhile())
+        for group in groups:
+            await stack.enter_async_context(group.meanwhile())
         await runner.setup()
         stack.push_async_callback(runner.cleanup)
         yield runner
@@ -180,4 +178,4 @@ def _certificates(folder: Path) -> Certificates:
     try:
         return Certificates(folder)
     except OSError as error:
-        raise Unavailable(f"there is no usable tls.crt and tls.key in {folder}: {error.strerror or error}") from error
+        raise Unavailable(f"cannot load tls.crt and tls.key from {folder}: {error.strerror or error}") from error

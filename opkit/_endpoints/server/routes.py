@@ -1,9 +1,4 @@
-"""
-Faces: what an operator shows at a door.
-
-A face is a value: its name in messages, its routes, and what runs while it is open. It knows neither its address nor
-who else is served there. Its requests have no bodies: a listener takes in nothing of any size.
-"""
+"""Define groups of HTTP routes that can share a listener. Their requests have no bodies."""
 
 from __future__ import annotations
 
@@ -21,23 +16,23 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RouteGroup:
-    """Something of an operator that can be served."""
+    """Hold related routes, independently of the address that serves them."""
 
     name: str
-    """What messages call it, as in "the health can't be served at 127.0.0.1:8080"."""
+    """The name in messages, as in "Serving probes at 127.0.0.1:8080"."""
     routes: tuple[RouteDef, ...]
-    """As `aiohttp.web.get(path, answer)` makes them; those of GET answer to HEAD as well."""
+    """The aiohttp route definitions. GET routes also serve HEAD."""
     meanwhile: Callable[[], contextlib.AbstractAsyncContextManager[object]] = contextlib.nullcontext
-    """Entered before the first request is taken, left after the last one was answered."""
+    """A context manager that is entered before the first request and exited after the last response."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Door:
-    """A face, and where it is to be served."""
+    """Pair a route group with the address that serves it."""
 
     option: str
-    """What asked for it, as in `--metrics`: usage errors name it."""
+    """The option that enabled the endpoint, such as `--metrics`, for error messages."""
     address: Address
-    face: RouteGroup
+    group: RouteGroup
     certificates: Path | None = None
-    """The folder with `tls.crt` and `tls.key`; `None` for plain HTTP."""
+    """The directory with `tls.crt` and `tls.key`; `None` for plain HTTP."""

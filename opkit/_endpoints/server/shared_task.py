@@ -1,8 +1,4 @@
-"""
-While used: a task that runs as long as anybody needs it.
-
-Several doors may need the same measurements; they are made once.
-"""
+"""Share one background task, such as a measurement, among several endpoints."""
 
 from __future__ import annotations
 
@@ -12,10 +8,10 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 
 
 class SharedTask:
-    """One task for all blocks that need it at the same time."""
+    """Run a task while at least one `async with` block is using it."""
 
     def __init__(self, run: Callable[[], Coroutine[object, object, None]], name: str) -> None:
-        """`run` goes on until it is cancelled."""
+        """Wrap `run`, a coroutine function that runs until it is cancelled."""
         self._run = run
         self._name = name
         self._users = 0
@@ -27,7 +23,7 @@ class SharedTask:
 
     @contextlib.asynccontextmanager
     async def __call__(self) -> AsyncIterator[None]:
-        """Let it run until the block ends, and until all other such blocks have ended."""
+        """Keep the task running until this block and all other such blocks have ended."""
         self._users += 1
         if self._task is None:
             self._task = asyncio.create_task(self._run(), name=self._name)

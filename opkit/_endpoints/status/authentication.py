@@ -1,15 +1,11 @@
 """
-The guard: who may ask for the state.
+Authenticate requests to the status API.
 
-A request has to be meant for this host, or a web page of anybody could have its visitor's browser ask (DNS rebinding).
-Beyond loopback it has to bring the token as well, which nobody can guess by trying, or the cookie of a browser that has
-signed in with it.
+The `Host` header must be allowed, which prevents DNS rebinding. If a token is configured, a request also needs that
+bearer token or a session cookie, and wrong tokens are rate-limited.
 
-Sessions: browsers that have signed in.
-
-A browser can't send a token by itself, but it sends cookies. Takes the token that it has signed in with, and gives a
-cookie with a random name for it; gives the token back for that cookie. Whether the token is still right is asked
-elsewhere. All of this is kept in memory: whoever restarts the operator signs in again.
+A session maps a random cookie to the token that a browser signed in with; the token is checked again on each request.
+Sessions are kept in memory, so a restart ends them.
 """
 
 from __future__ import annotations
@@ -25,23 +21,23 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from opkit._endpoints.server.address import is_loopback
 
-# Seconds from the sign-in on.
+# The session lifetime in seconds.
 _LIFE = 12 * 3600
 
-# Sessions that are remembered.
+# The maximum number of sessions.
 _MOST = 1000
 
 
 class Sessions:
-    """The sessions at one door."""
+    """Store the browser sessions of one endpoint."""
 
     def __init__(self, *, has_tls: bool) -> None:
         self._attributes = f"Max-Age={_LIFE}; Path=/; HttpOnly; SameSite=Strict{'; Secure' if has_tls else ''}"
-        # By digests: how long it takes to find one says nothing about what a browser has to send.
+        # Keyed by digest, so that lookup time reveals nothing about valid cookies.
         self._tokens: collections.OrderedDict[bytes, tuple[str, float]] = collections.OrderedDict()
 
     def begin(self, headers: Mapping[str, str], token: str, now: float) -> str:
-        """Remember this token; the `Set-Cookie` header for the browser."""
+        """Start a session for a token, and return the `Set-Cookie` header."""
         identity = secrets.token_urlsafe(32)
         self._tokens[_digest(identity)] = token, now + _LIFE
         if len(self._tokens) > _MOST:
@@ -49,8 +45,8 @@ class Sessions:
         return f"{_name(headers)}={identity}; {self._attributes}"
 
     def token(self, headers: Mapping[str, str], now: float) -> str | None:
-        """The token behind the cookie of a request, if it has one that is known and not over."""
-        # By hand: the library's parser gives nothing at all if any other cookie of this host is not as it should be.
+        """Return the token of the request's session, or `None` if it is unknown or expired."""
+        # Parsed by hand: `http.cookies` returns nothing if any other cookie of this host is malformed.
         cookies = (cookie.strip().partition("=") for cookie in headers.get("Cookie", "").split(";"))
         found = next((value for name, _, value in cookies if name == _name(headers)), "")
         token, end = self._tokens.get(_digest(found), (None, now))
@@ -62,81 +58,82 @@ def _digest(identity: str) -> bytes:
 
 
 def _name(headers: Mapping[str, str]) -> str:
-    """The name of the cookie: all ports of a host have the same cookies, and there may be an operator at each."""
+    """Return the cookie name. It includes the port, because all ports of a host share their cookies."""
     port = headers.get("Host", "").rpartition(":")[2]
     return f"opkit-session-{port}" if port.isascii() and port.isdecimal() else "opkit-session"
 
 
-# Wrong tokens of one caller in a minute; then it has to wait.
+# The wrong tokens allowed per client and minute.
 _MOST_WRONG = 10
 _MINUTE = 60.0
 
-# Callers that are remembered.
+# The maximum number of clients tracked for rate limiting.
 _CALLERS = 1000
 
-Refusal = tuple[int, str]
-"""The status of HTTP, and the reason in one line."""
+Rejection = tuple[int, str]
+"""An HTTP status and a one-line reason."""
 
-Judge = Callable[[str, float], Awaitable[Refusal | None]]
-"""Says at a moment of the loop's clock why a token is refused, if it is."""
+TokenCheck = Callable[[str, float], Awaitable[Rejection | None]]
+"""A function of a token and the loop's time that returns a rejection, or `None` for a valid token."""
 
-WRONG: Refusal = 401, "the token is wrong"
+WRONG: Rejection = 401, "invalid token"
 
 
 class Authenticator:
-    """Judges requests by their headers."""
+    """Check the `Host` header and the credentials of requests."""
 
     def __init__(
         self,
         names: Collection[str] = (),
         token: str | None = None,
         *,
-        judge: Judge | None = None,
+        check_token: TokenCheck | None = None,
         has_tls: bool = False,
     ) -> None:
         """
-        `names` are those of this host beside loopback. Those may ask who send the token, or one that the judge accepts;
-        without both, everybody who gets here.
+        Allow loopback and the host names in `names`.
+
+        Requests need `token`, or a token that `check_token` accepts. With neither, no credentials are required.
         """
         self._names = {name.lower() for name in names}
-        self._judge = judge if token is None else _comparing(token)
+        self._check_token = check_token if token is None else _comparing(token)
         self._sessions = Sessions(has_tls=has_tls)
         self._wrong: collections.OrderedDict[str, collections.deque[float]] = collections.OrderedDict()
-        self._judging: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
+        self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
 
-    def misdirection(self, headers: Mapping[str, str]) -> Refusal | None:
-        """Why a request is not meant for this host, if it is not. All that is asked of those who want no state."""
+    def misdirection(self, headers: Mapping[str, str]) -> Rejection | None:
+        """Return a rejection if the `Host` header is not allowed. Routes without operator data check only this."""
         host = _host(headers.get("Host", ""))
         if is_loopback(host) or host.lower() in self._names:
             return None
-        return 421, f"this is not {host or 'a host without a name'}; --page-name says which names it has"
+        return 421, f"the host {host or '(none)'} is not allowed; add it with --page-name"
 
-    async def refusal(self, headers: Mapping[str, str], caller: str, now: float) -> Refusal | None:
-        """Why a request for the state is refused, if it is."""
-        if (misdirected := self.misdirection(headers)) is not None or self._judge is None:
+    async def refusal(self, headers: Mapping[str, str], caller: str, now: float) -> Rejection | None:
+        """Return the reason to reject a request, or `None` to allow it."""
+        if (misdirected := self.misdirection(headers)) is not None or self._check_token is None:
             return misdirected
         if (token := _bearer(headers)) is None:
-            # Nobody guesses a cookie, and a page that was left open goes on asking: an old one counts for nothing.
+            # Stale cookies are not rate-limited: they cannot be guessed, and an open tab keeps sending them.
             token = self._sessions.token(headers, now)
-            return (401, "a bearer token is needed") if token is None else await self._judge(token, now)
-        return await self._verdict(self._judge, token, _whole(caller), now)
+            return (401, "a bearer token is needed") if token is None else await self._check_token(token, now)
+        return await self._check(self._check_token, token, _whole(caller), now)
 
     def cookie(self, headers: Mapping[str, str], now: float) -> str | None:
         """
-        Let a browser in from now on: the `Set-Cookie` header for a request that was not refused.
+        Start a session for an allowed request, and return its `Set-Cookie` header.
 
-        `None` if it needs none: it came without a token, so it has a cookie, or everybody may ask.
+        Return `None` if the request has no bearer token or none is required.
         """
-        token = _bearer(headers) if self._judge is not None else None
+        token = _bearer(headers) if self._check_token is not None else None
         return self._sessions.begin(headers, token, now) if token is not None else None
 
-    async def _verdict(self, judge: Judge, token: str, caller: str, now: float) -> Refusal | None:
-        # One after the other: a judge may take its time, and guesses made meanwhile would not count.
-        async with self._judging.setdefault(caller, asyncio.Lock()):
+    async def _check(self, check_token: TokenCheck, token: str, caller: str, now: float) -> Rejection | None:
+        # Serialize a client's attempts, or guesses made during a slow check would escape the limit.
+        async with self._locks.setdefault(caller, asyncio.Lock()):
             wrong = self._wrong.get(caller)
             if wrong is not None and len(wrong) == _MOST_WRONG and now - wrong[0] < _MINUTE:
-                return 429, "too many wrong tokens; wait a minute"
-            refused = await judge(token, now)
+                return 429, "too many invalid tokens; try again in a minute"
+            refused = await check_token(token, now)
             if refused is not None and refused[0] == 401:
                 self._remember(caller, now)
             return refused
@@ -148,19 +145,19 @@ class Authenticator:
             self._wrong.popitem(last=False)
 
 
-def _comparing(token: str) -> Judge:
-    """The judge where there is one token for everybody."""
+def _comparing(token: str) -> TokenCheck:
+    """Return a check against one static token."""
     right = token.encode()
 
-    async def judge(given: str, now: float) -> Refusal | None:
-        # In constant time: how much of a guess is right must not show in how long it takes.
+    async def check_token(given: str, now: float) -> Rejection | None:
+        # Compare in constant time, to prevent timing attacks.
         return None if hmac.compare_digest(given.encode("utf-8", "replace"), right) else WRONG
 
-    return judge
+    return check_token
 
 
 def _whole(caller: str) -> str:
-    """An address as it is counted: a machine has one of IPv4, but a network of 64 bits of IPv6."""
+    """Return the rate-limit key of a client: its IPv4 address, or its IPv6 /64 network."""
     try:
         address = ipaddress.ip_address(caller.partition("%")[0])
     except ValueError:
@@ -176,7 +173,7 @@ def _bearer(headers: Mapping[str, str]) -> str | None:
 
 
 def _host(header: str) -> str:
-    """The host in a `Host` header, without its port."""
+    """Return the host of a `Host` header, without the port."""
     if header.startswith("["):
         return header[1:].partition("]")[0]
     return header.partition(":")[0]

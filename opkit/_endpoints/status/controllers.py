@@ -1,8 +1,7 @@
 """
-Controllers: each of them, with what runs and waits for it at one moment.
+Inspect the active and queued requests of each controller.
 
-Takes an operator; gives views of its rooms. Each request is in one state: it runs, or is due, or is scheduled for
-later. What waits behind a run of the same object counts with that run.
+A request is running, due or scheduled. One that waits behind a run of the same object counts as part of that run.
 """
 
 from __future__ import annotations
@@ -29,77 +28,71 @@ _triggers = attrgetter("triggers")
 
 
 class ObjectState(enum.StrEnum):
-    """What objects can be looked for by. The first three exclude each other."""
+    """Name the states that objects can be filtered by. The first three are mutually exclusive."""
 
     RUNNING = "running"
     DUE = "due"
-    """Waiting for a slot, or for its lock."""
+    """Waiting for a free worker or for the object's lock."""
     SCHEDULED = "scheduled"
-    """Waiting for its time: a retry, a requeue, or the resync."""
+    """Waiting for a retry, a requeue or a resync."""
     FAILING = "failing"
     TERMINATING = "terminating"
 
 
-class AtWork:
-    """One controller that is served, as it is at this moment."""
+class ControllerSnapshot:
+    """Capture the requests of one controller at one moment."""
 
-    def __init__(self, controller: Controller, room: ServedResource, now: float) -> None:
+    def __init__(self, controller: Controller, served: ServedResource, now: float) -> None:
         self.controller = controller
-        self.room = room
+        self.served = served
         self.name = controller.stats.name
-        """As metrics and `opkit check` call it."""
+        """The controller's name in metrics and in `opkit check`."""
         self.now = now
-        # Its own, and that of its delete handler.
-        self._lanes = [
-            controller_queue
-            for controller_queue in room.coordinator.queues()
-            if controller_queue.stats is controller.stats
-        ]
+        # The controller's queue, and that of its delete handler.
+        self._queues = [work for work in served.coordinator.queues() if work.stats is controller.stats]
         self.running = {
             request.key: request
-            for controller_queue, request in room.coordinator.running_requests()
-            if controller_queue.stats is controller.stats
+            for work, request in served.coordinator.running_requests()
+            if work.stats is controller.stats
         }
-        """What runs, by the object's UID."""
+        """The running requests, by object UID."""
 
     def counts(self) -> tuple[int, int]:
-        """How many requests are due, and how many are scheduled."""
-        waiting = sum(len(controller_queue.queue) for controller_queue in self._lanes)
-        waiting -= sum(
-            controller_queue.queue.get(key) is not None for controller_queue in self._lanes for key in self.running
-        )
-        due = sum(len(self._due(controller_queue)) for controller_queue in self._lanes)
+        """Return the numbers of due and of scheduled requests."""
+        waiting = sum(len(work.queue) for work in self._queues)
+        waiting -= sum(work.queue.get(key) is not None for work in self._queues for key in self.running)
+        due = sum(len(self._due(work)) for work in self._queues)
         return due, waiting - due
 
     def depth(self) -> int:
-        """How many requests are due, those too that wait for the end of a run of the same object."""
-        waiting = (controller_queue.queue.get(key) for controller_queue in self._lanes for key in self.running)
+        """Return the number of due requests, including those behind a run of the same object."""
+        waiting = (work.queue.get(key) for work in self._queues for key in self.running)
         return self.counts()[0] + sum(one is not None and one.due <= self.now for one in waiting)
 
     def scheduled(self) -> collections.Counter[frozenset[Trigger]]:
-        """What is not due yet, by its triggers. One look at each request, so made to be quick."""
+        """Count the requests that are not due yet, by triggers. This visits every request, so it must stay fast."""
         found: collections.Counter[frozenset[Trigger]] = collections.Counter()
-        for controller_queue in self._lanes:
-            triggers = list(map(_triggers, controller_queue.queue.waiting()))
+        for work in self._queues:
+            triggers = list(map(_triggers, work.queue.waiting()))
             others = [one for one in triggers if one is not RESYNC_ONLY]
             found.update(others)
             found[RESYNC_ONLY] += len(triggers) - len(others)
-            found.subtract(one.triggers for one in self._due(controller_queue))
-            behind = filter(None, map(controller_queue.queue.get, self.running))
+            found.subtract(one.triggers for one in self._due(work))
+            behind = filter(None, map(work.queue.get, self.running))
             found.subtract(one.triggers for one in behind if one.due <= self.now)
         return found
 
-    def _due(self, controller_queue: ControllerQueue) -> list[Request]:
-        """What waits in a lane though it is due, for a slot, a lock or a gate; without what waits behind own runs."""
-        queue, now = controller_queue.queue, self.now
+    def _due(self, work: ControllerQueue) -> list[Request]:
+        """Return a queue's due requests, excluding those behind a run of the same object."""
+        queue, now = work.queue, self.now
         if not isinstance(queue, InMemoryQueue):
             return [one for one in queue.waiting() if one.due <= now and one.key not in self.running]
-        held = filter(None, map(queue.get, self.room.coordinator.held()))
+        held = filter(None, map(queue.get, self.served.coordinator.held()))
         return queue.due(now) + [one for one in held if one.due <= now and one.key not in self.running]
 
     def request(self, uid: str) -> Request | None:
-        """What runs or waits for an object."""
-        waiting = (controller_queue.queue.get(uid) for controller_queue in self._lanes)
+        """Return the running or waiting request for an object."""
+        waiting = (work.queue.get(uid) for work in self._queues)
         return self.running.get(uid) or next(filter(None, waiting), None)
 
     def state_of(self, request: Request) -> ObjectState:
@@ -108,34 +101,34 @@ class AtWork:
         return ObjectState.DUE if request.due <= self.now else ObjectState.SCHEDULED
 
     def uids(self, state: ObjectState | None) -> list[str]:
-        """The objects that may be in this state, in the order in which they came into it."""
+        """Return the UIDs of the objects that may be in a state, in the order in which they entered it."""
         if state is ObjectState.RUNNING:
             return list(self.running)
         if state is ObjectState.FAILING:
             return list(self.controller.results.failing)
         if state is ObjectState.DUE:
-            return [request.key for controller_queue in self._lanes for request in self._due(controller_queue)]
-        return [*self.controller.store, *self._farewells()]
+            return [request.key for work in self._queues for request in self._due(work)]
+        return [*self.controller.store, *self._deleted()]
 
-    def _farewells(self) -> Iterator[str]:
-        """Objects that are gone, and whose delete handler is to be told."""
-        for controller_queue in self._lanes:
-            if controller_queue is not self.controller.controller_queue:
-                yield from (request.key for request in controller_queue.queue.waiting())
+    def _deleted(self) -> Iterator[str]:
+        """Yield the UIDs of deleted objects whose delete handler has not finished."""
+        for work in self._queues:
+            if work is not self.controller.controller_queue:
+                yield from (request.key for request in work.queue.waiting())
         yield from (uid for uid in self.running if uid not in self.controller.store)
 
     def body(self, uid: str) -> Raw | None:
-        """The newest body of an object; of one that is gone, the last one."""
+        """Return an object's cached body, or its last known body if it was deleted."""
         raw = self.controller.store.get(uid)
         return raw if raw is not None or (request := self.request(uid)) is None else request.body
 
 
-def at_work(operator: Operator) -> list[AtWork]:
-    """All controllers that are served at this moment, by their names."""
-    found = [one for room in operator._internals.resources() for one in in_room(room, operator.clock.now())]
+def snapshots(operator: Operator) -> list[ControllerSnapshot]:
+    """Return a snapshot of every served controller, sorted by name."""
+    found = [one for served in operator._internals.resources() for one in snapshots_of(served, operator.clock.now())]
     return sorted(found, key=lambda one: one.name)
 
 
-def in_room(room: ServedResource, now: float) -> list[AtWork]:
-    """The controllers of one resource."""
-    return [AtWork(controller, room, now) for controller in room.controllers]
+def snapshots_of(served: ServedResource, now: float) -> list[ControllerSnapshot]:
+    """Return snapshots of one resource's controllers."""
+    return [ControllerSnapshot(controller, served, now) for controller in served.controllers]

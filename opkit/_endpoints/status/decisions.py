@@ -1,9 +1,8 @@
 """
-Told: the decisions about an object as sentences, for the command line and the page.
+Format an object's decision log as sentences, for `opkit explain` and the web UI.
 
-Takes decisions as plain data, oldest first; gives lines with their times. What repeats itself, as a failure that is
-retried again and again, is told once, with the last time. Whatever somebody else does to the object begins anew: what
-followed from it is told, though the same has happened before.
+Repeated entries, such as retries of the same failure, are collapsed into one line with the latest time. An external
+change to the object resets this, so its consequences are always shown.
 """
 
 from __future__ import annotations
@@ -17,37 +16,37 @@ from opkit._endpoints.status.formatting import because, duration, listed, one_li
 
 Decision = dict[str, Any]
 
-# What became of a request that is due when it was asked for: also if a later one was planned already.
+# The outcomes of a request that keeps its requested time, possibly by moving a later request forward.
 _AS_ASKED = ("scheduled", "merged-earlier")
 
-# Seconds by which the beginning of a run can seem too early.
+# The rounding tolerance, in seconds, for the start time of a run.
 _ROUNDING = 0.001
 
 
 class Line(NamedTuple):
-    """One sentence. Times are ISO 8601, since whoever reads them may be in another time zone."""
+    """Hold one sentence. Times are ISO 8601, because the reader may be in another time zone."""
 
     at: str
     tone: str
-    """What it is about: `event`, `ignored`, `request`, `write`, `next` or `warning`; of a run, how it ended."""
+    """The category: `event`, `ignored`, `request`, `write`, `next`, `warning`, or the outcome of a run."""
     text: str
     until: str | None = None
-    """The moment that ends the sentence, if one does."""
+    """A time to append to the sentence, if any."""
 
 
-def told(decisions: Iterable[Decision]) -> list[Line]:
-    """A line for each decision that still says something."""
-    story = _Story()
-    for decision in _telling(decisions):
+def describe_decisions(decisions: Iterable[Decision]) -> list[Line]:
+    """Return a line for each relevant decision, oldest first."""
+    story = _Collapsed()
+    for decision in _relevant(decisions):
         story.add(decision)
-    return [_line(one, _names(story.decisions)) for one in story.decisions]
+    return [_line(one, _prefixes(story.decisions)) for one in story.decisions]
 
 
-class _Story:
+class _Collapsed:
     """
-    The decisions, without repetitions, and without plans that something has come of.
+    Collect decisions, dropping superseded `next` entries.
 
-    Those that repeat an earlier one are a single one with their number (`repeats`), at the time of the last.
+    Repetitions become one entry with a `repeats` count and the time of the latest.
     """
 
     def __init__(self) -> None:
@@ -56,7 +55,7 @@ class _Story:
         self._last: dict[Hashable, tuple[Hashable, Decision | None]] = {}
 
     def add(self, one: Decision) -> None:
-        """Go on with this decision."""
+        """Append a decision."""
         if one["what"] in ("next", "run", "dropped") or one.get("type") == "DELETED":
             self._drop(self._plans.pop(one["controller"], None))
         if one["what"] == "next":
@@ -70,13 +69,13 @@ class _Story:
 
     def _add_unless_repeated(self, one: Decision) -> None:
         same = _sameness(one)
-        # Runs in a row are compared, and of all else whatever was like it.
+        # Compare a run with the controller's previous run, and other decisions with any equal one.
         place = ("run", one["controller"]) if one["what"] == "run" else same
         before, repetition = self._last.get(place, (None, None))
         if before != same:
             self._last[place] = same, None
         elif one["what"] == "event" or (one["what"] == "write" and not one["sent"]):
-            return  # nothing has come of it once more
+            return  # a repeated no-op is not worth a line
         else:
             self._drop(repetition)
             one = {**one, "repeats": 1 + (repetition["repeats"] if repetition is not None else 0)}
@@ -88,8 +87,8 @@ class _Story:
             self.decisions.remove(decision)
 
 
-def _telling(decisions: Iterable[Decision]) -> Iterator[Decision]:
-    """Those that say something, with the deletion as the reason for what a delete handler does: no trigger is."""
+def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
+    """Yield the relevant decisions, attributing runs to the secondary objects or the deletion that caused them."""
     deleted: dict[str, float] = {}
     requests: list[Decision] = []
     for one in decisions:
@@ -102,7 +101,7 @@ def _telling(decisions: Iterable[Decision]) -> Iterator[Decision]:
             requests = [other for other in requests if other not in causes]
             one = {**one, "sources": tuple(dict.fromkeys(other["source"] for other in causes))}
         if one["what"] == "request" and one["added"] in _AS_ASKED and not one["due_in"]:
-            continue  # the run itself is the next that is told
+            continue  # the run itself is shown instead
         if one["what"] == "event":
             deleted[one["controller"]] = one["at"] if one["type"] == "DELETED" else math.inf
         elif one["what"] == "run" and one["trigger"] == ["MODIFIED"]:
@@ -113,21 +112,21 @@ def _telling(decisions: Iterable[Decision]) -> Iterator[Decision]:
 
 
 def _sameness(one: Decision) -> Hashable:
-    """What a decision has in common with those that say the same."""
+    """Return the key under which decisions count as repetitions."""
     names = ("what", "controller", "type", "outcome", "message", "verb", "resource", "subresource", "sent", "why")
     return tuple(one.get(name) for name in (*names, "sources"))
 
 
-def _names(decisions: Iterable[Decision]) -> dict[str, str]:
-    """What the handler of each controller is called: where there is one alone, it needs no name."""
+def _prefixes(decisions: Iterable[Decision]) -> dict[str, str]:
+    """Return the line prefix for each controller. A single controller needs none."""
     found = {one["controller"] for one in decisions if "controller" in one}
-    return {name: f"the handler of {name}" if len(found) > 1 else "the handler" for name in found}
+    return {name: f"{name}: " if len(found) > 1 else "" for name in found}
 
 
-def _line(one: Decision, names: dict[str, str]) -> Line:
-    tone, sentence = _SENTENCES.get(one["what"], ("event", lambda one, who: str(one)))
-    text = sentence(one, names.get(one.get("controller", ""), ""))
-    text = text[:1].upper() + text[1:]
+def _line(one: Decision, prefixes: dict[str, str]) -> Line:
+    tone, sentence = _SENTENCES.get(one["what"], ("event", str))
+    text = sentence(one)
+    text = prefixes.get(one.get("controller", ""), "") + text[:1].upper() + text[1:]
     if one["what"] == "next":
         return Line(one["at_wall"], tone, text, _after(one["at_wall"], one["due_in"]))
     if one["what"] == "run":
@@ -141,67 +140,67 @@ def _after(moment: str, seconds: float) -> str:
     return (datetime.datetime.fromisoformat(moment) + datetime.timedelta(seconds=seconds)).isoformat()
 
 
-_EVENTS = {"ADDED": "it was seen for the first time", "UPDATED": "it changed", "DELETED": "it was deleted"}
+_EVENTS = {"ADDED": "object first seen", "UPDATED": "object updated", "DELETED": "object deleted"}
 
 
-def _event(one: Decision, who: str) -> str:
-    what = _EVENTS.get(one["type"], one["type"])
+def _event(one: Decision) -> str:
+    what: str = _EVENTS.get(one["type"]) or one["type"]
     if one["accepted"] and one["type"] == "DELETED":
-        return f"{what}, as {who} has seen"  # whether it has a handler for that is told by its run
+        return what  # a delete handler's run has its own line
     if one["accepted"]:
-        return f"{what}: {who} is to run"
+        return f"{what}: reconcile queued"
     if one["by"] == "write-echo":
-        return f"{what}, as {who} has written it: that needs no run"
+        return "update ignored: caused by this controller"
     if one["by"] != "default":
-        return f"{what}: {who} does not run, since the filter {one['by']} refused that"
+        return f"{what}: ignored by the filter {one['by']}"
     if not (changed := one.get("changed")):
-        return f"{what}, but nothing that {who} looks at: it does not run (default filters)"
-    return f"only its {listed(changed)} changed: {who} runs only for changes of the spec (default filters)"
+        return f"{what}: ignored by the default filters, because no relevant field changed"
+    return f"update ignored by the default filters: only {listed(changed)} changed, not the spec"
 
 
-def _request(one: Decision, who: str) -> str:
+def _request(one: Decision) -> str:
     why = because(one["trigger"], [one["source"]] if "source" in one else ())
     match one["added"]:
         case "refused":
-            text = f"a run of {who} was refused ({why}): the operator stops, or another replica leads"
+            text = f"request rejected ({why}): the operator is stopping or is not the leader"
         case "discarded":
-            text = f"a run of {who} was dropped ({why}): the object was being reconciled"
+            text = f"request dropped ({why}): the object was already being reconciled"
         case added if added in _AS_ASKED:
-            text = f"{who} is to run in {duration(one['due_in'])} because {why}"
+            text = f"reconcile scheduled in {duration(one['due_in'])} because {why}"
         case _:
-            text = f"{why}: that became part of a run of {who} that was due anyway"
+            text = f"request merged into one that was already queued ({why})"
     return text + _times(one)
 
 
-def _run(one: Decision, who: str) -> str:
+def _run(one: Decision) -> str:
     failed, why = one["outcome"] == "failure", because(one["trigger"], one.get("sources", ()))
     how = f"failed: {one_line(one['message'])}" if failed else one["outcome"]
     if (repeats := one.get("repeats")) is None:
         attempt = f" (attempt {one['attempt']})" if one["attempt"] > 1 else ""
-        ran = f"{who} ran for {duration(one['duration'])}{attempt} because {why}"
+        ran = f"reconcile ran for {duration(one['duration'])}{attempt} because {why}"
         return f"{ran}, and {how}" if failed else f"{ran}: {how}"
     if failed:
         attempts = "1 more attempt" if repeats == 1 else f"{repeats} more attempts"
-        return f"{attempts} of {who} failed in the same way, the last one was attempt {one['attempt']}"
-    runs = "once more" if repeats == 1 else f"{repeats} more times, the last time"
-    return f"{who} ran {runs} because {why}: {how}"
+        return f"{attempts} failed with the same error; the last was attempt {one['attempt']}"
+    runs = "once more" if repeats == 1 else f"{repeats} more times, most recently"
+    return f"reconcile ran {runs} because {why}: {how}"
 
 
-def _write(one: Decision, who: str) -> str:
+def _write(one: Decision) -> str:
     what = f"{one['verb']} of {one['resource']}" + (f"/{one['subresource']}" if one["subresource"] else "")
     return f"{what} was sent{_times(one)}" if one["sent"] else f"{what} was not sent: it {one['why']}"
 
 
-def _next(one: Decision, who: str) -> str:
+def _next(one: Decision) -> str:
     attempt = f" (attempt {one['attempt']})" if one["attempt"] > 1 else ""
-    return f"{who} is to run next{attempt}, because {because(one['trigger'])}, at"
+    return f"next reconcile{attempt}, because {because(one['trigger'])}, at"
 
 
-def _dropped(one: Decision, who: str) -> str:
-    return f"{who} had nothing to do: {one['why']}{_times(one)}"
+def _dropped(one: Decision) -> str:
+    return f"reconcile skipped: {one['why']}{_times(one)}"
 
 
-def _warning(one: Decision, who: str) -> str:
+def _warning(one: Decision) -> str:
     return f"warning: {one_line(one['message'])}{_times(one)}"
 
 
@@ -210,7 +209,7 @@ def _times(one: Decision) -> str:
     return "" if repeats is None else " (once more)" if repeats == 1 else f" ({repeats} more times)"
 
 
-_SENTENCES: dict[str, tuple[str, Callable[[Decision, str], str]]] = {
+_SENTENCES: dict[str, tuple[str, Callable[[Decision], str]]] = {
     "event": ("event", _event),
     "request": ("request", _request),
     "run": ("run", _run),

@@ -1,9 +1,4 @@
-"""
-Explained: one object, with the decisions about it.
-
-Takes the names that a person has typed; gives the object as each controller has it, and the last decisions, oldest
-first, also after its end. Where there is nothing, it says why that can be.
-"""
+"""Look up one object's state and recent decisions, or explain why the object is unknown."""
 
 from __future__ import annotations
 
@@ -14,17 +9,17 @@ from typing import TYPE_CHECKING, Any
 from opkit._core.api.body import Raw, finalizers, identity, metadata
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import Role
-from opkit._endpoints.status.controllers import in_room
+from opkit._endpoints.status.controllers import snapshots_of
 from opkit._endpoints.status.objects import row
 
 if TYPE_CHECKING:
     from opkit._runtime.controller.served_resource import ServedResource
     from opkit._runtime.operator import Operator
 
-# So many namespaces, or resources, are named.
+# The maximum number of namespaces or resources named in a message.
 _NAMED = 10
 
-# So many names are compared before the loop may do something else.
+# The number of names compared before yielding to the event loop.
 _SLICE = 5000
 
 
@@ -32,65 +27,63 @@ MISSING = "its CustomResourceDefinition or its namespace is missing"
 
 
 class Unknown(Exception):
-    """Nothing is known of an object; the text says why that can be."""
+    """Report an unknown object, with the possible reasons in the message."""
 
 
 async def explained(operator: Operator, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
     """
-    All that is known of an object. Without a namespace it is the only one of that name.
+    Return an object's state in each controller and its recent decisions, also after its deletion.
 
-    Raises `Unknown`.
+    Without a namespace, the name must be unique. Raises `UnknownObject`.
     """
     try:
-        room = operator._internals.resource(resource)
+        served = operator._internals.resource(resource)
     except TypeError as error:
         raise Unknown(str(error)) from error
-    if room is None:
+    if served is None:
         raise Unknown(_why_unserved(operator, resource))
-    if not room.controllers:
-        raise Unknown(
-            f"{room.resource.kind_name} has no controller here: its changes run the objects that they concern"
-        )
-    if not room.resource.namespaced:
+    if not served.controllers:
+        raise Unknown(f"{served.resource.kind_name} is a secondary resource; explain its owner instead")
+    if not served.resource.namespaced:
         namespace = None
     elif namespace is None:
-        namespace = await _only_namespace(room, name)
+        namespace = await _only_namespace(served, name)
     clock = operator.clock
-    raw, decisions = room.find(name, namespace), operator.explain(resource, name, namespace)
+    raw, decisions = served.find(name, namespace), operator.explain(resource, name, namespace)
     if raw is None and not decisions:
-        raise Unknown(await _why_unknown(operator, room, namespace, name))
+        raise Unknown(await _why_unknown(operator, served, namespace, name))
     return {
-        "resource": room.resource.kind_name,
+        "resource": served.resource.kind_name,
         "namespace": namespace,
         "name": name,
         "gone": raw is None,
-        "elsewhere": _elsewhere(operator, room, raw),
+        "elsewhere": _elsewhere(operator, served, raw),
         "shared_queue": operator._internals.queue_client is not None,
         **_of_body(raw or {}),
         "controllers": [
             row(one, identity(raw), raw, clock)
-            for one in in_room(room, clock.now())
+            for one in snapshots_of(served, clock.now())
             if raw is not None and identity(raw) in one.controller.store and one.controller.view.matches(raw)
         ],
-        "decisions": [_shown(one, room) for one in decisions],
+        "decisions": [_shown(one, served) for one in decisions],
     }
 
 
-def _elsewhere(operator: Operator, room: ServedResource, raw: Raw | None) -> str | None:
-    """The replica that works on an object, if it is another one; empty if nobody does."""
-    if raw is None or (operator.leads and any(controller.is_ours(raw) for controller in room.controllers)):
+def _elsewhere(operator: Operator, served: ServedResource, raw: Raw | None) -> str | None:
+    """Return the replica that an object is assigned to: `None` for this one, and an empty string for none."""
+    if raw is None or (operator.leads and any(controller.is_ours(raw) for controller in served.controllers)):
         return None
-    return operator.owner(room.resource.kind_name, metadata(raw)["name"], metadata(raw).get("namespace")) or ""
+    return operator.owner(served.resource.kind_name, metadata(raw)["name"], metadata(raw).get("namespace")) or ""
 
 
-def _shown(decision: dict[str, Any], room: ServedResource) -> dict[str, Any]:
-    """A decision in which controllers are named as everywhere outside."""
-    names = {one.name: one.stats.name for one in room.controllers}
+def _shown(decision: dict[str, Any], served: ServedResource) -> dict[str, Any]:
+    """Return a decision with the controller's metrics name in place of its internal name."""
+    names = {one.name: one.stats.name for one in served.controllers}
     return {key: names.get(value, value) if key == "controller" else value for key, value in decision.items()}
 
 
 def _of_body(raw: Raw) -> dict[str, Any]:
-    """What is shown of an object's body: nothing that its author has written."""
+    """Return the metadata that may be exposed: no spec, status, labels or annotations."""
     meta = metadata(raw)
     owners = meta.get("ownerReferences") or []
     return {
@@ -103,18 +96,20 @@ def _of_body(raw: Raw) -> dict[str, Any]:
     }
 
 
-async def _only_namespace(room: ServedResource, name: str) -> str | None:
-    """The namespace of the only object of this name; `default` if there is none."""
-    found = sorted(await _namespaces(room, name))
+async def _only_namespace(served: ServedResource, name: str) -> str | None:
+    """Return the namespace of the only object with this name, or `default` if there is none."""
+    found = sorted(await _namespaces(served, name))
     if len(found) > 1:
         raise Unknown(f"{name} is in several namespaces: choose one of {_few(found)}")
     return found[0] if found else "default"
 
 
-async def _namespaces(room: ServedResource, name: str) -> set[str]:
-    """Where there is, or was, an object of this name. In slices, since each has to be looked at."""
-    known = [place for store in room.stores.values() for place in store.names()]
-    found = {where for where, _, one in (text.rpartition("/") for text in room.kind.decision_log.gone()) if one == name}
+async def _namespaces(served: ServedResource, name: str) -> set[str]:
+    """Return the namespaces that have or had an object with this name, yielding to the loop between slices."""
+    known = [place for store in served.stores.values() for place in store.names()]
+    found = {
+        where for where, _, one in (text.rpartition("/") for text in served.kind.decision_log.gone()) if one == name
+    }
     for start in range(0, len(known), _SLICE):
         found |= {where for where, one in known[start : start + _SLICE] if one == name and where}
         await asyncio.sleep(0)
@@ -124,37 +119,37 @@ async def _namespaces(room: ServedResource, name: str) -> set[str]:
 def _why_unserved(operator: Operator, resource: str) -> str:
     missing = operator.unserved()
     if missing is None:
-        return f"{resource} is not served yet: the API server has not said what there is"
+        return f"{resource} is not served yet: waiting for API discovery"
     if planned := [one for one in missing if ResourceSelector.parse(resource).may_equal(ResourceSelector.parse(one))]:
         return f"{planned[0]} is not watched: {MISSING}"
-    names = sorted({room.resource.kind_name for room in operator._internals.resources() if room.controllers})
-    return f"no handler here is for {resource}; there are some for {_few(names) or 'nothing'}"
+    names = sorted({served.resource.kind_name for served in operator._internals.resources() if served.controllers})
+    return f"the operator has no handler for {resource}; it handles {_few(names) or 'nothing'}"
 
 
-async def _why_unknown(operator: Operator, room: ServedResource, namespace: str | None, name: str) -> str:
-    where, elsewhere = f"{namespace}/{name}" if namespace else name, sorted(await _namespaces(room, name))
-    reasons = "; or ".join(_reasons(operator, room, namespace, elsewhere))
-    return f"{room.resource.kind_name} {where} is not known here: {reasons}"
+async def _why_unknown(operator: Operator, served: ServedResource, namespace: str | None, name: str) -> str:
+    where, elsewhere = f"{namespace}/{name}" if namespace else name, sorted(await _namespaces(served, name))
+    reasons = "; or ".join(_reasons(operator, served, namespace, elsewhere))
+    return f"{served.resource.kind_name} {where} not found in the operator's cache: {reasons}"
 
 
-def _reasons(operator: Operator, room: ServedResource, namespace: str | None, elsewhere: list[str]) -> Iterator[str]:
+def _reasons(operator: Operator, served: ServedResource, namespace: str | None, elsewhere: list[str]) -> Iterator[str]:
     if operator.settings.queue.role is Role.WORK:
-        yield "this process only works for a shared queue; ask one that watches, or `opkit backlog`"
+        yield ("this process has the role `work` and no cache; query a process that watches, or run `opkit backlog`")
         return
-    streams = [stream for stream in operator.streams() if stream.scope.resource == room.resource]
+    streams = [stream for stream in operator.streams() if stream.scope.resource == served.resource]
     if any(not stream.listed for stream in streams):
-        yield "not everything is listed yet"
+        yield "the cache is not synced yet"
     if elsewhere:
-        yield f"there is one in {_few(elsewhere)}"
+        yield f"an object of that name exists in {_few(elsewhere)}"
     if not operator.settings.leader_election.warm:
-        yield "another replica has it, which `opkit lease` knows"
+        yield "it is assigned to another replica (see `opkit lease`)"
     watched = {stream.scope.namespace for stream in streams}
     if namespace is not None and None not in watched and namespace not in watched:
-        yield f"the operator serves only {_few(sorted(map(str, watched)))}" if watched else MISSING
-    selectors = {one.plan.label_selector or one.plan.field_selector for one in room.controllers}
+        yield f"the operator watches only {_few(sorted(map(str, watched)))}" if watched else MISSING
+    selectors = {one.plan.label_selector or one.plan.field_selector for one in served.controllers}
     if None not in selectors:
         yield f"it does not match {' or '.join(sorted(map(str, selectors)))}"
-    yield "it does not exist, or has been gone for long"
+    yield "it does not exist, or was deleted long ago"
 
 
 def _few(names: list[str]) -> str:

@@ -1,8 +1,8 @@
 """
-The feed: the state as server-sent events, for whoever wants to go on looking.
+Stream the overview, or one object's decisions, as server-sent events.
 
-An overview once a second if it has changed, or the decisions about one object as they come. Nothing is made for a
-client that does not read, and one that does not for long is let go.
+Changes are checked once per second. Nothing is computed for a client that is not reading, and it is eventually
+disconnected.
 """
 
 from __future__ import annotations
@@ -17,35 +17,35 @@ import aiohttp.web
 
 from opkit._endpoints.server.listeners import CLOSING
 from opkit._endpoints.status.explain import Unknown
-from opkit._endpoints.status.state import Source
+from opkit._endpoints.status.state import StatusSource
 
 MOST = 20
-"""Streams at the same time."""
+"""The maximum number of concurrent streams."""
 
 _INTERVAL = 1.0
 
-# Seconds after which a line tells the client that there is nothing new.
+# Seconds without events before a keep-alive comment is sent.
 _HEARTBEAT = 5.0
 
-# Seconds that a client may leave unread what it was sent. Until then no more than a socket's buffer waits for it.
-_PATIENCE = 10.0
+# Seconds that a write may block on a client that is not reading. At most one socket buffer is pending.
+_WRITE_TIMEOUT = 10.0
 
-# What changes though nothing has happened.
+# Fields that change with time alone.
 _MOVING = frozenset({"time", "uptime", "lag", "silent_for", "due_in"})
 
 
 _Event = tuple[str, dict[str, Any]]
 
 
-class Feed:
-    """All streams of one door."""
+class EventStreams:
+    """Serve the event streams of one endpoint."""
 
-    def __init__(self, state: Source) -> None:
+    def __init__(self, state: StatusSource) -> None:
         self._state = state
         self._open = 0
 
     async def answer(self, request: aiohttp.web.Request, headers: dict[str, str]) -> aiohttp.web.StreamResponse:
-        """Stream until the client goes, or the door is closed."""
+        """Stream events until the client disconnects or the listener closes."""
         if self._open >= MOST:
             return aiohttp.web.json_response({"message": "too many streams are open"}, status=503, headers=headers)
         given = request.query.get("object")
@@ -63,7 +63,7 @@ class Feed:
                 ) as events:
                     await _send(response, events, request.app[CLOSING])
         except (ConnectionError, TimeoutError):
-            pass  # it has gone, or does not read
+            pass  # the client disconnected or stopped reading
         finally:
             self._open -= 1
         return response
@@ -73,7 +73,7 @@ class Feed:
         while True:
             try:
                 now = await self._state.overview()
-            except aiohttp.web.HTTPException:  # none of several processes answers; a status can't be sent any more
+            except aiohttp.web.HTTPException:  # no child process responds, and the status line is already sent
                 yield None
                 continue
             lasting = _lasting(now)
@@ -84,21 +84,21 @@ class Feed:
         before: list[Any] = []
         while True:
             new, found = [], {}
-            with contextlib.suppress(Unknown):  # it may come yet
+            with contextlib.suppress(Unknown):  # the object may be created later
                 found = await self._state.explain(resource, None if namespace == "-" else namespace, name)
-                new, before = news(before, found["decisions"]), found["decisions"]
+                new, before = appended(before, found["decisions"]), found["decisions"]
             yield ("decisions", {**found, "decisions": new}) if new else None
 
 
 async def _send(
     response: aiohttp.web.StreamResponse, looks: AsyncIterator[_Event | None], closing: asyncio.Event
 ) -> None:
-    """Look again and again, and send what there is to tell, until the door closes."""
+    """Poll for events and send them until the listener closes."""
     now, last = asyncio.get_running_loop().time, 0.0
     async for event in looks:
         if event is not None or now() - last >= _HEARTBEAT:
             text = f"event: {event[0]}\ndata: {json.dumps(event[1])}\n\n" if event is not None else ": nothing new\n\n"
-            async with asyncio.timeout(_PATIENCE):
+            async with asyncio.timeout(_WRITE_TIMEOUT):
                 await response.write(text.encode())
             last = now()
         with contextlib.suppress(TimeoutError):
@@ -106,8 +106,8 @@ async def _send(
             return
 
 
-def news(before: list[Any], now: list[Any]) -> list[Any]:
-    """What came to the end of a list that loses its first items."""
+def appended(before: list[Any], now: list[Any]) -> list[Any]:
+    """Return the entries appended to a bounded log since the `before` snapshot."""
     keys = [(one["at"], one["what"]) for one in before]
     for start in range(len(keys)):
         rest = keys[start:]
@@ -117,7 +117,7 @@ def news(before: list[Any], now: list[Any]) -> list[Any]:
 
 
 def _lasting(data: Any) -> Any:
-    """Data without what moves by itself."""
+    """Return the data without the fields that change with time alone."""
     if isinstance(data, dict):
         return {key: _lasting(value) for key, value in data.items() if key not in _MOVING}
     return [_lasting(item) for item in data] if isinstance(data, list) else data

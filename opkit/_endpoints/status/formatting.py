@@ -1,8 +1,4 @@
-"""
-Words: numbers, times, tables and reasons as a person reads them.
-
-Pure functions. Times of day are those of the terminal.
-"""
+"""Format durations, local times, tables and trigger reasons for display."""
 
 from __future__ import annotations
 
@@ -11,18 +7,18 @@ from collections.abc import Collection, Sequence
 
 from opkit._core.safe_text import escape_line
 
-# Why a run happens, in the order in which a person would name it: of several triggers, the first says most.
+# The reason shown for each trigger, most informative first.
 _REASONS = {
-    "DELETED": "it was deleted",
-    "FINALIZER": "it is being deleted",
-    "MODIFIED": "it changed",
-    "ADDED": "it was seen for the first time",
-    "MANUAL": "it was triggered from outside",
-    "SECONDARY": "a related object changed",
+    "DELETED": "the object was deleted",
+    "FINALIZER": "the object is being deleted",
+    "MODIFIED": "the object changed",
+    "ADDED": "the object was first seen",
+    "MANUAL": "it was triggered manually",
+    "SECONDARY": "a secondary object changed",
     "POLL": "a polled value changed",
-    "RETRY": "the run before failed",
-    "REQUEUE": "the handler asked to be called again",
-    "RESYNC": "every object is checked regularly (resync)",
+    "RETRY": "the previous run failed",
+    "REQUEUE": "the handler requested a requeue",
+    "RESYNC": "the periodic resync was due",
 }
 
 # The number of secondary objects that are named as the cause of one run.
@@ -39,12 +35,12 @@ def because(triggers: Collection[str], sources: Sequence[str] = ()) -> str:
 
 
 def listed(names: Sequence[str]) -> str:
-    """Names as in a sentence."""
+    """Join names as in "a, b and c"."""
     return " and ".join(filter(None, (", ".join(names[:-1]), names[-1]))) if names else "nothing"
 
 
 def table(rows: Sequence[Sequence[str]]) -> str:
-    """Rows in columns; the last column is not padded."""
+    """Format rows as aligned columns, with control characters escaped."""
     rows = [[escape_line(cell) for cell in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*(row[:-1] for row in rows), strict=True)]
     return "\n".join(
@@ -54,12 +50,12 @@ def table(rows: Sequence[Sequence[str]]) -> str:
 
 
 def one_line(text: str) -> str:
-    """A text of anybody as it can be shown: nothing in it moves the cursor, or begins a line."""
+    """Collapse untrusted text into one line without control characters."""
     return " ".join("".join(letter if letter.isprintable() else " " for letter in text).split())
 
 
 def duration(seconds: float) -> str:
-    """A duration in its two largest units."""
+    """Format a duration in at most two units."""
     if seconds < 1:
         return f"{seconds * 1000:.0f} ms"
     if seconds < 60:
@@ -74,6 +70,6 @@ def duration(seconds: float) -> str:
 
 
 def moment(at: datetime.datetime) -> str:
-    """A time of day; with the date if it is not today's."""
+    """Format a local time, with the date if it is not today."""
     here = at.astimezone()
     return here.strftime("%H:%M:%S" if here.date() == datetime.date.today() else "%Y-%m-%d %H:%M:%S")

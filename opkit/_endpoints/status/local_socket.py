@@ -1,8 +1,7 @@
 """
-The local socket: the state of an operator for the same user on this machine, without any option.
+Serve the status API on a Unix socket, so that `opkit status` and `opkit explain` need no options.
 
-`opkit status` and `opkit explain` find it there, also by `kubectl exec` in a pod. Until somebody connects there is
-nothing but a socket: the server is loaded for the first one. Where there can't be one, the operator goes on without.
+The HTTP server is imported on the first connection. If the socket cannot be created, the operator runs without it.
 """
 
 from __future__ import annotations
@@ -25,21 +24,21 @@ logger = logging.getLogger("opkit.doors")
 
 
 Load = Callable[[], "RouteGroup"]
-"""Loads and makes what is served. It is called in a thread."""
+"""A function that imports and builds the routes. It is called in a thread."""
 
 
 @contextlib.asynccontextmanager
 async def offered(operator: Operator) -> AsyncIterator[None]:
-    """Offer the state of an operator until the block ends."""
+    """Serve an operator's status API on the socket until the block ends."""
     recent = Recent(operator._internals.counters)
 
     def load() -> RouteGroup:
-        from opkit._endpoints.status import routes as face
+        from opkit._endpoints.status import routes
         from opkit._endpoints.status.authentication import Authenticator
         from opkit._endpoints.status.state import State
 
-        # Nobody but this user gets here, so there is no token.
-        return face.face(State(operator, recent), Authenticator())
+        # Only this user can connect, so no token is needed.
+        return routes.route_group(State(operator, recent), Authenticator())
 
     async with recent.running(), offered_by(load):
         yield
@@ -47,11 +46,11 @@ async def offered(operator: Operator) -> AsyncIterator[None]:
 
 @contextlib.asynccontextmanager
 async def offered_by(load: Load) -> AsyncIterator[None]:
-    """The same for whatever has a state."""
+    """Serve the routes that `load` returns on the socket until the block ends."""
     async with contextlib.AsyncExitStack() as stack:
         try:
             listener, path = sockets.listen()
-        except (OSError, AttributeError) as error:  # a system without Unix sockets has no names for them either
+        except (OSError, AttributeError) as error:  # AttributeError: the platform has no Unix sockets
             logger.debug("`opkit status` can't reach this process without --page: %s", error)
         else:
             stack.callback(path.unlink, missing_ok=True)
@@ -72,17 +71,17 @@ async def _serving(listener: socket.socket, load: Load) -> AsyncIterator[None]:
 
 async def _serve(listener: socket.socket, load: Load) -> None:
     loop, called = asyncio.get_running_loop(), asyncio.Event()
-    # The first connection is only seen, and not taken: the server does that.
+    # Wait for the first connection without accepting it; the server does that.
     loop.add_reader(listener, called.set)
     try:
         await called.wait()
     finally:
         loop.remove_reader(listener)
-    # In a thread: the loop of a busy operator must not stand still for it.
-    face = await asyncio.to_thread(load)
-    from opkit._endpoints.server.listeners import answering
+    # Import in a thread, to avoid blocking the loop of a busy operator.
+    group = await asyncio.to_thread(load)
+    from opkit._endpoints.server.listeners import serving
 
-    async with answering([face]) as runner:
+    async with serving([group]) as runner:
         assert runner.server is not None
         server = await loop.create_unix_server(runner.server, sock=listener)
         try:

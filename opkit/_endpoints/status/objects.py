@@ -1,9 +1,8 @@
 """
-Objects: pages of what controllers have, by state.
+List the controllers' objects in pages, filtered by state, name or failure group.
 
-Takes an operator and a query; gives rows as plain data: by controller, and in the order in which objects came to be
-known, or came into the state that is asked for. No more is looked at than a page needs, and the loop is free in
-between.
+Rows are ordered by controller, then by when the object was first seen or entered the requested state. The scan stops
+when the page is full, and regularly yields to the event loop.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from opkit._core.api.body import Raw, is_deleting, metadata, reference
 from opkit._core.timing.clock import Clock, time_of
-from opkit._endpoints.status.controllers import AtWork, ObjectState, at_work
+from opkit._endpoints.status.controllers import ControllerSnapshot, ObjectState, snapshots
 from opkit._endpoints.status.formatting import because
 from opkit._runtime.controller.failure_events import alike
 from opkit._workqueue.requests import Request
@@ -28,44 +27,44 @@ if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
 LONGEST = 1000
-"""Rows of a page at most."""
+"""The maximum number of rows per page."""
 
 NUMBER = re.compile(r"[0-9]{1,10}")
-"""What is read as a number. Python refuses those of thousands of digits, which fit into an address."""
+"""The pattern for numeric parameters. The length is limited because `int` rejects thousands of digits."""
 
-# So many objects are looked at before the loop may do something else.
+# The number of objects examined before yielding to the event loop.
 _SLICE = 500
 
-# So many rows are made, which costs more.
+# The number of rows built before yielding; building costs more than examining.
 _ROWS = 50
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Query:
-    """What is asked for."""
+    """Hold the parameters of an object query."""
 
     controller: str | None = None
     state: ObjectState | None = None
     text: str = ""
-    """Parts of `namespace/name`, in any order and case."""
+    """Substrings of `namespace/name`, separated by spaces, in any order and case."""
     limit: int = 200
     after: str = ""
-    """Where the page before ended, as it was given."""
+    """The `next` cursor of the previous page."""
     way: str = ""
-    """Those that fail in this way, by its id among the failures."""
+    """The ID of a failure group to filter by."""
     is_ours: bool = False
-    """Only those on which this replica works, where several share them."""
+    """Whether to list only the objects assigned to this replica."""
 
     @classmethod
     def parse(cls, given: Mapping[str, str]) -> Query:
-        """Read a query string. Raises `ValueError` in one line."""
+        """Parse query parameters. Raises `ValueError`."""
         limit, state = given.get("limit", "200"), given.get("state") or None
         if not (NUMBER.fullmatch(limit) and 0 < int(limit) <= LONGEST):
             raise ValueError(f"limit must be a number from 1 to {LONGEST}, not {limit!r}")
         if state is not None and state not in list(ObjectState):
             raise ValueError(f"state must be one of {', '.join(ObjectState)}, not {state!r}")
         if unknown := given.keys() - {"controller", "state", "q", "limit", "after", "way", "ours"}:
-            raise ValueError(f"there is no parameter {min(unknown)!r}")
+            raise ValueError(f"unknown parameter {min(unknown)!r}")
         return cls(
             controller=given.get("controller") or None,
             state=ObjectState(state) if state is not None else None,
@@ -77,7 +76,7 @@ class Query:
         )
 
     def as_text(self) -> str:
-        """The query string that is read as this query."""
+        """Encode this query as a query string."""
         given = {
             "controller": self.controller,
             "state": self.state,
@@ -91,17 +90,17 @@ class Query:
 
     @property
     def place(self) -> tuple[str, int, str]:
-        """Where to begin: the controller, and the position and UID of the last object that was shown of it."""
+        """Decode the cursor into the controller, position and UID of the last returned object."""
         controller, *rest = self.after.rsplit(" ", 2)
         return (controller, int(rest[0]), rest[1]) if len(rest) == 2 and NUMBER.fullmatch(rest[0]) else ("", -1, "")
 
 
 async def page(operator: Operator, query: Query) -> dict[str, Any]:
-    """The objects that are asked for; `next` is where the next page begins, or `None`."""
+    """Return one page of matching objects. `next` is the cursor for the following page, or `None`."""
     rows: list[dict[str, Any]] = []
     begin, position, uid = query.place
     last = ""
-    for one in at_work(operator):
+    for one in snapshots(operator):
         if one.name < begin or query.controller not in (None, one.name):
             continue
         uids = one.uids(query.state)
@@ -117,14 +116,16 @@ async def page(operator: Operator, query: Query) -> dict[str, Any]:
 
 
 def _after(uids: list[str], position: int, uid: str) -> int:
-    """Where to go on after an object, which may have moved since, or be gone."""
+    """Return the index after the cursor's object, which may have moved or been deleted."""
     if position < len(uids) and uids[position] == uid:
         return position + 1
     return uids.index(uid) + 1 if uid in uids else position
 
 
-async def _matching(one: AtWork, query: Query, uids: list[str], start: int) -> AsyncIterator[tuple[int, Raw]]:
-    """The objects that match a query, with their positions."""
+async def _matching(
+    one: ControllerSnapshot, query: Query, uids: list[str], start: int
+) -> AsyncIterator[tuple[int, Raw]]:
+    """Yield the position and body of each matching object."""
     for place in range(start, len(uids)):
         if place % _SLICE == _SLICE - 1:
             await asyncio.sleep(0)
@@ -133,16 +134,16 @@ async def _matching(one: AtWork, query: Query, uids: list[str], start: int) -> A
             yield place, raw
 
 
-@functools.lru_cache(maxsize=10_000)  # those of many objects are looked up again and again
-def way_id(message: str) -> str:
-    """The id of the way in which something fails: the same for all messages that say the same."""
+@functools.lru_cache(maxsize=10_000)  # the same messages recur in every query
+def group_id(message: str) -> str:
+    """Return the failure group ID of a message. Equivalent messages have the same ID."""
     return hashlib.blake2s(alike(message).encode("utf-8", "replace"), digest_size=6).hexdigest()
 
 
-def _matches(one: AtWork, query: Query, uid: str, raw: Raw) -> bool:
+def _matches(one: ControllerSnapshot, query: Query, uid: str, raw: Raw) -> bool:
     if query.text and not _has_words(reference(raw).lower(), query.text.lower().split()):
         return False
-    if query.way and way_id(one.controller.results.failing.get(uid, "")) != query.way:
+    if query.way and group_id(one.controller.results.failing.get(uid, "")) != query.way:
         return False
     if query.is_ours and one.request(uid) is None and not one.controller.is_ours(raw):
         return False
@@ -159,14 +160,14 @@ def _has_words(text: str, words: Sequence[str]) -> bool:
     return all(word in text for word in words)
 
 
-def row(one: AtWork, uid: str, raw: Raw, clock: Clock) -> dict[str, Any]:
-    """One object, as one controller has it."""
+def row(one: ControllerSnapshot, uid: str, raw: Raw, clock: Clock) -> dict[str, Any]:
+    """Return an object's state in one controller, as an API row."""
     request, results, meta = one.request(uid), one.controller.results, metadata(raw)
     state = one.state_of(request) if request is not None else None
     began = request.started if request is not None and state is ObjectState.RUNNING else results.last_run.get(uid)
     return {
         "controller": one.name,
-        "resource": one.room.resource.kind_name,
+        "resource": one.served.resource.kind_name,
         "namespace": meta.get("namespace"),
         "name": meta.get("name"),
         "uid": uid,

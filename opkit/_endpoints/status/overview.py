@@ -1,8 +1,4 @@
-"""
-The overview: an operator, its controllers, streams and polls in numbers.
-
-Takes an operator; gives plain data. Sizes are read and requests counted, but no object is looked at.
-"""
+"""Summarize an operator's controllers, watches and polls for `/api/v1/overview`."""
 
 from __future__ import annotations
 
@@ -15,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from opkit._core.config.settings import Role
 from opkit._endpoints.health import readiness
-from opkit._endpoints.status.controllers import AtWork, at_work
+from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
 from opkit._endpoints.status.recent import Recent
 from opkit._registry.plan.printing import short_path
 from opkit.errors import shortened
@@ -28,14 +24,14 @@ _SLICE = 5000
 
 
 async def overview(operator: Operator, recent: Recent, lag: float) -> dict[str, Any]:
-    """All of it, at this moment; `lag` is by how many seconds the loop is late."""
+    """Return the current overview. `lag` is the event loop lag in seconds."""
     if recent.began is None:
         recent.note(operator.clock.now())
-    selected = {one.name: await _selected(one) for one in at_work(operator) if not one.controller.view.shows_all}
-    # The rooms of what has gone stay, and wait for its return.
+    selected = {one.name: await _selected(one) for one in snapshots(operator) if not one.controller.view.shows_all}
+    # A resource that is no longer served keeps its controllers, in case it returns.
     watched = {stream.scope.resource for stream in operator.streams()}
-    reads = operator.settings.queue.role is Role.WORK  # and watches nothing
-    found = {id(one.controller.plan): one for one in at_work(operator) if reads or one.room.resource in watched}
+    reads = operator.settings.queue.role is Role.WORK  # a queue worker has no watches
+    found = {id(one.controller.plan): one for one in snapshots(operator) if reads or one.served.resource in watched}
     return {
         "operator": _operator(operator, recent.began or 0.0, lag),
         "controllers": [
@@ -48,7 +44,7 @@ async def overview(operator: Operator, recent: Recent, lag: float) -> dict[str, 
     }
 
 
-@functools.cache  # it is read from a file
+@functools.cache  # reads package metadata from disk
 def _version() -> str:
     return importlib.metadata.version("opkit-k8s")
 
@@ -72,18 +68,18 @@ def _operator(operator: Operator, began: float, lag: float) -> dict[str, Any]:
 
 
 def _controller(
-    plan: ControllerPlan, one: AtWork | None, selected: dict[str, int], operator: Operator, recent: Recent
+    plan: ControllerPlan, one: ControllerSnapshot | None, selected: dict[str, int], operator: Operator, recent: Recent
 ) -> dict[str, Any]:
     stats = operator._internals.counters.controller(plan.metrics_name or plan.name, plan.reconcile.name)
     pace = recent.pace(stats, operator.clock.now())
     due, scheduled = one.counts() if one is not None else (0, 0)
     return {
         "controller": stats.name,
-        "resource": one.room.resource.kind_name if one is not None else str(plan.resource),
+        "resource": one.served.resource.kind_name if one is not None else str(plan.resource),
         "served": one is not None,
         "objects": selected.get(stats.name, len(one.controller.store)) if one is not None else 0,
         "running": len(one.running) if one is not None else 0,
-        "limit": one.room.coordinator.statistics().limit if one is not None else operator.settings.parallel.limit,
+        "limit": one.served.coordinator.statistics().limit if one is not None else operator.settings.parallel.limit,
         "due": due,
         "scheduled": scheduled,
         "failing": len(one.controller.results.failing) if one is not None else 0,
@@ -95,8 +91,8 @@ def _controller(
     }
 
 
-async def _selected(one: AtWork) -> int:
-    """How many objects of a shared watch a controller selects. In slices, since each has to be looked at."""
+async def _selected(one: ControllerSnapshot) -> int:
+    """Count the objects that a controller selects from a shared watch, yielding to the loop between slices."""
     store, view, count = one.controller.store, one.controller.view, 0
     uids = list(store)
     for start in range(0, len(uids), _SLICE):
@@ -107,13 +103,13 @@ async def _selected(one: AtWork) -> int:
 
 
 def _streams(operator: Operator) -> list[dict[str, Any]]:
-    now, patience = operator.clock.now(), operator.settings.watch.inactivity_timeout
+    now, timeout = operator.clock.now(), operator.settings.watch.inactivity_timeout
     return [
         {
             "stream": str(stream.scope),
             "listed": stream.listed,
             "silent_for": round(now - stream.last_sign, 3),
-            "silent": now - stream.last_sign > patience,
+            "silent": now - stream.last_sign > timeout,
             "failures": stream.failures,
             "problem": shortened(stream.problem) if stream.problem is not None else None,
         }

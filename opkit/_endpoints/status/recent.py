@@ -1,9 +1,4 @@
-"""
-Recent: what controllers did in the last minutes.
-
-Takes meters, whose numbers only grow; notes them now and then, and gives rates and durations since the oldest note of
-the last five minutes. An operator that has just started is compared with its beginning.
-"""
+"""Compute each controller's rates and durations over the last five minutes, from snapshots of its counters."""
 
 from __future__ import annotations
 
@@ -19,12 +14,12 @@ from opkit._endpoints.server.lag import stats
 from opkit._endpoints.server.shared_task import SharedTask
 
 INTERVAL = 10.0
-"""Seconds between two notes."""
+"""Seconds between snapshots."""
 
 WINDOW = 300.0
-"""Seconds that are looked back."""
+"""The length of the window in seconds."""
 
-# A rate of one run in the first second of an operator would be sixty a minute.
+# The minimum window. Otherwise one run in the first second would count as 60 per minute.
 _SHORTEST = 60.0
 
 
@@ -37,25 +32,25 @@ class _Note:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Pace:
-    """What one controller did lately. Durations are seconds; `None` without any run."""
+    """Hold a controller's recent rates and durations. Durations are in seconds, or `None` if nothing ran."""
 
     runs_per_minute: float
     failures_per_minute: float
     p50: float | None
     p99: float | None
     history: list[int]
-    """Runs between two notes each, oldest first; the last one counts until now."""
+    """The number of runs in each interval, oldest first; the last interval ends now."""
 
 
 class Recent:
-    """The notes about all controllers of one operator."""
+    """Keep recent counter snapshots for all controllers of an operator."""
 
     def __init__(self, counters: Counters) -> None:
         self._counters = counters
         self.began: float | None = None
-        """When the first note was taken, which is when the operator was started."""
-        self.running = SharedTask(self._run, "recent numbers")
-        """Take notes, and measure the loop's lag, until the block ends."""
+        """The time of the first snapshot, which is the operator's start."""
+        self.running = SharedTask(self._run, "counter snapshots")
+        """A context manager that takes snapshots and measures the loop's lag during its block."""
         kept = int(WINDOW / INTERVAL) + 1
         self._notes: dict[str, collections.deque[_Note]] = collections.defaultdict(
             lambda: collections.deque(maxlen=kept)
@@ -68,14 +63,14 @@ class Recent:
                 await asyncio.sleep(INTERVAL)
 
     def note(self, now: float) -> None:
-        """Note the numbers of this moment."""
+        """Take a snapshot of the counters."""
         if self.began is None:
             self.began = now
         for name, one in self._counters.controllers.items():
             self._notes[name].append(_Note(now, one.errors, tuple(one.took.counts)))
 
     def pace(self, one: ControllerCounters, now: float) -> Pace:
-        """What a controller did since the oldest note that is not too old."""
+        """Return a controller's rates and durations since the oldest snapshot in the window."""
         began = self.began if self.began is not None else now
         notes = self._notes.get(one.name, ())
         before = next((note for note in notes if now - note.at <= WINDOW), None)
@@ -99,9 +94,9 @@ def _differences(sums: Sequence[int]) -> list[int]:
 
 def quantile(share: float, bounds: Sequence[float], counts: Sequence[int]) -> float | None:
     """
-    The value below which this share of all lies, as Prometheus estimates it: evenly spread within each bound.
+    Estimate a quantile from histogram counts by linear interpolation, as Prometheus does.
 
-    What lies above the last bound counts as that bound.
+    Values above the last bound count as that bound.
     """
     rank = share * sum(counts)
     if not rank:

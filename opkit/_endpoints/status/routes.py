@@ -1,13 +1,14 @@
 """
-The face of the state: a JSON API, read-only.
+Define the routes of the read-only JSON status API.
 
-    GET /api/v1/overview                                  the operator, its controllers, streams and polls in numbers
-    GET /api/v1/objects?controller=&state=&q=&way=&ours=&limit=&after=     pages of objects
-    GET /api/v1/failures                                  what is wrong, with the objects that fail for it
-    GET /api/v1/objects/{resource}/{namespace or -}/{name}      one object, with the decisions about it
-    GET /api/v1/stream                                    the overview once a second; ?object= for decisions
-    GET /api/v1/plan                                      what `opkit check` shows
-    GET /sign-in                                          a cookie for a browser whose script has sent the token
+    GET /api/v1/overview          the operator's controllers, watches and polls
+    GET /api/v1/objects           a page of objects; ?controller=&state=&q=&way=&ours=&limit=&after=
+    GET /api/v1/failures          failing objects, grouped by error
+    GET /api/v1/objects/{resource}/{namespace or -}/{name}
+                                  one object and its decisions
+    GET /api/v1/stream            the overview as server-sent events; with ?object=, an object's decisions
+    GET /api/v1/plan              the plan, as `opkit check` prints it
+    GET /sign-in                  exchange a bearer token for a session cookie
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ import aiohttp.web
 
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.server.routes import RouteGroup
-from opkit._endpoints.status.authentication import Authenticator, Refusal
+from opkit._endpoints.status.authentication import Authenticator, Rejection
 from opkit._endpoints.status.explain import Unknown
-from opkit._endpoints.status.feed import Feed
+from opkit._endpoints.status.feed import EventStreams
 from opkit._endpoints.status.objects import Query
-from opkit._endpoints.status.state import Source
+from opkit._endpoints.status.state import StatusSource
 
 PATHS = (
     "/api/v1/overview",
@@ -41,63 +42,72 @@ HEADERS = {
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
 }
-"""What every answer has."""
+"""The headers of every response."""
 
-# So many rows are written before the loop may do something else.
+# The number of rows serialized before yielding to the event loop.
 _ROWS = 100
 
-# Seconds after which a stream's token is judged again.
-_AGAIN = 60.0
+# Seconds between checks of an open stream's token.
+_RECHECK_INTERVAL = 60.0
 
-Answer = Callable[[aiohttp.web.Request], Awaitable[aiohttp.web.StreamResponse]]
+RouteHandler = Callable[[aiohttp.web.Request], Awaitable[aiohttp.web.StreamResponse]]
 
 
-def face(state: Source, guard: Authenticator) -> RouteGroup:
-    """The state of an operator, for those whom the guard lets pass."""
+def route_group(state: StatusSource, authenticator: Authenticator) -> RouteGroup:
+    """Return the routes of the status API, which all require authentication."""
     api = _Api(state)
-    answers = (api.overview, api.objects, api.failures, api.object, _while_allowed(api.stream, guard), api.plan)
-    routes = [aiohttp.web.get(path, _guarded(answer, guard)) for path, answer in zip(PATHS, answers, strict=True)]
-    routes.append(aiohttp.web.get("/sign-in", _guarded(_signing_in(guard), guard)))
-    return RouteGroup("the state", tuple(routes), state.running)
+    handlers = (
+        api.overview,
+        api.objects,
+        api.failures,
+        api.object,
+        _while_allowed(api.stream, authenticator),
+        api.plan,
+    )
+    routes = [
+        aiohttp.web.get(path, _guarded(handler, authenticator)) for path, handler in zip(PATHS, handlers, strict=True)
+    ]
+    routes.append(aiohttp.web.get("/sign-in", _guarded(_signing_in(authenticator), authenticator)))
+    return RouteGroup("the status API", tuple(routes), state.running)
 
 
-def addressed(answer: Answer, guard: Authenticator) -> Answer:
-    """An answer that holds no state, for all who mean this host: a page, before anybody can type a token into it."""
+def addressed(handler: RouteHandler, authenticator: Authenticator) -> RouteHandler:
+    """Wrap a handler that exposes no operator data, such as the web UI's document, to check only the host."""
 
     async def checked(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
-        refused = guard.misdirection(request.headers)
-        return _refused(refused) if refused is not None else await answer(request)
+        refused = authenticator.misdirection(request.headers)
+        return _refused(refused) if refused is not None else await handler(request)
 
     return checked
 
 
-def _guarded(answer: Answer, guard: Authenticator) -> Answer:
+def _guarded(handler: RouteHandler, authenticator: Authenticator) -> RouteHandler:
     async def guarded(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
-        refused = await _refusal(request, guard)
-        return _refused(refused) if refused is not None else await answer(request)
+        refused = await _refusal(request, authenticator)
+        return _refused(refused) if refused is not None else await handler(request)
 
     return guarded
 
 
-async def _refusal(request: aiohttp.web.Request, guard: Authenticator) -> Refusal | None:
-    return await guard.refusal(request.headers, request.remote or "", LoopClock().now())
+async def _refusal(request: aiohttp.web.Request, authenticator: Authenticator) -> Rejection | None:
+    return await authenticator.refusal(request.headers, request.remote or "", LoopClock().now())
 
 
-def _while_allowed(answer: Answer, guard: Authenticator) -> Answer:
-    """An answer that goes on for long, until whoever has asked may not see it any more."""
+def _while_allowed(handler: RouteHandler, authenticator: Authenticator) -> RouteHandler:
+    """Wrap a streaming handler, to disconnect the client once its token is no longer valid."""
 
     async def look_again(request: aiohttp.web.Request) -> None:
         refused = None
-        while refused is None or refused[0] not in (401, 403):  # others say nothing about the token
-            await asyncio.sleep(_AGAIN)
-            refused = await _refusal(request, guard)
+        while refused is None or refused[0] not in (401, 403):  # other statuses say nothing about the token
+            await asyncio.sleep(_RECHECK_INTERVAL)
+            refused = await _refusal(request, authenticator)
         if request.transport is not None:
             request.transport.close()
 
     async def allowed(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:
-        looking = asyncio.create_task(look_again(request), name="who may see a stream")
+        looking = asyncio.create_task(look_again(request), name="stream token check")
         try:
-            return await answer(request)
+            return await handler(request)
         finally:
             looking.cancel()
             await asyncio.wait({looking})
@@ -105,28 +115,28 @@ def _while_allowed(answer: Answer, guard: Authenticator) -> Answer:
     return allowed
 
 
-def _signing_in(guard: Authenticator) -> Answer:
+def _signing_in(authenticator: Authenticator) -> RouteHandler:
     async def sign_in(request: aiohttp.web.Request) -> aiohttp.web.Response:
-        cookie = guard.cookie(request.headers, LoopClock().now())
+        cookie = authenticator.cookie(request.headers, LoopClock().now())
         return aiohttp.web.Response(status=204, headers={**HEADERS, **({"Set-Cookie": cookie} if cookie else {})})
 
     return sign_in
 
 
-def _refused(refusal: Refusal) -> aiohttp.web.Response:
+def _refused(refusal: Rejection) -> aiohttp.web.Response:
     return _json({"message": refusal[1]}, refusal[0])
 
 
 def _json(data: object, status: int = 200) -> aiohttp.web.Response:
-    return _answer(json.dumps(data), status)
+    return _response(json.dumps(data), status)
 
 
-def _answer(text: str, status: int = 200) -> aiohttp.web.Response:
+def _response(text: str, status: int = 200) -> aiohttp.web.Response:
     return aiohttp.web.json_response(text=text, status=status, headers=HEADERS)
 
 
 async def _text_of_rows(rows: Sequence[object], rest: dict[str, object]) -> str:
-    """The JSON of a page of objects. In slices, since it can have a thousand rows."""
+    """Serialize a page of up to 1,000 rows as JSON, yielding to the loop between slices."""
     parts = []
     for start in range(0, len(rows), _ROWS):
         parts.append(json.dumps(rows[start : start + _ROWS])[1:-1])
@@ -135,11 +145,11 @@ async def _text_of_rows(rows: Sequence[object], rest: dict[str, object]) -> str:
 
 
 class _Api:
-    """The answers."""
+    """Handle the requests of the status API."""
 
-    def __init__(self, state: Source) -> None:
+    def __init__(self, state: StatusSource) -> None:
         self._state = state
-        self._feed = Feed(state)
+        self._feed = EventStreams(state)
 
     async def overview(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
         return _json(await self._state.overview())
@@ -150,7 +160,7 @@ class _Api:
         except ValueError as error:
             return _json({"message": str(error)}, 400)
         found = await self._state.objects(query)
-        return _answer(await _text_of_rows(found.pop("objects"), found))
+        return _response(await _text_of_rows(found.pop("objects"), found))
 
     async def failures(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
         return _json(await self._state.failures())

@@ -1,8 +1,7 @@
 """
-Sockets: where operators on this machine can be reached by the same user.
+Create and find the Unix sockets of the operators that this user runs on this machine.
 
-There is one Unix socket for each process, in a folder that nobody else can open. Both sides know it from here: the one
-that listens, and the one that looks for operators. What a killed process has left is removed by whoever finds it dead.
+Each process has one socket in a directory that only the user can open. Stale sockets are removed when found.
 """
 
 from __future__ import annotations
@@ -12,23 +11,23 @@ import socket
 import stat
 from pathlib import Path
 
-# Seconds for a process on this machine to take a connection.
-_PATIENCE = 1.0
+# The connect timeout in seconds.
+_TIMEOUT = 1.0
 
-# Without any variable. In a container whose file system is read-only, the second one can be written to nevertheless.
+# Used if TMPDIR is unset. /dev/shm is writable even in a container with a read-only file system.
 _USUAL = ("/tmp", "/dev/shm")
 
 
 def folders() -> list[Path]:
-    """Where sockets may be, the best place first. They may not be there."""
+    """Return the candidate socket directories in order of preference. They may not exist."""
     named = [os.environ.get("XDG_RUNTIME_DIR"), os.environ.get("TMPDIR")]
     places = named if named[1] else [named[0], *_USUAL]
     return [Path(place) / f"opkit-{os.getuid()}" for place in dict.fromkeys(places) if place]
 
 
 def listen() -> tuple[socket.socket, Path]:
-    """A socket that listens for the same user, and its path. Raises `OSError` where there can't be one."""
-    error = OSError("there is no folder for it")
+    """Return a listening socket and its path. Raises `OSError` if no directory is usable."""
+    error = OSError("no directory for the socket")
     for folder in folders():
         try:
             _make_private(folder)
@@ -40,10 +39,10 @@ def listen() -> tuple[socket.socket, Path]:
 
 
 def _make_private(folder: Path) -> None:
-    """Make the folder. Raises `PermissionError` if others can open it, or it is theirs."""
+    """Create the directory. Raises `PermissionError` if another user owns it or can access it."""
     folder.mkdir(mode=0o700, exist_ok=True)
     if not _is_private(folder):
-        raise PermissionError(f"{folder} can be opened by others")
+        raise PermissionError(f"{folder} is accessible to other users")
 
 
 def _is_private(folder: Path) -> bool:
@@ -52,14 +51,14 @@ def _is_private(folder: Path) -> bool:
 
 
 def _listen_in(folder: Path) -> tuple[socket.socket, Path]:
-    # Two containers may share the folder, and have the same process number.
+    # Two containers may share the directory and have the same PID.
     path = folder / f"{os.getpid()}-{os.urandom(4).hex()}.sock"
     unfinished = path.with_suffix(".new")
     listener = socket.socket(socket.AF_UNIX)
     try:
         listener.bind(str(unfinished))
         listener.listen()
-        # Only now under its name: whoever found it before it listens would take it for dead.
+        # Rename only after `listen`, or another process could remove the socket as stale.
         unfinished.rename(path)
     except BaseException:
         listener.close()
@@ -70,7 +69,7 @@ def _listen_in(folder: Path) -> tuple[socket.socket, Path]:
 
 
 def living() -> list[Path]:
-    """The sockets behind which there is a process; the others are removed."""
+    """Return the sockets that have a listener, and remove the stale ones."""
     return [path for folder in folders() for path in _found_in(folder) if _is_living(path)]
 
 
@@ -82,36 +81,36 @@ def _found_in(folder: Path) -> list[Path]:
 
 
 def _is_living(path: Path) -> bool:
-    """Whether a process listens; if none does, the socket is removed."""
+    """Return whether a process listens on the socket, and remove it if none does."""
     try:
         connect(path).close()
     except ConnectionRefusedError:
         path.unlink(missing_ok=True)
         return False
     except OSError:
-        return False  # gone meanwhile, or too busy to answer
+        return False  # removed meanwhile, or too busy to accept
     return True
 
 
 def _clean_up(folder: Path) -> None:
-    """Remove what killed processes have left. Those that live are not disturbed."""
+    """Remove stale sockets, without connecting to processes that are known to be alive."""
     for path in _found_in(folder):
         try:
             os.kill(pid_of(path), 0)
         except (OSError, ValueError):
-            _is_living(path)  # it may, in another container
+            _is_living(path)  # the process may be alive in another container
 
 
 def pid_of(path: Path) -> int:
-    """The number of the process behind a socket, as it knows itself."""
+    """Return the PID of a socket's process, in that process's PID namespace."""
     return int(path.name.partition("-")[0])
 
 
 def connect(path: Path) -> socket.socket:
-    """A connection to the process behind a socket. Raises `OSError`."""
+    """Connect to a socket. Raises `OSError`."""
     connection = socket.socket(socket.AF_UNIX)
     try:
-        connection.settimeout(_PATIENCE)
+        connection.settimeout(_TIMEOUT)
         connection.connect(str(path))
     except BaseException:
         connection.close()

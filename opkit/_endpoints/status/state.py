@@ -1,8 +1,7 @@
 """
-The state: all that can be seen of one operator from outside, as plain data.
+Provide an operator's status as JSON-compatible data.
 
-Takes an operator; notes its numbers while a door is open, and answers questions. Texts that the author's code has made
-are cut, and hidden where `settings.page.messages` says so.
+Messages from user code are truncated or hidden, according to `settings.page.messages`.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.server.lag import stats
-from opkit._endpoints.status.decisions import told
+from opkit._endpoints.status.decisions import describe_decisions
 from opkit._endpoints.status.explain import explained
 from opkit._endpoints.status.failures import failures
 from opkit._endpoints.status.objects import Query, page
@@ -24,35 +23,35 @@ from opkit._endpoints.status.recent import Recent
 if TYPE_CHECKING:
     from opkit._runtime.operator import Operator
 
-# Seconds.
+# Seconds for which a response is cached.
 _FRESH = 0.5
 
 
-class Source(Protocol):
-    """What can be asked for its state: one operator, or several processes as one."""
+class StatusSource(Protocol):
+    """Provide the status of one operator, or of several processes merged."""
 
     @property
     def running(self) -> Callable[[], contextlib.AbstractAsyncContextManager[object]]:
-        """Take notes of what controllers do until the block ends."""
+        """Return a context manager that samples the controllers' counters during its block."""
 
     async def overview(self) -> dict[str, Any]:
-        """The operator, its controllers, streams and polls in numbers."""
+        """Return a summary of the controllers, watches and polls."""
 
     async def objects(self, query: Query) -> dict[str, Any]:
-        """A page of objects."""
+        """Return a page of objects."""
 
     async def failures(self) -> dict[str, Any]:
-        """What is wrong, with the objects that fail for it."""
+        """Return the failing objects, grouped by error."""
 
     async def explain(self, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
-        """One object. Raises `Unknown`."""
+        """Return one object's state and decisions. Raises `UnknownObject`."""
 
     async def plan(self) -> dict[str, Any]:
-        """What the operator is made of, as `opkit check` shows it."""
+        """Return the plan, as `opkit check` prints it."""
 
 
 class _Shared:
-    """An answer that everybody gets who asks within half a second, so that it costs the same for one and for many."""
+    """Cache a response for half a second, so that many clients cost no more than one."""
 
     def __init__(self, look: Callable[[], Awaitable[dict[str, Any]]]) -> None:
         self._look = look
@@ -68,17 +67,17 @@ class _Shared:
 
 
 class State:
-    """The state of one operator. All methods are to be called in the loop's thread."""
+    """Provide the status of one operator. Call all methods in its event loop."""
 
     def __init__(self, operator: Operator, recent: Recent | None = None) -> None:
-        """`recent` may have begun to take notes already."""
+        """Wrap an operator, optionally reusing counter snapshots that are already being taken."""
         self._operator = operator
         self._recent = recent or Recent(operator._internals.counters)
         self.running = self._recent.running
         self.overview = _Shared(self._overview)
-        """The operator, its controllers, streams and polls in numbers."""
+        """The cached summary of the controllers, watches and polls."""
         self.failures = _Shared(self._failures)
-        """What is wrong, with the objects that fail for it."""
+        """The cached groups of failing objects."""
 
     async def _overview(self) -> dict[str, Any]:
         found = await overview(self._operator, self._recent, stats.lag())
@@ -90,20 +89,20 @@ class State:
         return {"failures": [{**self._with_texts(one), "objects": self._all_with_texts(one)} for one in found]}
 
     async def objects(self, query: Query) -> dict[str, Any]:
-        """A page of objects."""
+        """Return a page of objects."""
         found = await page(self._operator, query)
         return {**found, "objects": self._all_with_texts(found)}
 
     async def explain(self, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
-        """One object. Raises `Unknown`."""
+        """Return one object's state and decisions. Raises `UnknownObject`."""
         found = await explained(self._operator, resource, namespace, name)
         for part in ("controllers", "decisions"):
             found[part] = [self._with_texts(one) for one in found[part]]
-        found["told"] = [line._asdict() for line in told(found["decisions"])]
+        found["told"] = [line._asdict() for line in describe_decisions(found["decisions"])]
         return found
 
     async def plan(self) -> dict[str, Any]:
-        """What the operator is made of, as `opkit check` shows it."""
+        """Return the plan, as `opkit check` prints it."""
         return self._operator.plan.as_dict()
 
     def _all_with_texts(self, data: dict[str, Any]) -> list[dict[str, Any]]:

@@ -116,7 +116,7 @@ def opened(folder, address="127.0.0.1:0"):
 
 def address_of(operator, log):
     """Where the page is, as the operator says."""
-    pattern = re.compile(r"Serving the page at (\S+)\.\n")
+    pattern = re.compile(r"Serving the web UI at (\S+)\.\n")
     found = eventually(lambda: pattern.search(log.read_text()) or operator.poll() is not None)
     assert operator.poll() is None, log.read_text()
     return found[1]

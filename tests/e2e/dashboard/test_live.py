@@ -86,7 +86,7 @@ def test_more_objects_stay(page, shop, expect):
     for count in (100, 200):
         expect(page.locator("tbody tr")).to_have_count(count)
         page.get_by_role("button", name="Show more").click()
-    expect(page.get_by_text("These are the first 300")).to_be_visible()
+    expect(page.get_by_text("Showing the first 300")).to_be_visible()
     with page.expect_response("**/api/v1/objects?**") as again:
         pass
     assert "limit=300" in again.value.url

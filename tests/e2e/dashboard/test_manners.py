@@ -120,7 +120,7 @@ def test_standby_does_not_say_that_all_is_well(page, shop, expect):
     """It knows of no failure, since it works on nothing."""
     answer_otherwise(page, on_standby)
     page.goto(shop.url)
-    expect(page.get_by_role("region", name="Failing")).to_contain_text("is known where its objects are worked on")
+    expect(page.get_by_role("region", name="Failing")).to_contain_text("see the leader for failures")
     expect(page.get_by_role("status")).to_contain_text("Another replica leads")
 
 
@@ -135,7 +135,7 @@ def test_a_replica_without_objects_says_so(page, shop, expect):
     """It is ready, though for some seconds after a start nobody works on anything."""
     answer_otherwise(page, undivided)
     page.goto(shop.url)
-    expect(page.get_by_role("status")).to_contain_text("No object is worked on here yet")
+    expect(page.get_by_role("status")).to_contain_text("This replica has no shards yet")
 
 
 @pytest.mark.rule("16.11")
@@ -162,9 +162,7 @@ def test_a_token_is_typed_once(page, complaints, expect, tmp_path):
         for token in ("wrong", "öffne dich, Сезам"):
             page.get_by_label("Token").fill(token)
             page.get_by_role("button", name="Sign in").click()
-            expect(
-                page.get_by_text("The token is wrong") if token == "wrong" else page.get_by_text("Ready")
-            ).to_be_visible()
+            expect(page.get_by_text("Invalid token") if token == "wrong" else page.get_by_text("Ready")).to_be_visible()
         page.reload()
         expect(page.get_by_role("heading", name="Controllers")).to_be_visible()
         page.goto("about:blank")  # before the operator is gone, of which the browser would complain

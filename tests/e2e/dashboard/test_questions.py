@@ -54,7 +54,7 @@ def test_why_a_label_led_to_no_run(page, panel, expect):
     page.get_by_role("link", name=LABELLED).click()
     expect(page.get_by_role("heading", name=LABELLED)).to_be_visible()
     expect(page.locator(".story li").first).to_contain_text(
-        "Only its labels changed: the handler runs only for changes of the spec"
+        "Update ignored by the default filters: only labels changed, not the spec"
     )
 
 
@@ -62,7 +62,7 @@ def test_when_an_object_is_due(page, shop, expect):
     """On its own page, and in the list of all."""
     page.goto(f"{shop.url}/#/object/webapps.example.com/{WAITING}")
     expect(page.get_by_role("region", name="Now")).to_contain_text(
-        re.compile(r"Next run in 1\d min.*asked to be called again")
+        re.compile(r"Next run in 1\d min.*requested a requeue")
     )
     page.goto(f"{shop.url}/#/objects?state=scheduled")
     expect(page.locator("tr").filter(has_text=WAITING)).to_contain_text(re.compile(r"in 1\d min"))
@@ -71,7 +71,7 @@ def test_when_an_object_is_due(page, shop, expect):
 def test_it_is_live(page, shop, expect):
     """What happens is shown without asking for it."""
     page.goto(f"{shop.url}/#/object/webapps.example.com/{LABELLED}")
-    lines = page.locator(".story li").filter(has_text="Only its labels changed")
+    lines = page.locator(".story li").filter(has_text="only labels changed")
     expect(lines).to_have_count(1)
     shop.change(LABELLED, {"metadata": {"labels": {"team": "editors"}}})
     expect(lines).to_have_count(2)

@@ -60,5 +60,5 @@ def test_what_refuses_to_be_cancelled_is_named_and_left_behind(tmp_path):
             process.wait(10)
     text = (tmp_path / "said").read_text()
     assert "did not end within 0.2 s" in text
-    assert "the task forgotten refuses to be cancelled, and is left behind" in text
+    assert "the task forgotten ignores cancellation; exiting without waiting for it" in text
     assert "Traceback" not in text

@@ -253,7 +253,7 @@ def test_a_door_listens_where_it_was_told_only(monkeypatch, host):
     monkeypatch.setattr(aiohttp.web, "TCPSite", Site)
 
     async def main():
-        face = health.face(opkit.Operator(registry=secrets_operator()))
+        face = health.route_group(opkit.Operator(registry=secrets_operator()))
         async with opened(arrange([Door("--liveness", Address(host, 0), face)])):
             pass
 

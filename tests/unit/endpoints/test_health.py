@@ -80,7 +80,7 @@ def test_what_is_not_listed_yet_is_named(registry):
     loop.run_until(50)
     running.result()
     loop.close()
-    assert (now.phase, now.is_ready, now.reason) == (Phase.LISTING, False, "not listed yet: configmaps.v1")
+    assert (now.phase, now.is_ready, now.reason) == (Phase.LISTING, False, "waiting for caches to sync: configmaps.v1")
 
 
 @pytest.mark.rule("16.3")
@@ -97,7 +97,7 @@ def test_a_replica_on_standby_is_ready(registry):
 def test_probes_are_told_as_json(registry):
     """`/readyz` stands beside the path of the health, whatever that is; 503 comes with the reason."""
     operator = opkit.Operator(registry=registry)
-    routes = {route.path: route.handler for route in health.face(operator, "/live").routes}
+    routes = {route.path: route.handler for route in health.route_group(operator, "/live").routes}
     assert list(routes) == ["/live", "/readyz"]
 
     answer = asyncio.run(routes["/readyz"](make_mocked_request("GET", "/readyz")))
@@ -118,13 +118,13 @@ def test_messages_of_polls_are_shown_as_everywhere(registry, messages, told):
     settings.page.messages = messages
     with FakeEventInjector(registry, settings) as op:
         op.drain()
-        (answer_health, _) = (route.handler for route in health.face(op._process.operator).routes)
+        (answer_health, _) = (route.handler for route in health.route_group(op._process.operator).routes)
         answer = op._loop.run_until_complete(answer_health(make_mocked_request("GET", "/healthz")))
     assert json.loads(answer.text)["polls"] == {"bills": told}
 
 
 def healthz(op):
-    (answer_health, _) = (route.handler for route in health.face(op._process.operator).routes)
+    (answer_health, _) = (route.handler for route in health.route_group(op._process.operator).routes)
     request = op._loop.create_task(answer_health(make_mocked_request("GET", "/healthz")))
     op.advance(3)
     answer = request.result()

@@ -1,9 +1,9 @@
-// Elements. Each view is made anew at each look; in the document only what differs is changed, so that focus, selection
-// and scrolling stay. Everything that is shown is text: no string is ever read as markup.
+// Build and patch DOM elements. Each view is rebuilt on every refresh, and only the differences are applied, which
+// preserves focus, selection and scrolling. Strings are always inserted as text, never as markup.
 
 const SVG = new Set(["svg", "rect"]);
 
-/** An element with attributes, handlers (`onclick`) and children: elements, texts, or nothing. */
+/** Create an element with attributes, event handlers (`onclick`) and children (elements, strings or null). */
 function h(tag, attributes, ...children) {
   const made = SVG.has(tag) ? document.createElementNS("http://www.w3.org/2000/svg", tag) : document.createElement(tag);
   for (const [name, value] of Object.entries(attributes ?? {})) {
@@ -14,7 +14,7 @@ function h(tag, attributes, ...children) {
   return made;
 }
 
-/** Let an element have these children. */
+/** Update an element's children to match these. */
 function show(place, ...children) {
   const focused = document.activeElement;
   patchChildren(place, h("div", null, ...children));
@@ -58,7 +58,7 @@ const HANDLERS = ["onclick", "onsubmit", "onchange"];
 const ENTRIES = ["value", "selected"];
 
 function patchAttributes(old, made) {
-  // Where somebody has typed or chosen something, the attribute alone changes nothing that can be seen.
+  // After user input, setting the attribute alone no longer changes the displayed value.
   for (const name of ENTRIES) {
     if (name in old && old.getAttribute(name) !== made.getAttribute(name)) old[name] = made[name];
   }

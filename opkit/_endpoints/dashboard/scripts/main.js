@@ -1,8 +1,8 @@
-// The page: which view is shown, what stands above it, and how it stays up to date.
+// Route between views, draw the header and notices, and keep the data up to date.
 
-const view = { page: overviewPage, given: {}, data: null, refused: null, more: 0, asking: 0, end: () => {}, seen: 0, drawn: 0 };
+const view = { page: overviewPage, given: {}, data: null, rejection: null, more: 0, pending: 0, end: () => {}, seen: 0, drawn: 0 };
 
-/** The view that the address names: `#/`, `#/objects?state=failing`, `#/object/webapps.example.com/default/shop`. */
+/** Return the view for the URL fragment: `#/`, `#/objects?state=failing`, `#/object/webapps.example.com/default/shop`. */
 function route() {
   const [path, query] = location.hash.replace(/^#\/?/, "").split("?");
   const [kind, ...parts] = path.split("/").map(plain);
@@ -14,7 +14,7 @@ function route() {
   return [overviewPage, {}];
 }
 
-/** A part of the address without its escapes, or as it is: people type addresses, too. */
+/** Decode a URL segment. A hand-typed one with invalid escapes is returned unchanged. */
 function plain(part) {
   try {
     return decodeURIComponent(part);
@@ -26,55 +26,55 @@ function plain(part) {
 function go() {
   view.end();
   [view.page, view.given] = route();
-  Object.assign(view, { data: null, refused: null, more: 0 });
-  // At once: whoever types already when the answer comes keeps the focus.
+  Object.assign(view, { data: null, rejection: null, more: 0 });
+  // Move the focus now, so that a late response does not interrupt typing.
   document.getElementById("main").focus({ preventScroll: true });
   scrollTo(0, 0);
-  look();
-  view.end = follow(view.page.stream(view.given), take, look);
+  refresh();
+  view.end = follow(view.page.stream(view.given), take, refresh);
 }
 
-/** Ask for all that the view shows. */
-async function look() {
+/** Fetch the current view's data. */
+async function refresh() {
   const { page, given } = view;
   view.seen = Date.now();
-  view.asking++;
+  view.pending++;
   try {
     const data = await page.load(given);
     if (view.given !== given) return;
-    Object.assign(view, { data, refused: null });
+    Object.assign(view, { data, rejection: null });
   } catch (error) {
-    if (!(error instanceof Refused)) throw error;
+    if (!(error instanceof RequestError)) throw error;
     if (view.given !== given) return;
-    // What was shown before stays while nobody answers: it says since when it is old.
-    if (error.status) Object.assign(view, { data: null, refused: error });
+    // Keep the old data while the operator is unreachable; a notice marks it as stale.
+    if (error.status) Object.assign(view, { data: null, rejection: error });
   } finally {
-    view.asking--;
+    view.pending--;
   }
   draw();
 }
 
 function take(name, event) {
   view.seen = Date.now();
-  // An object that was unknown may have been made since.
-  if (name === "decisions") Object.assign(view, { data: objectPage.take(event), refused: null });
+  // An unknown object may have been created in the meantime.
+  if (name === "decisions") Object.assign(view, { data: objectPage.take(event), rejection: null });
   else {
     takeOverview(event);
-    // An operator that is slow to answer is not asked ever more.
-    if (!view.asking) return look();
+    // Do not pile up requests on a slow operator.
+    if (!view.pending) return refresh();
   }
   draw();
 }
 
 function draw() {
-  const { page, given, data, refused } = view;
+  const { page, given, data, rejection } = view;
   view.drawn = Date.now();
   document.title = [page.title(given), known.overview?.operator.name ?? "opkit"].filter(Boolean).join(" – ");
   show(document.getElementById("top"), head());
   show(document.getElementById("notice"), notices());
   const main = document.getElementById("main");
-  if ([401, 403, 429].includes(refused?.status)) show(main, signIn(refused));
-  else if (refused) show(main, h("p", { class: "quiet" }, refused.message));
+  if ([401, 403, 429].includes(rejection?.status)) show(main, signIn(rejection));
+  else if (rejection) show(main, h("p", { class: "quiet" }, rejection.message));
   else if (data) show(main, page.draw(data));
 }
 
@@ -91,7 +91,7 @@ function head() {
   const link = (to, page, text) => h("a", { href: to, "aria-current": view.page === page && "page" }, text);
   return [
     h("a", { class: "name plain", href: "#/" }, operator.name),
-    known.silentSince ? tag("bad", "No answer") : tag(mood, phase),
+    known.silentSince ? tag("bad", "Not responding") : tag(mood, phase),
     h("nav", null, link("#/", overviewPage, "Overview"), link("#/objects", objectsPage, "Objects")),
     h("span", { class: "quiet since" }, `${operator.files.join(" ")}, up ${duration(operator.uptime + since(operator.time))}, opkit ${operator.version}`),
     h("form", { role: "search", "aria-label": "Objects", onsubmit: find },
@@ -99,26 +99,26 @@ function head() {
   ];
 }
 
-/** What nobody should overlook, whatever is looked at. */
+/** Return the warnings that are shown above every view. */
 function notices() {
   const notice = (mood, ...text) => h("div", { class: mood }, ...text);
   const found = [];
   if (known.silentSince) {
-    found.push(notice("bad", `Stale since ${new Date(known.silentSince).toLocaleTimeString()}: the operator does not answer. Trying again …`));
+    found.push(notice("bad", `Stale since ${new Date(known.silentSince).toLocaleTimeString()}: the operator is not responding. Retrying …`));
   }
   if (!known.overview) return found;
   const { operator, streams } = known.overview;
   if (operator.phase !== "ready") found.push(notice(operator.ready ? "none" : "warn", sentence(operator.reason)));
   if (operator.ready && operator.leadership.slots === 0) {
-    found.push(notice("none", "No object is worked on here yet: the replicas are dividing them."));
+    found.push(notice("none", "This replica has no shards yet; they are being assigned."));
   }
   if (operator.lag >= 0.5) {
-    found.push(notice("warn", `Its event loop is late by ${duration(operator.lag)}: something blocks it, see the log.`));
+    found.push(notice("warn", `The event loop lags by ${duration(operator.lag)}; see the log for the code that blocks it.`));
   }
   const broken = streams.filter(troubleOf);
   if (operator.ready && broken.length) {
     const names = broken.slice(0, 3).map((one) => one.stream).join(", ") + (broken.length > 3 ? " and others" : "");
-    found.push(notice("bad", `Changes of ${names} are missed: ${troubleOf(broken[0]).split(" (")[0]}.`));
+    found.push(notice("bad", `Missing changes to ${names}: ${troubleOf(broken[0]).split(" (")[0]}.`));
   }
   return found;
 }
@@ -127,23 +127,23 @@ function sentence(text) {
   return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 }
 
-function signIn(refused) {
+function signIn(rejection) {
   const send = async (event) => {
     event.preventDefault();
     const token = new FormData(event.currentTarget).get("token").trim();
     try {
-      // A header takes bytes, not letters.
+      // Header values are bytes, so encode the token as UTF-8.
       await get("/sign-in", { Authorization: `Bearer ${String.fromCharCode(...new TextEncoder().encode(token))}` });
       return go();
     } catch (error) {
-      view.refused = new Refused(401, error.message);
+      view.rejection = new RequestError(401, error.message);
     }
     draw();
   };
   return h("form", { class: "panel sign-in", onsubmit: send },
     h("h1", null, "Sign in"),
     h("label", null, "Token", h("input", { name: "token", type: "password", autocomplete: "current-password", required: true })),
-    h("p", { class: "hint", role: "alert" }, sentence(refused.message)),
+    h("p", { class: "hint", role: "alert" }, sentence(rejection.message)),
     h("button", null, "Sign in"));
 }
 
@@ -158,11 +158,11 @@ addEventListener("keydown", (event) => {
     document.querySelector("#top input")?.focus();
   }
 });
-// Relative times move on. What is quiet is asked for again, since a dead connection says nothing either.
+// Redraw relative times, and refetch after 10 quiet seconds, because a dead connection raises no error.
 setInterval(() => {
   if (document.hidden) return;
-  // A clock that is set back must not keep it silent.
-  if (Math.abs(Date.now() - view.seen) > 10_000) look();
+  // Use the absolute difference, in case the clock was set back.
+  if (Math.abs(Date.now() - view.seen) > 10_000) refresh();
   else if (known.overview && Math.abs(Date.now() - view.drawn) > 800) draw();
 }, 1000);
 go();

@@ -1,11 +1,11 @@
-// One object: how it stands with each controller, and what was decided about it, the newest first.
+// Show one object's state in each controller, and its decisions, newest first.
 
 const objectPage = {
   title: (place) => `${place.name} – ${place.resource}`,
   stream: (place) => `?object=${objectPath(place)}`,
 
   async load(place) {
-    const [found] = await Promise.all([ask(`objects/${objectPath(place)}`), ask("overview").then(takeOverview)]);
+    const [found] = await Promise.all([api(`objects/${objectPath(place)}`), api("overview").then(takeOverview)]);
     return objectPage.take(found);
   },
 
@@ -19,12 +19,12 @@ const objectPage = {
       h("h1", null, found.namespace ? `${found.namespace}/${found.name}` : found.name),
       h("p", { class: "facts" }, facts(found).map((fact) => h("span", null, fact))),
       panel("Now", null, standing(found)),
-      panel("What happened", story.length > 0 && "The newest first.",
+      panel("History", story.length > 0 && "Newest first.",
         story.length
           ? h("ol", { class: "story" }, story.map((line) => h("li", { class: line.tone },
               h("div", null, ago(line.at), " ", h("span", { class: "hint" }, clockTime(line.at))),
               h("span", null, line.text, line.until && [" ", clockTime(line.until)]))))
-          : h("p", { class: "body quiet" }, "No controller has been shown a change of it.")),
+          : h("p", { class: "body quiet" }, "No events have been recorded for this object.")),
     ];
   },
 };
@@ -41,9 +41,9 @@ function facts(found) {
 }
 
 function standing(found) {
-  if (found.gone) return h("p", { class: "now" }, "It is gone.");
-  if (found.elsewhere) return h("p", { class: "now" }, `Another replica has it: ${found.elsewhere}. Ask that one for more.`);
-  if (found.elsewhere === "") return h("p", { class: "now" }, "It waits for a replica that has it.");
+  if (found.gone) return h("p", { class: "now" }, "The object was deleted.");
+  if (found.elsewhere) return h("p", { class: "now" }, `Assigned to replica ${found.elsewhere}; see that replica for details.`);
+  if (found.elsewhere === "") return h("p", { class: "now" }, "Not assigned to any replica.");
   return found.controllers.map((row) => h("div", { class: "now", "data-key": row.controller },
     h("h3", null, row.controller, " ", row.failing && tag("bad", "failing"), row.terminating && tag("warn", "being deleted"),
       isStuck(row) && tag("warn", "much longer than usual")),
@@ -53,9 +53,9 @@ function standing(found) {
 
 function now(row, isShared) {
   const because = row.because && `, because ${row.because}`, attempt = row.attempt > 1 && ` (attempt ${row.attempt})`;
-  if (row.state === "running") return ["Runs now, for ", timed(row.since, duration(since(row.since))), attempt, because, "."];
-  if (row.state === "due") return ["Is due, and waits for its turn", attempt, because, "."];
+  if (row.state === "running") return ["Running for ", timed(row.since, duration(since(row.since))), attempt, because, "."];
+  if (row.state === "due") return ["Queued, waiting for a free worker", attempt, because, "."];
   if (row.state === "scheduled") return ["Next run ", h("b", null, until(row)), attempt, because, "."];
-  if (isShared) return "The queue that it shares with others has its next run: opkit backlog shows it.";
-  return "Nothing to do until it changes.";
+  if (isShared) return "This controller uses a shared queue; run opkit backlog to see its next run.";
+  return "Idle until the object changes.";
 }

@@ -1,6 +1,6 @@
-// Objects: a list that can be searched, by state and controller.
+// List objects, filtered by name, state and controller.
 
-// Rows that are added at a time, and those of which a browser can still draw all each second.
+// The rows added per click, and the most rows that a browser can redraw every second.
 const STEP = 100, MOST = 300;
 
 const objectsPage = {
@@ -9,7 +9,7 @@ const objectsPage = {
 
   async load(query) {
     const limit = Math.min(STEP + view.more, MOST);
-    const [found] = await Promise.all([ask("objects", { ...query, limit }), ask("overview").then(takeOverview)]);
+    const [found] = await Promise.all([api("objects", { ...query, limit }), api("overview").then(takeOverview)]);
     return { query, objects: rows(found.objects), next: found.next };
   },
 
@@ -21,21 +21,21 @@ const objectsPage = {
         ? table(columns, objects.map((row) => [`${row.controller} ${row.uid}`, objectLink(row), row.controller, states(row),
             nextRun(row), row.state === "running" || !row.since ? "–" : ago(row.since),
             row.message && h("span", { class: "message" }, row.message)]))
-        : h("p", { class: "body quiet" }, "No object is like that. Only names are searched. ",
+        : h("p", { class: "body quiet" }, "No objects match. Only names are searched. ",
             h("a", { href: "#/objects" }, "Show all objects")),
       next && h("p", { class: "more" }, objects.length < MOST
-        ? h("button", { onclick: showMore }, "Show more") : `These are the first ${MOST}: search for the others.`));
+        ? h("button", { onclick: showMore }, "Show more") : `Showing the first ${MOST}; use the filters to find others.`));
   },
 };
 
 function states(row) {
   return [row.failing && [tag("bad", "failing"), " "], row.terminating && [tag("warn", "being deleted"), " "],
-    row.state === "running" ? tag("busy", "running") : tag("none", row.state ?? "at rest")];
+    row.state === "running" ? tag("busy", "running") : tag("none", row.state ?? "idle")];
 }
 
 function showMore() {
   view.more = view.data.objects.length;
-  look();
+  refresh();
 }
 
 const STATES = ["running", "due", "scheduled", "failing", "terminating"];
@@ -53,5 +53,5 @@ function filters(query) {
     select("State", "state", "any", STATES),
     select("Controller", "controller", "all", known.overview.controllers.map((one) => one.controller)),
     h("button", null, "Find"),
-    query.way && h("span", { class: "hint" }, "Only those that fail in one way."));
+    query.way && h("span", { class: "hint" }, "Filtered by error."));
 }

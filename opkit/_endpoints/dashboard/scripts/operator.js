@@ -1,38 +1,38 @@
-// The operator: questions to its API, and what is known of it.
+// Call the status API, and hold the latest overview.
 
 const known = { overview: null, skew: 0, silentSince: null };
 
-/** A question that was refused, or not answered (status 0). */
-class Refused extends Error {
+/** Report a rejected request, or one without a response (status 0). */
+class RequestError extends Error {
   constructor(status, message) {
     super(message);
     this.status = status;
   }
 }
 
-/** The answer of the API. Raises `Refused`. */
-function ask(path, query = {}) {
+/** Return the JSON response of an API path. Throws `RequestError`. */
+function api(path, query = {}) {
   const given = Object.entries(query).filter(([, value]) => value);
   return get(`/api/v1/${path}${given.length ? `?${new URLSearchParams(given)}` : ""}`);
 }
 
 async function get(url, headers = {}) {
-  let answer, body;
+  let response, body;
   try {
-    answer = await fetch(url, { headers, signal: AbortSignal.timeout(10_000) });
-    // An answer that breaks off is none.
-    body = await answer.text();
-    if (answer.ok) body = body && JSON.parse(body);
+    response = await fetch(url, { headers, signal: AbortSignal.timeout(10_000) });
+    // Treat a truncated response as no response.
+    body = await response.text();
+    if (response.ok) body = body && JSON.parse(body);
   } catch {
     known.silentSince ??= Date.now();
-    throw new Refused(0, "the operator does not answer");
+    throw new RequestError(0, "the operator is not responding");
   }
   known.silentSince = null;
-  if (!answer.ok) throw new Refused(answer.status, reasonIn(body) ?? `the answer has status ${answer.status}`);
+  if (!response.ok) throw new RequestError(response.status, reasonIn(body) ?? `the server returned HTTP ${response.status}`);
   return body;
 }
 
-/** Why we are refused; a proxy may say it in its own way. */
+/** Return the message of an error response, or null if it is not JSON, as from a proxy. */
 function reasonIn(body) {
   try {
     return JSON.parse(body).message;
@@ -41,7 +41,7 @@ function reasonIn(body) {
   }
 }
 
-/** Rows, each with the time at which it was seen. */
+/** Stamp each row with the time at which it was received. */
 function rows(found) {
   return found.map((row) => ({ ...row, seen: Date.now() }));
 }
@@ -56,10 +56,10 @@ function objectPath(row) {
 }
 
 /**
- * Follow a stream for as long as the page is looked at; what is told is given to `take`. Gives a function that ends it.
- * A stream that breaks is opened again, after the operator has been asked whether it still lets us in.
+ * Pass server-sent events to `take` while the tab is visible, and return a function that stops the stream.
+ * A broken stream is reopened after `refresh`, which detects an expired session.
  */
-function follow(query, take, look) {
+function follow(query, take, refresh) {
   let stream, retry, ended = false;
   const close = () => {
     clearTimeout(retry);
@@ -67,7 +67,7 @@ function follow(query, take, look) {
   };
   const open = () => {
     close();
-    // It may have been left since the operator was asked. And browsers have six connections to a host, for all tabs.
+    // The view may have changed during the refresh. Hidden tabs must not use up the six connections per host.
     if (ended || document.hidden) return;
     stream = new EventSource(`/api/v1/stream${query}`);
     for (const name of ["overview", "decisions"]) {
@@ -81,7 +81,7 @@ function follow(query, take, look) {
       retry = setTimeout(again, 2000);
     };
   };
-  const again = () => look().then(open, open);
+  const again = () => refresh().then(open, open);
   const turn = () => (document.hidden ? close() : again());
   document.addEventListener("visibilitychange", turn);
   open();

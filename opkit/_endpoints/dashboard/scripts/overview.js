@@ -1,4 +1,4 @@
-// The overview: what needs attention first, then controllers, what runs, what fails, and what is watched.
+// Show the overview: controllers, failing objects, active reconciles, watches and replicas.
 
 const overviewPage = {
   title: () => "",
@@ -6,7 +6,7 @@ const overviewPage = {
 
   async load() {
     const [running, failing] = await Promise.all([
-      ask("objects", { state: "running", limit: 50 }), ask("failures"), ask("overview").then(takeOverview),
+      api("objects", { state: "running", limit: 50 }), api("failures"), api("overview").then(takeOverview),
     ]);
     return { running: rows(running.objects), ways: failing.failures.map((way) => ({ ...way, objects: rows(way.objects) })) };
   },
@@ -24,21 +24,21 @@ const overviewPage = {
 
 function controllersPanel(controllers) {
   const columns = [["Controller"], ["Objects", "number"], ["Running", "number"], ["Due", "number"], ["Scheduled", "number"],
-    ["Failing", "number"], ["Runs a minute", "number"], ["Last 5 minutes", "short"], ["A run takes", "number"]];
+    ["Failing", "number"], ["Runs per minute", "number"], ["Last 5 minutes", "short"], ["Duration", "number"]];
   const cells = (one) => {
     const link = (state, number) => (number ? objectsLink(number.toLocaleString("en"), { controller: one.controller, state }) : "0");
     if (!one.served) {
-      return [one.controller, h("span", { class: "warn" }, `${one.resource} is not there`), "–", "–", "–", "–", "–", "–", "–"];
+      return [one.controller, h("span", { class: "warn" }, `${one.resource} is not served`), "–", "–", "–", "–", "–", "–", "–"];
     }
     return [
       h("span", { class: "strong" }, one.controller), link("", one.objects), [link("running", one.running), ` of ${one.limit}`],
       link("due", one.due), link("scheduled", one.scheduled),
       one.failing ? h("span", { class: "bad" }, link("failing", one.failing)) : "0",
       h("span", { title: "on average over the last 5 minutes" }, rate(one.runs_per_minute)), bars(one.history),
-      one.p50 == null ? "–" : h("span", { title: `99 of 100 take at most ${duration(one.p99)}` }, duration(one.p50)),
+      one.p50 == null ? "–" : h("span", { title: `99th percentile: ${duration(one.p99)}` }, duration(one.p50)),
     ];
   };
-  return panel("Controllers", "What fails is also running, due or scheduled.",
+  return panel("Controllers", "Failing objects are also counted in the other columns.",
     table(columns, controllers.map((one) => [one.controller, ...cells(one)])));
 }
 
@@ -58,26 +58,26 @@ function runningPanel(running, controllers) {
   const others = Object.fromEntries(controllers.map((one) => [one.controller, one]));
   const longest = [...running].sort((one, other) => Date.parse(one.since) - Date.parse(other.since));
   const content = longest.length
-    ? table([["For", "short"], ["Object"], ["Others take", "short"], ["Because"]], longest.map((one) => [
+    ? table([["For", "short"], ["Object"], ["Median", "short"], ["Because"]], longest.map((one) => [
         `${one.controller} ${one.uid}`, h("span", { class: "strong" }, timed(one.since, duration(since(one.since)))),
         [objectLink(one), one.attempt > 1 && h("span", { class: "hint" }, ` attempt ${one.attempt}`),
           isStuck(one) && [" ", tag("warn", "much longer than usual")]],
         others[one.controller]?.p50 == null ? "–" : duration(others[one.controller].p50), one.because,
       ]))
-    : h("p", { class: "body quiet" }, "Nothing runs at this moment.");
+    : h("p", { class: "body quiet" }, "No reconcile is running.");
   return panel("Running now", longest.length > 1 && "Longest first.", content);
 }
 
-// So many are told at most, the most frequent ones.
+// The API returns at most this many failure groups, the largest ones.
 const WAYS = 50;
 
 function failingPanel(ways, controllers) {
   const failing = controllers.reduce((sum, one) => sum + one.failing, 0);
   const others = failing - ways.reduce((sum, one) => sum + one.count, 0);
-  return panel("Failing", failing > 0 && `${count(failing, "object")}, by what is wrong.`,
-    ways.length ? ways.map(way) : h("p", { class: "body quiet" }, leads() ? "No object fails." : "What fails is known where its objects are worked on."),
+  return panel("Failing", failing > 0 && `${count(failing, "object")}, grouped by error.`,
+    ways.length ? ways.map(way) : h("p", { class: "body quiet" }, leads() ? "No objects are failing." : "This replica is on standby; see the leader for failures."),
     ways.length >= WAYS && others > 0 &&
-      h("p", { class: "more" }, objectsLink(`and ${count(others, "object")} in other ways`, { state: "failing" })));
+      h("p", { class: "more" }, objectsLink(`and ${count(others, "object")} with other errors`, { state: "failing" })));
 }
 
 function way(one) {
@@ -100,12 +100,12 @@ function watchedPanel(streams, polls) {
   ];
   const broken = found.filter(([, trouble]) => trouble), well = found.filter(([, trouble]) => !trouble);
   const shown = [...broken, ...well].slice(0, Math.max(SHOWN_STREAMS, broken.length));
-  return panel("Streams", broken.length ? `${broken.length} of ${found.length} broken.` : found.length > 0 && "All are well.",
+  return panel("Watches", broken.length ? `${broken.length} of ${found.length} failing.` : found.length > 0 && "All healthy.",
     found.length
-      ? table([["What is watched"], ["State"]], shown.map(([name, trouble]) =>
-          [name, name, trouble ? [tag("bad", "broken"), " ", h("span", { class: "hint" }, trouble)] : tag("good", "watched")]))
+      ? table([["Watch"], ["State"]], shown.map(([name, trouble]) =>
+          [name, name, trouble ? [tag("bad", "failing"), " ", h("span", { class: "hint" }, trouble)] : tag("good", "healthy")]))
       : h("p", { class: "body quiet" }, "Nothing is watched."),
-    found.length > shown.length && h("p", { class: "more quiet" }, `and ${found.length - shown.length} more that are well`));
+    found.length > shown.length && h("p", { class: "more quiet" }, `and ${found.length - shown.length} more, all healthy`));
 }
 
 function replicasPanel(operator) {
@@ -113,10 +113,10 @@ function replicasPanel(operator) {
   if (mode === "none" && !operator.processes) return null;
   const facts = [
     mode !== "none" && ["This replica", [tag(state === "leading" ? "good" : state === "standby" ? "none" : "warn", state), " ", identity]],
-    holder && holder !== identity && ["Who leads", holder],
-    slots != null && ["Its objects", `${slots} of ${divided} parts${taking ? `, ${taking} more are coming` : ""}`],
+    holder && holder !== identity && ["Leader", holder],
+    slots != null && ["Shards", `${slots} of ${divided}${taking ? `, taking over ${taking} more` : ""}`],
     members?.length > 0 && ["Replicas", members.join(", ")],
     ...(operator.processes ?? []).map((one) => [`Process ${one.process}`, one.silence ?? `${one.phase}, pid ${one.pid}`]),
   ].filter(Boolean);
-  return panel("Replicas", null, table([["What"], ["State"]], facts.map(([name, value]) => [name, name, value])));
+  return panel("Replicas", null, table([["Item"], ["State"]], facts.map(([name, value]) => [name, name, value])));
 }

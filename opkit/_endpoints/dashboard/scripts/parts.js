@@ -1,4 +1,4 @@
-// Parts that several views have.
+// Build the components that several views share.
 
 function panel(title, hint, ...content) {
   const id = `panel-${title.toLowerCase().replaceAll(" ", "-")}`;
@@ -10,7 +10,7 @@ function tag(mood, text) {
   return h("span", { class: `tag ${mood}` }, text);
 }
 
-/** A table: `columns` are `[title, class]`, each row is `[key, ...cells]`. On small screens each row is a small list. */
+/** Build a table: `columns` are `[title, class]`, each row is `[key, ...cells]`. On small screens each row is a small list. */
 function table(columns, rows) {
   const cells = (row) => row.slice(1).map((cell, place) =>
     h("td", { class: columns[place][1], "data-label": columns[place][0] }, h("div", null, cell)));
@@ -31,31 +31,31 @@ function objectsLink(text, query) {
   return h("a", { href: `#/objects?${new URLSearchParams(query)}` }, text);
 }
 
-/** When an object runs next, in a few words. */
+/** Describe when an object runs next. */
 function nextRun(row) {
-  if (row.state === "running") return "runs now";
-  if (row.state === "due") return "waits for its turn";
+  if (row.state === "running") return "running";
+  if (row.state === "due") return "queued";
   if (row.due_in != null) return until(row);
-  return leads() ? "when it changes" : "–";
+  return leads() ? "on change" : "–";
 }
 
-// Seconds.
+// The seconds after which a run can count as stuck.
 const LONG = 30;
 
-/** Whether a run may hang: it is ten times as long as the slowest of its controller, and long by itself. */
+/** Return whether a run exceeds both LONG and ten times its controller's 99th percentile. */
 function isStuck(row) {
   const others = known.overview?.controllers.find((one) => one.controller === row.controller);
   return row.state === "running" && since(row.since) > Math.max(LONG, 10 * (others?.p99 ?? Infinity));
 }
 
-/** Whether anything is worked on here: on standby, that nothing runs or fails says nothing. */
+/** Return whether this replica reconciles. A standby has no runs or failures to show. */
 function leads() {
   return known.overview?.operator.phase !== "standby";
 }
 
-/** What is wrong with a stream, or nothing. */
+/** Return a watch's problem, or null. */
 function troubleOf(stream) {
-  if (stream.problem) return `${stream.listed ? "" : "never listed; "}${stream.problem}`;
-  if (!stream.listed) return "not listed yet";
-  return stream.silent ? `silent for ${duration(stream.silent_for)}: changes may be missing` : null;
+  if (stream.problem) return `${stream.listed ? "" : "never synced; "}${stream.problem}`;
+  if (!stream.listed) return "not synced yet";
+  return stream.silent ? `no event or bookmark for ${duration(stream.silent_for)}` : null;
 }

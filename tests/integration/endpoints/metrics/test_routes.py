@@ -70,7 +70,7 @@ def scrape(operator, times=1, accept="*/*", path="/metrics"):
             return response.status, response.headers["Content-Type"], await response.text()
 
     async def main():
-        door = Door("--metrics", Address("127.0.0.1", 0), routes.face(operator))
+        door = Door("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
         async with opened(arrange([door])) as [address], aiohttp.ClientSession() as session:
             return await asyncio.gather(*(ask(session, address) for _ in range(times)))
 
@@ -128,7 +128,7 @@ def test_a_metric_of_ours_cannot_be_replaced(operator, registered, caplog, kind,
     for _, _, text in scrape(operator, times=2):
         assert "Mine." not in text and text.count(f"# TYPE {taken} ") == 1
     assert [record.message for record in caplog.records if taken in record.message] == [
-        f"{taken} is registered with prometheus_client, but is a metric of opkit's, which is shown instead."
+        f"Ignoring the metric {taken} registered with prometheus_client: opkit exports a metric of that name."
     ]
 
 
@@ -154,7 +154,7 @@ def test_a_collector_that_fails_fails_the_scrape(operator, registered, caplog, e
     registered(Broken())
 
     async def main():
-        answers, door = [], Door("--metrics", Address("127.0.0.1", 0), routes.face(operator))
+        answers, door = [], Door("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
         async with opened(arrange([door])) as [address], aiohttp.ClientSession() as session:
             for _ in range(2):
                 async with session.get(f"http://{address}/metrics") as response:
@@ -163,7 +163,7 @@ def test_a_collector_that_fails_fails_the_scrape(operator, registered, caplog, e
 
     assert asyncio.run(main()) == [(500, f"a collector failed: {kind}\n")] * 2
     told = [record.message for record in caplog.records if record.levelno == logging.ERROR]
-    assert told == [f"The metrics can't be shown, since a collector failed: {text}"]
+    assert told == [f"Cannot serve metrics because a collector failed: {text}"]
 
 
 def test_who_asks_at_the_same_time_gets_the_same(operator, registered):

@@ -50,7 +50,7 @@ def test_a_renewed_pair_is_taken_and_a_broken_one_is_not(write_pair, tmp_path, c
 
     asyncio.run(main())
     assert (reads.total - total, reads.errors - errors) == (3, 2)
-    assert caplog.text.count("can't be used, so the one before stays") == 1
+    assert caplog.text.count("keeping the previous one") == 1
 
 
 @pytest.mark.rule("16.4")
@@ -89,7 +89,7 @@ def test_a_folder_without_a_pair_is_named(make_door, tmp_path, written, said):
         async with opened(arrange([make_door("/a", certificates=tmp_path)])):
             pass
 
-    with pytest.raises(Unavailable, match=r"there is no usable tls\.crt and tls\.key in .*: " + said):
+    with pytest.raises(Unavailable, match=r"cannot load tls\.crt and tls\.key from .*: " + said):
         asyncio.run(main())
 
 

@@ -61,20 +61,20 @@ def test_a_port_has_one_kind_of_tls(make_door, tmp_path):
     """It is plain for both, or has the same certificates."""
     place = ("127.0.0.1", 8080)
     doors = [make_door("/a", address=place, option="--a"), make_door("/b", address=place, certificates=tmp_path)]
-    with pytest.raises(ValueError, match="but not their TLS: give one another port"):
+    with pytest.raises(ValueError, match="but have different TLS settings; use different ports"):
         arrange(doors)
 
 
 def test_a_port_of_another_program_is_named(make_door):
     """With what can't be served there."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
-        listeners = arrange([make_door("/a", "the health", address=taken.getsockname())])
+        listeners = arrange([make_door("/a", "probes", address=taken.getsockname())])
 
         async def main():
             async with opened(listeners):
                 pass
 
-        with pytest.raises(Unavailable, match=r"the health can't be served at 127.0.0.1:\d+: .*in use"):
+        with pytest.raises(Unavailable, match=r"cannot serve probes at 127.0.0.1:\d+: .*in use"):
             asyncio.run(main())
 
 
@@ -87,7 +87,7 @@ def test_a_port_that_another_door_has_taken_is_a_mistake(make_door):
         async with opened(listeners):
             pass
 
-    with pytest.raises(ValueError, match="name the same host for both, so that they share it"):
+    with pytest.raises(ValueError, match="use the same host to share it"):
         asyncio.run(main())
 
 

@@ -39,7 +39,7 @@ class Replica:
 
 async def ask(replicas, token="secret"):
     """Ask the first one; `owner` of each is put into place when the addresses are known."""
-    doors = [Door("--trigger", Address("127.0.0.1", 0), trigger_server.face(one, "secret")) for one in replicas]
+    doors = [Door("--trigger", Address("127.0.0.1", 0), trigger_server.route_group(one, "secret")) for one in replicas]
     async with opened(arrange(doors)) as addresses, aiohttp.ClientSession() as session:
         for replica in replicas:
             if replica.owner in replicas:

@@ -19,7 +19,7 @@ from opkit._endpoints.server.routes import Door
 from opkit._endpoints.status import feed
 from opkit._endpoints.status import routes as module
 from opkit._endpoints.status.authentication import Authenticator
-from opkit._endpoints.status.routes import PATHS, face
+from opkit._endpoints.status.routes import PATHS, route_group
 from opkit._endpoints.status.state import State
 
 SECRET = "c2VjcmV0LXRoYXQtbm9ib2R5LW1heS1zZWU="
@@ -38,7 +38,7 @@ class Client:
 
 
 @contextlib.asynccontextmanager
-async def served(face=face, **options):
+async def served(face=route_group, **options):
     """A running operator for Secrets, with one of them, and a client for its state."""
     registry = opkit.Registry()
 
@@ -54,7 +54,7 @@ async def served(face=face, **options):
         meta = {"name": name, "labels": {"l": "s3cret"}, "annotations": {"a": "s3cret"}}
         store.create(secrets, {"metadata": meta, "data": {"k": SECRET}}, "shop")
     operator = opkit.Operator(registry=registry, cluster=SimulatedCluster(store))
-    shown = face(State(operator), Authenticator(**options))
+    shown = route_group(State(operator), Authenticator(**options))
     async with opened(arrange([Door("--page", Address("127.0.0.1", 0), shown)])) as (address,):
         running = asyncio.create_task(operator.run())
         async with aiohttp.ClientSession() as session:
@@ -168,7 +168,7 @@ def test_what_is_unknown_or_wrong_is_told():
     async def main():
         async with served() as (client, _):
             status, body, _ = await client.ask("/api/v1/objects/secrets/shop/nobody")
-            assert status == 404 and "secrets shop/nobody is not known here" in body["message"]
+            assert status == 404 and "secrets shop/nobody not found in the operator's cache" in body["message"]
             assert (await client.ask("/api/v1/objects?state=x"))[0] == 400
             assert (await client.ask("/api/v1/stream?object=x"))[0] == 400
 
@@ -213,7 +213,7 @@ def test_a_stream_outlives_a_moment_without_an_answer(monkeypatch):
             return await overview()
 
         state.overview = found
-        return face(state, guard)
+        return route_group(state, guard)
 
     async def main():
         async with asyncio.timeout(20), served(starting) as (client, _):
@@ -225,7 +225,7 @@ def test_a_stream_outlives_a_moment_without_an_answer(monkeypatch):
 
 def test_a_stream_ends_when_the_door_closes(monkeypatch):
     """By itself: no stop waits for those who look on."""
-    monkeypatch.setattr(listeners, "_LAST_ANSWERS", 60.0)
+    monkeypatch.setattr(listeners, "_SHUTDOWN_TIMEOUT", 60.0)
 
     async def main():
         async with asyncio.timeout(20):
@@ -264,4 +264,4 @@ def test_only_so_many_streams_are_open(monkeypatch):
 def test_news_are_what_came_last(before, now, new):
     """Though the first are forgotten meanwhile."""
     made = {letter: {"at": float(ord(letter)), "what": "run"} for letter in "abcde"}
-    assert feed.news([made[one] for one in before], [made[one] for one in now]) == [made[one] for one in new]
+    assert feed.appended([made[one] for one in before], [made[one] for one in now]) == [made[one] for one in new]

@@ -76,7 +76,7 @@ def test_wrong_tokens_at_the_same_time_are_counted_too():
         return 401, "wrong"
 
     async def main():
-        guard = Authenticator(judge=judge)
+        guard = Authenticator(check_token=judge)
         guesses = (guard.refusal(headers_of(token=str(number)), "10.0.0.1", 0.0) for number in range(50))
         return [status for status, _ in await asyncio.gather(*guesses)]
 
@@ -171,7 +171,7 @@ def test_a_session_ends_with_its_token():
     async def judge(token, now):
         return (401, f"{token} is over") if refused else None
 
-    guard = Authenticator(judge=judge)
+    guard = Authenticator(check_token=judge)
     cookie = signed_in(guard)
     assert refusal(guard, cookie=cookie) is None
     refused.append(True)

@@ -5,7 +5,7 @@ import types
 import pytest
 
 from opkit._endpoints.status import objects
-from opkit._endpoints.status.controllers import AtWork
+from opkit._endpoints.status.controllers import ControllerSnapshot
 from opkit._endpoints.status.objects import Query
 
 MANY = 1100
@@ -27,7 +27,7 @@ def turns(monkeypatch):
         assert seconds == 0
         found.append({"bodies": 0, "rows": 0})
 
-    monkeypatch.setattr(AtWork, "body", counted("bodies", AtWork.body))
+    monkeypatch.setattr(ControllerSnapshot, "body", counted("bodies", ControllerSnapshot.body))
     monkeypatch.setattr(objects, "row", counted("rows", objects.row))
     monkeypatch.setattr(objects, "asyncio", types.SimpleNamespace(sleep=sleep))
     return found

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import opkit
-from opkit._endpoints.status.decisions import told as lines_of
+from opkit._endpoints.status.decisions import describe_decisions as lines_of
 from tests.unit.endpoints.status.conftest import WIDGETS
 
 WIDGET = ("widgets", "a")
@@ -25,7 +25,7 @@ def test_a_change_of_what_rests_makes_a_run_of_its_own(seen):
     for ask in (lambda: look.op.modify(WIDGET, {"spec": {"size": 2}}), lambda: look.op.trigger(WIDGET)):
         ask()
         assert not any("due anyway" in line for line in told(look))
-    assert "The handler ran because it changed: success" in told(look)
+    assert "Reconcile ran because the object changed: success" in told(look)
 
 
 def test_what_is_sooner_than_planned_is_told(seen):
@@ -34,7 +34,7 @@ def test_what_is_sooner_than_planned_is_told(seen):
     look.op.add("widgets", "a")
     look.op.drain()
     look.op.trigger(WIDGET, after=60)
-    assert told(look)[-1] == "The handler is to run in 1 min because it was triggered from outside"
+    assert told(look)[-1] == "Reconcile scheduled in 1 min because it was triggered manually"
 
 
 def test_a_change_during_a_run_joins_the_one_before(seen):
@@ -46,7 +46,7 @@ def test_a_change_during_a_run_joins_the_one_before(seen):
         for _ in range(4):
             look.op.trigger(WIDGET)
             look.op.advance(1)
-        joined = "It was triggered from outside: that became part of a run of the handler that was due anyway"
+        joined = "Request merged into one that was already queued (it was triggered manually)"
         assert told(look)[-2:] == [joined, f"{joined} (2 more times)"]
 
 
@@ -55,10 +55,10 @@ def test_nothing_is_to_run_for_what_is_gone(seen):
     look = seen()
     look.op.add("widgets", "a", spec={"fail": "no"})
     look.op.drain()
-    assert "is to run next" in told(look)[-1]
+    assert "Next reconcile" in told(look)[-1]
     look.op.delete(WIDGET)
-    assert told(look)[-1] == "It was deleted, as the handler has seen"
-    assert not any("is to run next" in line for line in told(look))
+    assert told(look)[-1] == "Object deleted"
+    assert not any("Next reconcile" in line for line in told(look))
 
 
 def test_the_delete_handler_runs_because_of_the_deletion(seen, registry):
@@ -73,8 +73,8 @@ def test_the_delete_handler_runs_because_of_the_deletion(seen, registry):
     look.op.drain()
     look.op.delete(WIDGET)
     assert told(look)[-2:] == [
-        "It was deleted, as the handler has seen",
-        "The handler ran because it was deleted: success",
+        "Object deleted",
+        "Reconcile ran because the object was deleted: success",
     ]
 
 

@@ -65,10 +65,10 @@ def test_where_there_is_nothing_it_says_why_that_can_be(seen, registry):
             look.ask("explain", *place)
         return str(raised.value)
 
-    assert why("pods", None, "x") == "no handler here is for pods; there are some for configmaps, widgets.example.com"
-    assert "has no controller here" in why("secrets", "default", "x")
-    assert "the operator serves only default, shop" in why("widgets", "other", "a")
-    assert "there is one in default, shop" in why("widgets", "other", "a")
+    assert why("pods", None, "x") == "the operator has no handler for pods; it handles configmaps, widgets.example.com"
+    assert "is a secondary resource" in why("secrets", "default", "x")
+    assert "the operator watches only default, shop" in why("widgets", "other", "a")
+    assert "an object of that name exists in default, shop" in why("widgets", "other", "a")
     assert "in several namespaces: choose one of default, shop" in why("widgets", None, "a")
     assert "it does not match a=b" in why("configmaps", "default", "x")
     assert "it does not exist" in why("widgets", "default", "x")

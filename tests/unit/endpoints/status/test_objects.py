@@ -104,7 +104,7 @@ def test_a_place_that_was_never_given_is_none(after):
         ({"limit": "0"}, "limit must be a number from 1 to 1000, not '0'"),
         ({"limit": "x"}, "limit must be a number from 1 to 1000, not 'x'"),
         ({"limit": "9" * 5000}, f"limit must be a number from 1 to 1000, not '{'9' * 5000}'"),
-        ({"sort": "name"}, "there is no parameter 'sort'"),
+        ({"sort": "name"}, "unknown parameter 'sort'"),
     ],
 )
 def test_a_wrong_question_is_told(query, message):

@@ -61,8 +61,8 @@ def test_the_server_says_who_may_see_it():
 
 def test_who_is_refused_reads_what_is_missing():
     """A token that nobody has, and a user without the right."""
-    assert ask(Server(), "token-of-eve") == (401, "the token is wrong")
-    assert ask(Server(), "token-of-bob") == (403, "bob may not see this: it takes the verb get on the path /opkit")
+    assert ask(Server(), "token-of-eve") == (401, "invalid token")
+    assert ask(Server(), "token-of-bob") == (403, "bob is not authorized: it needs the verb get on the path /opkit")
 
 
 @pytest.mark.parametrize("token", ["", "sécret"])
@@ -88,7 +88,7 @@ def test_a_server_that_gives_no_answer_is_told_of_once(caplog):
 
     assert {status for status, message in asyncio.run(main()) if "10.1.2.3" not in message} == {500}
     assert [record.getMessage() for record in caplog.records] == [
-        "The API server can't be asked who may see the state: no response from 10.1.2.3"
+        "Cannot review a status API token with the API server: no response from 10.1.2.3"
     ] * 2
 
 
@@ -97,7 +97,9 @@ def test_a_server_that_does_not_know_reviews_is_told_of_plainly(caplog):
     store = Store(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
     assert ask(SimulatedCluster(store), "any")[0] == 500
     (record,) = caplog.records
-    assert record.getMessage().endswith("it knows no reviews, as a simulated one; use --page-token FILE")
+    assert record.getMessage().endswith(
+        "the review APIs are not served, as on the embedded server; use --page-token FILE"
+    )
 
 
 def test_before_there_is_a_connection_nobody_is_let_in():

@@ -1,6 +1,6 @@
-// Words: numbers and times as a person reads them. Times are relative, and absolute for whoever points at them.
+// Format numbers and times. Times are relative, with the absolute time in a tooltip.
 
-/** A duration in its two largest units. */
+/** Format a duration in at most two units. */
 function duration(seconds) {
   if (seconds < 1) return `${Math.round(seconds * 1000)} ms`;
   if (seconds < 60) return `${Math.floor(seconds)} s`;
@@ -18,20 +18,20 @@ function count(number, one, many = `${one}s`) {
   return `${number.toLocaleString("en")} ${number === 1 ? one : many}`;
 }
 
-/** Seconds since a moment, by the operator's clock: that of the browser may be another one. */
+/** Return the seconds since a time, correcting for skew between the browser's and the operator's clocks. */
 function since(moment) {
   return Math.max(0, (Date.now() + known.skew - Date.parse(moment)) / 1000);
 }
 
-// Made once: it takes longer than all else of a row.
+// Created once, because it costs more than the rest of a row.
 const DATES = new Intl.DateTimeFormat([], {
   year: "numeric", month: "numeric", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit",
   hourCycle: "h23", timeZoneName: "short",
 });
 
-/** A moment of the operator's clock, said in these words. */
-function timed(moment, words) {
-  return h("time", { datetime: moment, title: DATES.format(Date.parse(moment) - known.skew) }, words);
+/** Build a time element with this label and the absolute time as its tooltip. */
+function timed(moment, label) {
+  return h("time", { datetime: moment, title: DATES.format(Date.parse(moment) - known.skew) }, label);
 }
 
 function clockTime(moment) {
@@ -43,7 +43,7 @@ function ago(moment) {
   return timed(moment, `${duration(since(moment))} ago`);
 }
 
-/** When something is due: `row.due_in` seconds after `row.seen`. */
+/** Format when a row is due: `row.due_in` seconds after `row.seen`. */
 function until(row) {
   const due = row.seen + row.due_in * 1000, left = (due - Date.now()) / 1000;
   return timed(new Date(due + known.skew).toISOString(), left < 1 ? "now" : `in ${duration(left)}`);
