@@ -43,7 +43,7 @@ _MODULES = {
 
 
 def __getattr__(name: str) -> Any:
-    # The pytest plugin is imported by every test session of its environment: it must not load all of this.
+    # Import lazily: every pytest session in the environment imports this package for the plugin.
     if name in _MODULES:
         return getattr(importlib.import_module(f"opkit.testing.{_MODULES[name]}"), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -1,8 +1,7 @@
 """
-What others do to the cluster of a test, and what stands in it.
+Let a test read and modify the simulated cluster as another client would.
 
-Takes the words of a test; writes to the store by a server's rules, and reads from it. Never touches the operator, which
-hears of it when time moves.
+Writes go to the store with the API server's validation. The operator sees them when virtual time next runs.
 """
 
 from __future__ import annotations
@@ -25,23 +24,21 @@ from opkit._registry.plan.plan import Plan
 from opkit.testing._convergence import remembered
 from opkit.testing._guesses import Guesses
 from opkit.testing._recorder import Recorder
-from opkit.testing._references import Handle, Names, Reference, ResourceName, Target, endpoint_of
+from opkit.testing._references import Handle, NameResolver, Reference, ResourceName, Target, endpoint_of
 
-# Another field manager than the operator's, whose fields would otherwise be the operator's own to apply.
-_SOMEBODY = Options(manager="someone-else")
+# A separate field manager, so that the test's fields conflict with the operator's as they would in a cluster.
+_OTHER_CLIENT = Options(manager="someone-else")
 
 
 class ClusterEdits:
-    """The cluster of a test, in the hands of somebody else."""
+    """Read and modify a test's cluster as a client other than the operator."""
 
     def __init__(self, store: Store, plan: Plan, recorder: Recorder) -> None:
         self.store = store
         self._faults = FaultPlan()
         self._recorder = recorder
         self._guesses = Guesses(store, plan)
-        self._names = Names(store, plan, self._guesses)
-
-    # Writes by somebody else.
+        self._names = NameResolver(store, plan, self._guesses)
 
     @remembered
     def add(
@@ -56,9 +53,9 @@ class ClusterEdits:
         **body: Any,
     ) -> Handle:
         """
-        Somebody creates an object, by a server's rules; the namespace is made if it is missing.
+        Create an object and return a handle to it. A missing namespace is created too.
 
-        `body` is what stands at the top of it: `spec`, `data`, `status`, ...
+        `body` holds the top-level fields, such as `spec`, `data` and `status`.
         """
         found = self._names.resource(resource)
         place = namespace if found.namespaced else None
@@ -69,17 +66,17 @@ class ClusterEdits:
         meta.update({key: value for key, value in given.items() if value is not None})
         raw = as_received({"apiVersion": found.api_version, "kind": found.kind, "metadata": meta, **body})
         endpoint = endpoint_of(self.store, found)
-        record = self.store.create(endpoint, raw, place, _SOMEBODY)
+        record = self.store.create(endpoint, raw, place, _OTHER_CLIENT)
         handle = Handle(found, name, place, record.uid)
         self._recorder.note("added", handle)
-        # A server drops the status of a new object, so it takes a second write.
+        # The API server drops the status of a new object, so it needs a second write.
         if body.get("status") and "status" in found.subresources:
             self.modify_status(handle, body["status"])
         return handle
 
     @remembered
     def apply(self, *paths: str | Path) -> None:
-        """Create all that stands in these YAML files: definitions first, then namespaces, then the rest."""
+        """Create the objects in these YAML files: CRDs first, then namespaces, then the rest."""
         from opkit._apiserver.http.manifests import load
 
         for raw in load(paths):
@@ -87,33 +84,33 @@ class ClusterEdits:
             namespace = (metadata(raw).get("namespace") or "default") if endpoint.kind.namespaced else None
             if namespace is not None:
                 self._ensure_namespace(namespace)
-            self.store.create(endpoint, raw, namespace, _SOMEBODY)
+            self.store.create(endpoint, raw, namespace, _OTHER_CLIENT)
             self._recorder.note("added", f"{raw.get('kind')} {metadata(raw).get('name')}")
 
     def _ensure_namespace(self, name: str) -> None:
         namespaces = self.store.endpoint("", "v1", "namespaces")
         if self.store.find(namespaces, name) is None:
-            self.store.create(namespaces, {"metadata": {"name": name}}, None, _SOMEBODY)
+            self.store.create(namespaces, {"metadata": {"name": name}}, None, _OTHER_CLIENT)
 
     @remembered
     def modify(self, ref: Reference, merge_patch: Mapping[str, Any]) -> None:
-        """Somebody patches an object with a JSON merge patch."""
+        """Update an object with a JSON merge patch."""
         target = self._target(ref)
         self._recorder.note("modified", f"{describe(target)} {dict(merge_patch)}")
         patch = as_received(merge_patch, nulls=True)
         self.store.patch(
-            endpoint_of(self.store, target.resource), target.name, target.namespace, patch, "merge", _SOMEBODY
+            endpoint_of(self.store, target.resource), target.name, target.namespace, patch, "merge", _OTHER_CLIENT
         )
 
     @remembered
     def modify_status(self, ref: Reference, patch: Mapping[str, Any]) -> None:
-        """Somebody patches an object's status: `patch` is what stands under `status`."""
+        """Update an object's status with a JSON merge patch, given as the contents of `status`."""
         target = self._target(ref)
         patch = as_received(patch, nulls=True)
         body = patch if "status" in patch and len(patch) == 1 else {"status": patch}
-        options = _SOMEBODY
+        options = _OTHER_CLIENT
         if "status" in target.resource.subresources:
-            options = dataclasses.replace(_SOMEBODY, subresource="status")
+            options = dataclasses.replace(_OTHER_CLIENT, subresource="status")
         self._recorder.note("status", f"{describe(target)} {body}")
         self.store.patch(
             endpoint_of(self.store, target.resource), target.name, target.namespace, clone(body), "merge", options
@@ -134,32 +131,28 @@ class ClusterEdits:
         options = DeleteOptions(uid=target.uid, propagation=propagation.capitalize())
         self.store.delete(endpoint, target.name, target.namespace, options)
 
-    # What goes wrong.
-
     def fail(self, verb: str, resource: ResourceName = "*", subresource: str | None = None) -> RequestFailure:
-        """Say which requests go wrong; the methods of what it gives say how: `.once(status=409)` and so on."""
+        """Select API requests to fail. Call a method on the result to choose how, such as `.once(status=409)`."""
         plural = resource if resource == "*" else self._names.resource(resource).plural
         self._recorder.note("fault", f"{verb} {plural}{f'/{subresource}' if subresource else ''}")
         if verb == "patch_status":
             subresource = subresource or "status"
         return self._faults.fail(verb, str(plural), subresource)
 
-    # What the store holds.
-
     def get(self, resource: ResourceName | Handle, name: str | None = None, namespace: str = "default") -> Body:
-        """An object as it is in the store. Raises `NotFound`."""
+        """Return an object as it is stored. Raises `NotFound`."""
         target = self._named(resource, name, namespace)
         endpoint = endpoint_of(self.store, target.resource)
         return Body.of(endpoint.decode(self.store.get(endpoint, target.name, target.namespace)))
 
     def list(self, resource: ResourceName, namespace: str | None = None) -> Sequence[Body]:
-        """All objects of a resource, in one namespace or all."""
+        """Return the objects of a resource, in one namespace or in all."""
         found = self._names.resource(resource)
         endpoint = endpoint_of(self.store, found)
         return [Body.of(endpoint.decode(one)) for one in self.store.list(endpoint, Selection(namespace)).records]
 
     def exists(self, resource: ResourceName | Handle, name: str | None = None, namespace: str = "default") -> bool:
-        """Whether there is such an object; for a handle, that very one."""
+        """Return whether an object exists. For a handle, the UID must match too."""
         target = self._named(resource, name, namespace)
         endpoint = endpoint_of(self.store, target.resource)
         record = self.store.find(endpoint, target.name, target.namespace)
@@ -178,7 +171,7 @@ class ClusterEdits:
         return self._names.target(ref)
 
     def _uid(self, ref: Reference | None) -> str | None:
-        """The UID that is meant; for a name, that of the object that has it, or had it last."""
+        """Return the UID for a reference. A name resolves to the current object, or else to the last one reconciled."""
         if ref is None:
             return None
         target = self._target(ref)

@@ -1,8 +1,8 @@
 """
-Convergence: whether an operator comes to the same state when it is killed in the middle.
+Check that an operator reaches the same final state when it is killed midway.
 
-Takes what was done to an injector from outside (`History`), plays it again into new ones with a kill after each of its
-steps, and compares what the stores hold in the end (`check`). Faults are not played again: the kill is what goes wrong.
+The test's steps are recorded and then replayed on new injectors, with a kill after each step in turn. Injected faults
+are not replayed.
 """
 
 from __future__ import annotations
@@ -27,20 +27,20 @@ from opkit.testing._references import Handle, endpoint_of
 M = TypeVar("M", bound=Callable[..., Any])
 R = TypeVar("R")
 
-# Steps that only let time pass: a kill right after one differs in nothing from one before the next.
+# Steps that only advance time. A kill after one is equivalent to a kill before the next step.
 _TIME = frozenset({"drain", "advance", "settle"})
 
-# What says nothing about where an operator has brought its objects: logs, locks, and what serves them.
+# Resources that are not part of the state that an operator produces.
 _NO_STATE = frozenset({"events", "leases", "customresourcedefinitions"})
 
-# What a server stamps, differently each time.
+# Server-assigned metadata that differs between replays.
 _STAMPS = ("uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp", "managedFields")
 
 _TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 
 
 class Replayable(Protocol):
-    """The injector, as far as its history is concerned."""
+    """Describe the injector methods that a replay needs."""
 
     store: Store
     history: History
@@ -62,7 +62,7 @@ class Replayable(Protocol):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Step:
-    """One call of a method of the injector, which can be made again on another one."""
+    """Record one call of an injector method, for replay."""
 
     method: str
     args: tuple[Any, ...]
@@ -71,7 +71,7 @@ class Step:
     """The existing objects whose UIDs are in the arguments."""
 
     def play(self, injector: Replayable) -> None:
-        """Do the same there. Somebody who wants to change what is not there (any more) gets nothing done."""
+        """Repeat the call on another injector, ignoring a missing object."""
         args, options = copy.deepcopy((self.args, dict(self.options)))
         # An owner may have another UID in a replay. With the old one, its child would be garbage-collected.
         for reference in _references((args, options)):
@@ -82,7 +82,7 @@ class Step:
         try:
             getattr(injector, self.method)(*args, **options)
         except NotFound:
-            pass  # the comparison in the end tells whether that matters
+            pass  # the final comparison shows whether this matters
 
     def __str__(self) -> str:
         words = [*map(str, self.args), *(f"{name}={value}" for name, value in self.options.items())]
@@ -90,7 +90,7 @@ class Step:
 
 
 class History:
-    """What was done to an injector, in order. Only the outermost call counts."""
+    """Record a test's calls to an injector in order, ignoring nested calls."""
 
     def __init__(self) -> None:
         self.steps: list[Step] = []
@@ -99,7 +99,7 @@ class History:
     def call(
         self, method: str, function: Callable[..., R], args: tuple[Any, ...], options: Mapping[str, Any], store: Store
     ) -> R:
-        """Call the function, and remember it as a step if it did not fail and was not called by another one."""
+        """Call `function`, and record it as a step if it succeeds and is not nested in another step."""
         step = None
         if not self._depth:
             owners = _owners(store, {one["uid"] for one in _references((args, options))})
@@ -115,7 +115,7 @@ class History:
 
 
 def remembered(method: M) -> M:
-    """A method of the injector that belongs to the outside history."""
+    """Decorate an injector method so that its calls are recorded for replay."""
 
     @functools.wraps(method)
     def call(self: Replayable, *args: Any, **options: Any) -> Any:
@@ -143,7 +143,7 @@ def _owners(store: Store, uids: Collection[str]) -> dict[str, Handle]:
 
 
 def _copied(value: Any) -> Any:
-    """A copy in depth: what a test gives may be changed by it afterwards."""
+    """Deep-copy an argument, because the test may modify it later."""
     if isinstance(value, (dict, list)):
         return clone(value) if type(value) in (dict, list) else copy.deepcopy(value)
     if isinstance(value, tuple):
@@ -152,14 +152,16 @@ def _copied(value: Any) -> Any:
 
 
 def _by_name(value: Any) -> Any:
-    """A handle means one very object; played again, it is another one of its name."""
+    """Replace a handle by a name reference, because the object has another UID in a replay."""
     return (value.resource, value.name, value.namespace) if isinstance(value, Handle) else value
 
 
 def check(history: History, expected: Store, fresh: Callable[[], Replayable], ignore: Collection[str] = ()) -> None:
     """
-    Play the history again for each of its steps, with a kill right after it; once before the operator has noticed the
-    step, once when it has begun to act on it. Raises `AssertionError` for the first final state that is another.
+    Replay the history twice per step: with a kill before the operator sees the step, and with one after it starts
+    acting.
+
+    Raises `AssertionError` for the first final state that differs from `expected`.
     """
     wanted = state(expected, ignore)
     for position, step in enumerate(history.steps):
@@ -190,11 +192,7 @@ def _play(injector: Replayable, steps: list[Step], killed_after: int, begun: boo
 
 
 def state(store: Store, ignore: Collection[str] = ()) -> dict[str, Raw]:
-    """
-    All that a store holds, by kind and name, without what differs each time: stamps, UIDs and times.
-
-    `ignore` are dotted paths that are left out of every object.
-    """
+    """Return a store's objects by kind and name, without UIDs, versions, times and the dotted paths in `ignore`."""
     bodies: dict[str, Raw] = {}
     for resource in topology.resources(store):
         if resource.plural in _NO_STATE:
@@ -238,14 +236,14 @@ def _differences(wanted: Mapping[str, Raw], found: Mapping[str, Raw]) -> Iterato
         if where not in found:
             yield f"{where} is missing"
         elif where not in wanted:
-            yield f"{where} should not be there"
+            yield f"{where} should not exist"
         else:
             for path in differing_paths(wanted[where], found[where]):
                 yield f"{where}: {path} is {_at(found[where], path)!r} instead of {_at(wanted[where], path)!r}"
 
 
 def _at(body: Any, path: str) -> Any:
-    """What stands at a dotted path, as far as its keys have no dots themselves."""
+    """Return the value at a dotted path. Keys that contain dots are not supported."""
     for key in path.split("."):
         body = body.get(key) if isinstance(body, dict) else None
     return body

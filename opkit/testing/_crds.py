@@ -27,14 +27,14 @@ def define(store: Store, plan: Plan, folders: Iterable[Path]) -> None:
     """Create the CRDs of the plan's typed classes, and those in these folders."""
     definitions = crds_of(store)
     typed = {body["metadata"]["name"]: body for body in plan.definitions}
-    # What lies in a file of the same name was made of the class, and may be older than it is.
+    # A CRD file of the same name was generated from the class, and may be out of date.
     found = [(file, body) for file, body in _found_in(folders) if body["metadata"]["name"] not in typed]
     for file, body in [*((None, clone(body)) for body in typed.values()), *found]:
         try:
             store.create(definitions, body)
         except ApiError as error:
             where = f"{file}: " if file is not None else ""
-            raise ManifestError(f"{where}the definition {body['metadata']['name']} is refused: {error}") from error
+            raise ManifestError(f"{where}the CRD {body['metadata']['name']} was rejected: {error}") from error
 
 
 def _found_in(folders: Iterable[Path]) -> Iterator[tuple[Path, Raw]]:
@@ -50,7 +50,7 @@ def _found_in(folders: Iterable[Path]) -> Iterator[tuple[Path, Raw]]:
 
 
 def permissive(plural: str, kind: str, group: str, version: str = "v1") -> dict[str, Any]:
-    """The body of a definition, namespaced and with a status subresource, that takes any object."""
+    """Return a namespaced CRD with a status subresource that accepts any object."""
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",

@@ -1,8 +1,4 @@
-"""
-An embedded API server for a test: in a thread of its own, so that a blocking client can talk to it.
-
-Takes nothing; gives a URL, a token and a kubeconfig for as long as the `with` block lasts.
-"""
+"""Run the embedded API server in a background thread, so that a test can use blocking clients."""
 
 from __future__ import annotations
 
@@ -24,9 +20,20 @@ T = TypeVar("T")
 
 class EmbeddedCluster:
     """
-    A server on a free loopback port.
+    Serve a simulated Kubernetes API over HTTP on a free loopback port, for the duration of a `with` block.
 
-    `store` and `faults` belong to the server's thread: use them by `call`, which runs a function there.
+    Connect with `kubeconfig`, or with `url` and `token`. `store` and `faults` belong to the server's thread, so use
+    them only through `call`.
+
+    ```python
+    import subprocess
+
+    from opkit.testing import EmbeddedCluster
+
+    def test_with_kubectl():
+        with EmbeddedCluster() as cluster:
+            subprocess.run(["kubectl", "--kubeconfig", cluster.kubeconfig, "get", "namespaces"], check=True)
+    ```
     """
 
     def __init__(self, manifests: Sequence[str | Path] = (), *, collect_garbage: bool = False) -> None:
@@ -76,7 +83,7 @@ class EmbeddedCluster:
         self._loop.close()
 
     def call(self, function: Callable[[], T]) -> T:
-        """Run a function in the server's thread, where store and faults may be touched."""
+        """Run a function in the server's thread, where it may use `store` and `faults`, and return its result."""
 
         async def run() -> T:
             return function()
@@ -84,7 +91,7 @@ class EmbeddedCluster:
         return self._wait(run())
 
     def apply(self, *paths: str | Path) -> None:
-        """Apply the objects in these files and folders, definitions first."""
+        """Apply the manifests in these files and directories, CRDs first."""
         bodies = load(paths)
         if bodies:
             self._wait(apply(self.store, bodies))

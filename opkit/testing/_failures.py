@@ -1,4 +1,4 @@
-"""Failures of a test that are not its own assertions, each told as what it is."""
+"""Define the errors that fail a test apart from its own assertions."""
 
 from __future__ import annotations
 
@@ -8,19 +8,34 @@ from opkit.errors import OpkitError
 
 
 class NotSettled(OpkitError):
-    """Virtual time went on, or came to a halt, with work left; the text says who waits for what."""
+    """
+    Report that `settle()` reached its virtual time limit with work left. The message lists that work.
+
+    ```python
+    import pytest
+
+    from opkit.testing import NotSettled
+
+    def test_keeps_retrying(event_injector):
+        op = event_injector("handlers.py")
+        op.fail("patch").always(status=500)
+        op.add("webapps", "shop", spec={"replicas": 2})
+        with pytest.raises(NotSettled):
+            op.settle(within=60)
+    ```
+    """
 
 
 class LeftRunning(OpkitError):
-    """Tasks that a handler has started were still running when the operator had stopped."""
+    """Report tasks that a handler started and that were still running after the operator stopped."""
 
 
 class RuntimeFailed(OpkitError):
-    """Something failed inside opkit itself, or in a task that nobody waits for."""
+    """Report an error inside opkit, or in a task that is never awaited."""
 
 
 def verify(errors: Sequence[BaseException], leftovers: Sequence[str]) -> None:
-    """Raise for what went wrong outside of the author's functions while a test ran."""
+    """Raise for the first error that occurred outside handler calls, or else for leftover tasks."""
     for error in errors:
         if isinstance(error, OpkitError):
             raise error

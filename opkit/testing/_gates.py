@@ -1,8 +1,4 @@
-"""
-Gates: where a test holds a handler between the start of its run and its first line.
-
-Takes the place of what calls the author's functions; what it lets through, it calls as in production.
-"""
+"""Let a test pause a run just before its handler is called."""
 
 from __future__ import annotations
 
@@ -15,7 +11,7 @@ from opkit._runtime.handlers.run import Run, Source
 
 
 class Gate:
-    """Holds one call until it is opened."""
+    """Block one handler call until the gate is opened."""
 
     def __init__(self) -> None:
         self._opened = asyncio.Event()
@@ -28,10 +24,10 @@ class Gate:
 
 
 class Gates(dict[str, Gate]):
-    """The gates of a test by the names of handlers. Each holds one call."""
+    """Map handler names to gates. Each gate blocks one call."""
 
     def invoker(self, *args: Any) -> Invoker:
-        """What calls the author's functions, with these gates before them."""
+        """Return an invoker that waits at these gates before it calls a handler."""
         return _GatedInvoker(self, *args)
 
 
@@ -42,7 +38,7 @@ class _GatedInvoker(Invoker):
 
     async def call(self, handler: Handler, source: Source, timeout: float | None = None) -> Any:
         if isinstance(source, Run) and (gate := self._gates.pop(handler.name, None)) is not None:
-            self._runs.add(source)  # it counts as running: a stop is told to it
+            self._runs.add(source)  # count it as running, so that it is notified of a stop
             try:
                 await gate.wait()
             finally:

@@ -81,7 +81,7 @@ class Guesses:
             versions = [*record.body()["spec"]["versions"], {**body["spec"]["versions"][0], "storage": False}]
             self._store.patch(crds, name, None, {"spec": {"versions": versions}})
         else:
-            raise ManifestError(f"the definition {name} beside the handlers does not serve {selector}")
+            raise ManifestError(f"the CRD {name} beside the handlers does not serve {selector}")
 
 
 def _names(name: str) -> tuple[str, str]:

@@ -1,15 +1,4 @@
-"""
-The fake event injector: handlers, unmodified, in the whole runtime, over a faithful store, in virtual time.
-
-    def test_scales_up(event_injector):
-        op = event_injector("handlers.py")
-        web = op.add("webapps", "shop", spec={"replicas": 2})
-        op.drain()
-        assert op.get("deployments", "shop")["spec"]["replicas"] == 2
-
-Writes by someone else go to the store, and reach the operator as watch events when time moves: `drain`, `advance` and
-`settle` move it. No sockets, no sleeping; the same seed gives the same history.
-"""
+"""Run unmodified handlers in the real runtime, against a simulated API server, in virtual time."""
 
 from __future__ import annotations
 
@@ -39,24 +28,34 @@ from opkit.testing._sources import Code, Handlers
 from opkit.testing._virtual_time import VirtualLoop, no_real_sleep
 
 START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
-"""The time of day at which tests begin, unless they say otherwise."""
+"""The default wall-clock time at which a test starts."""
 
 _RESYNC = frozenset({Trigger.RESYNC})
 
 
 class FakeEventInjector(Observations):
     """
-    One operator under test.
+    Run one operator against a simulated API server in virtual time, without sockets or sleeping.
 
-    `handlers` are a path, a module or a registry; `settings` are as in production; `seed` picks the interleaving of
-    what is due at the same moment (0 is the natural order) and all jitter; `start` is the time of day.
+    The test's writes reach the operator as watch events when `drain`, `advance` or `settle` is called. The
+    `event_injector` fixture creates injectors and closes them; otherwise use a `with` block. Closing stops the operator
+    and raises any error that has not been reported yet.
 
-    `namespaces` are those that it serves (default: all). `clients` stand in for those of other libraries that handlers
-    ask for by annotation: `{"kubernetes": mock}`.
+    - `handlers`: a path, a module or a registry.
+    - `settings`: the operator's settings, as in production.
+    - `seed`: selects the order of simultaneous tasks (0 is asyncio's order) and all jitter. Each seed is repeatable.
+    - `start`: the initial wall-clock time.
+    - `namespaces`: the namespaces to watch; all by default.
+    - `clients`: substitutes for injected library clients, such as `{"kubernetes": mock}`.
+    - `collect_garbage`: whether objects are deleted with their owners and namespaces.
 
-    Objects are deleted with their owners and namespaces, as in a cluster, unless `collect_garbage` is false.
-
-    A context manager: at its end the operator is stopped, and whatever went wrong unnoticed is raised.
+    ```python
+    def test_creates_a_deployment(event_injector):
+        op = event_injector("handlers.py")
+        op.add("webapps", "shop", spec={"replicas": 2})
+        op.drain()
+        assert op.get("deployments", "shop").spec["replicas"] == 2
+    ```
     """
 
     def __init__(
@@ -92,9 +91,9 @@ class FakeEventInjector(Observations):
             self._code.close()
             raise
         self.history = History()
-        """What was done from outside so far."""
+        """The test's steps so far, for `check_converges`."""
         self._errors: list[BaseException] = []
-        self._told: list[BaseException] = []
+        self._raised: list[BaseException] = []
         self._closed = False
 
     def _wall(self) -> datetime.datetime:
@@ -102,8 +101,6 @@ class FakeEventInjector(Observations):
 
     def _on_loop_error(self, _loop: object, context: dict[str, Any]) -> None:
         self._errors.append(context.get("exception") or RuntimeError(str(context.get("message"))))
-
-    # Life.
 
     def __enter__(self) -> FakeEventInjector:
         return self
@@ -114,13 +111,11 @@ class FakeEventInjector(Observations):
         if error is None:
             self.close()
         else:
-            with contextlib.suppress(BaseException):  # the test's own error is what has to be seen
+            with contextlib.suppress(BaseException):  # do not mask the test's own error
                 self.close()
 
     def close(self) -> None:
-        """
-        Stop the operator. Raises what went wrong in the runtime unnoticed: a bug, a task that is left, a real sleep.
-        """
+        """Stop the operator, and raise any unreported problem: an internal error, a leftover task or a real sleep."""
         if self._closed:
             return
         self._closed = True
@@ -143,11 +138,11 @@ class FakeEventInjector(Observations):
             *self._recorder.take_mistakes(),
             *([ended] if ended is not None else []),
         ]
-        verify([error for error in errors if error not in self._told], leftovers)
+        verify([error for error in errors if error not in self._raised], leftovers)
 
     @contextlib.contextmanager
     def _running(self) -> Iterator[Process]:
-        """The operator, started if it is not, with real sleeps forbidden; raises what ended or broke it."""
+        """Start the operator if needed, forbid real sleeps during the block, and raise runtime errors afterwards."""
         if self._process is None:
             self._process = self._new_process()
         with no_real_sleep(self._loop), self._code.in_place():
@@ -175,21 +170,21 @@ class FakeEventInjector(Observations):
         self._recorder.bugs.clear()
         if self._process is not None and (ended := self._process.error()) is not None:
             errors.append(ended)
-        errors = [error for error in errors if error not in self._told]
-        # Raised once: a test that expects it must not fail with it again at the end.
-        self._told += errors[:1]
+        errors = [error for error in errors if error not in self._raised]
+        # Raise each error once, so that a test that expects it does not fail again on close.
+        self._raised += errors[:1]
         verify(errors, ())
 
     @remembered
     def restart(self, kill: bool = False) -> None:
         """
-        A new process over the same store: what was in memory is gone, in the modules of the handlers too (they are run
-        again; a registry can't be). What the test has patched in them stays patched.
+        Restart the operator against the same cluster, discarding its in-memory state.
 
-        The old one stops in order first, or, with `kill`, dies at once: nothing that it was about to do happens.
+        The handler modules are executed again (unless a registry was given), and keep the test's patches. The old
+        process stops gracefully, or with `kill` immediately, without sending any pending write.
         """
         with self._running() as process:
-            self._recorder.note("restart", "killed" if kill else "stopped in order")
+            self._recorder.note("restart", "killed" if kill else "stopped gracefully")
             if kill:
                 process.kill()
             else:
@@ -197,17 +192,15 @@ class FakeEventInjector(Observations):
             self._code.restart()
             self._process = self._new_process()
 
-    # Time.
-
     @remembered
     def drain(self) -> None:
-        """Run all that is due now, and all that follows from it at once. Raises `Endless` for a reconcile loop."""
+        """Run all work that is due now, and the work that it causes. Raises `Endless` for a reconcile loop."""
         with self._running():
             self._loop.run_now()
 
     @remembered
     def advance(self, seconds: float | datetime.timedelta) -> None:
-        """Move the clock, and run all that becomes due on the way."""
+        """Advance virtual time, running all work that becomes due."""
         if isinstance(seconds, datetime.timedelta):
             seconds = seconds.total_seconds()
         with self._running():
@@ -216,9 +209,9 @@ class FakeEventInjector(Observations):
     @remembered
     def settle(self, within: float = 600) -> None:
         """
-        Go on until nothing but resyncs is due. Events have their final counts then.
+        Advance virtual time until only resyncs are pending, and flush the counts of Kubernetes Events.
 
-        Raises `NotSettled`, which says who waits for what, if that takes more than `within` virtual seconds.
+        Raises `NotSettled`, listing the outstanding work, if that takes more than `within` virtual seconds.
         """
         deadline = self._loop.time() + within
         with self._running() as process:
@@ -226,7 +219,7 @@ class FakeEventInjector(Observations):
             while self._is_busy(process):
                 timer = self._loop.next_timer()
                 if timer is None or timer > deadline:
-                    raise NotSettled(self._who_waits(within, timer))
+                    raise NotSettled(self._outstanding_work(within, timer))
                 self._loop.run_until(timer)
                 self._raise_errors()
             process.count_events()
@@ -234,13 +227,13 @@ class FakeEventInjector(Observations):
     def _is_busy(self, process: Process) -> bool:
         operator = process.operator
         statistics = operator.statistics()
-        # Those that are open: a stream may have had failures long ago, and be a healthy one.
+        # Count open watches, not failures: a watch that failed earlier may be healthy now.
         open_streams = list(self._faults.streams())
         streaming = statistics.listed and len(open_streams) >= len(statistics.streams)
         silent = any(stream.is_silent for stream in open_streams)
         return not streaming or silent or bool(statistics.running) or operator.next_due(ignoring=_RESYNC) is not None
 
-    def _who_waits(self, within: float, timer: float | None) -> str:
+    def _outstanding_work(self, within: float, timer: float | None) -> str:
         running = [call for call in self._recorder.calls if call.outcome is None]
         lines = [
             f"{call.handler} of {call.namespace}/{call.name} has been running since {call.at:g} s" for call in running
@@ -251,7 +244,7 @@ class FakeEventInjector(Observations):
                 lines.append(f"{one.controller} of {self._name_of(one.uid)} is due in {one.due_in:g} s ({triggers})")
         if timer is None and running:
             lines.append("nothing can wake them any more; waiting tasks: " + "; ".join(self._loop.waiting_tasks()))
-        return f"not settled within {within:g} s of virtual time:\n  " + "\n  ".join(lines or ["a stream is down"])
+        return f"not settled within {within:g} s of virtual time:\n  " + "\n  ".join(lines or ["a watch is down"])
 
     def _name_of(self, uid: str) -> str:
         process = self._process
@@ -262,8 +255,8 @@ class FakeEventInjector(Observations):
 
     @contextlib.contextmanager
     def burst(self) -> Iterator[None]:
-        """Let events pile up until the block ends; they arrive together then."""
-        # What happened before the block is not part of the burst.
+        """Buffer watch events until the block ends, then deliver them together."""
+        # Earlier events are not part of the burst.
         self.drain()
         self._faults.watch().hold()
         try:
@@ -273,7 +266,7 @@ class FakeEventInjector(Observations):
 
     @contextlib.contextmanager
     def hold(self, handler: str) -> Iterator[None]:
-        """The next run of this handler stays inside until the block ends, so that a test can act in the middle."""
+        """Pause the next run of this handler until the block ends, so that the test can act during the run."""
         gate = self._gates[handler] = Gate()
         try:
             yield
@@ -281,15 +274,13 @@ class FakeEventInjector(Observations):
             self._gates.pop(handler, None)
             gate.open()
 
-    # What goes wrong, or can't be.
-
     def inject(self, type: Literal["ADDED", "MODIFIED", "DELETED", "BOOKMARK", "ERROR"], body: Raw) -> None:
         """
-        Send one raw watch event, past the store, down the streams of the kind that the body names.
+        Send a raw event to the watches of the body's kind, without changing the store.
 
-        An `ERROR`'s body is a Status; it goes to all streams.
+        The body of an `ERROR` is a Status, and goes to all watches.
         """
-        # This also starts the operator, without which there is no stream to inject into.
+        # This also starts the operator and its watches.
         self.drain()
         self._recorder.note("injected", f"{type} {metadata(body).get('name') or body.get('message') or ''}")
         plural = "*" if type == "ERROR" else self._names.endpoint_for(body).kind.plural
@@ -298,7 +289,7 @@ class FakeEventInjector(Observations):
         self.drain()
 
     def watch(self, resource: ResourceName = "*") -> StreamFailure:
-        """Say which streams go wrong; the methods of what it gives say how: `.disconnect()` and so on."""
+        """Select watches to fail. Call a method on the result to choose how, such as `.disconnect()`."""
         self.drain()
         plural = resource if resource == "*" else self._names.resource(resource).plural
         self._recorder.note("fault", f"watch of {plural}")
@@ -306,7 +297,7 @@ class FakeEventInjector(Observations):
 
     @remembered
     def lose_leadership(self) -> None:
-        """Another replica takes the lead: intake closes, runs are cancelled, nothing is written any more."""
+        """Simulate the loss of leadership: new requests are rejected, runs are cancelled and writes stop."""
         with self._running() as process:
             self._loop.run_now()
             self._recorder.note("leadership", "lost")
@@ -315,7 +306,7 @@ class FakeEventInjector(Observations):
 
     @remembered
     def gain_leadership(self) -> None:
-        """This process leads (again): every object that it knows is reconciled."""
+        """Simulate becoming the leader, which reconciles every cached object."""
         with self._running() as process:
             self._recorder.note("leadership", "gained")
             process.operator.gain_lead()
@@ -323,7 +314,7 @@ class FakeEventInjector(Observations):
 
     @remembered
     def trigger(self, ref: Reference, after: float = 0, controller: str | None = None) -> bool:
-        """Ask for a run from outside, as `Operator.trigger` does."""
+        """Request a reconcile as `Operator.trigger` does, and return whether it was accepted."""
         target = self._target(ref)
         with self._running() as process:
             self._loop.run_now()
@@ -338,22 +329,20 @@ class FakeEventInjector(Observations):
             self._loop.run_now()
         return answers[0]
 
-    # Promises to check.
-
     def check_idempotent(self, ref: Reference) -> None:
         """
-        Reconcile once more: as nothing has changed, nothing may change. Raises `AssertionError` with what was written.
+        Reconcile an object again, and raise `AssertionError` listing the writes if anything changes.
 
-        An apply that leaves the object as it is is no change: only the server can tell that. Nor is an Event that is
-        counted up: handlers may post the same one in every run.
+        An apply that leaves its object unchanged does not count. Neither does a repeated Kubernetes Event, since
+        handlers may record the same one in every run.
         """
         self.settle()
         before, versions = len(self._recorder.writes), _versions(self.store)
         if not self.trigger(ref):
-            raise AssertionError(f"{describe(self._target(ref))} can't be reconciled: the operator does not know it")
+            raise AssertionError(f"cannot reconcile {describe(self._target(ref))}: the operator does not know it")
         self.settle()
         written = [w for w in self._recorder.writes[before:] if (w.verb, w.resource.kind_name) != ("patch", "events")]
-        if written and _versions(self.store) != versions:  # opkit's own Events are not among what was written
+        if written and _versions(self.store) != versions:  # `written` excludes opkit's own Events
             lines = "\n  ".join(
                 f"{w.verb} {w.resource.plural}{f'/{w.subresource}' if w.subresource else ''} {w.name}: {w.body}"
                 for w in written
@@ -362,11 +351,11 @@ class FakeEventInjector(Observations):
 
     def check_converges(self, *, ignore: Collection[str] = ()) -> None:
         """
-        Play all that was done from outside again, with a kill after each step: each time everything has to end as here.
+        Replay the test with the operator killed after each step, and check that the final state is always the same.
 
-        That is what level-triggered means. Compared is what the store holds once nothing but resyncs is due, without
-        UIDs, versions and times; `ignore` are dotted paths to leave out besides. Faults are not played again, and what
-        handlers keep outside of the cluster stays as it is. Raises `AssertionError` with what differs.
+        This verifies that the handlers are level-triggered. The settled objects are compared without UIDs, versions,
+        times and the dotted paths in `ignore`. Injected faults are not replayed, and state outside the cluster is not
+        reset. Raises `AssertionError` with the differences.
         """
         self.settle()
 
@@ -389,5 +378,5 @@ class FakeEventInjector(Observations):
 
 
 def _versions(store: Store) -> dict[str, int]:
-    """Which objects there are (UID), and the version of each that is no Event."""
+    """Return the version of each object by UID, with 0 for Events."""
     return {record.uid: 0 if kind.plural == "events" else record.version for kind, record in store.all_records()}

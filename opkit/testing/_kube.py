@@ -1,14 +1,4 @@
-"""
-A real etcd and kube-apiserver for tests, from the binaries that envtest users have.
-
-Takes the folder that `KUBEBUILDER_ASSETS` names; gives a server on free loopback ports with a token of an
-administrator and a kubeconfig. Never leaves a process or a file behind, whatever happens in between: both are
-stopped at the end of the `with` block, or else at the interpreter's exit. There is no scheduler, no kubelet
-and no controller in it, so Pods stay pending and nothing collects garbage.
-
-    with KubeServer() as server:
-        subprocess.run(["kubectl", "--kubeconfig", server.kubeconfig, "get", "namespaces"])
-"""
+"""Run a real etcd and kube-apiserver for tests, from the envtest binaries."""
 
 from __future__ import annotations
 
@@ -35,7 +25,7 @@ import yaml
 from opkit.errors import OpkitError
 from opkit.testing._ports import free_port
 
-# An elliptic-curve private key (P-256, RFC 5915) around its 32 secret bytes; the public half follows.
+# The DER bytes around the 32 secret bytes of a P-256 private key (RFC 5915). The public key is derived from them.
 _KEY_PREFIX, _KEY_SUFFIX = bytes.fromhex("30310201010420"), bytes.fromhex("a00a06082a8648ce3d030107")
 
 _POLL = 0.05
@@ -43,23 +33,35 @@ _ATTEMPTS = 3
 
 
 class KubeServerError(OpkitError):
-    """The server could not be started: binaries are missing, or it ended; the text has the end of its log."""
+    """Report missing binaries or a failed server process, with the end of its log."""
 
 
 def assets_from_environment() -> Path | None:
-    """The folder with the binaries that `KUBEBUILDER_ASSETS` names, if it does."""
+    """Return the directory in `KUBEBUILDER_ASSETS`, or `None` if it is unset."""
     folder = os.environ.get("KUBEBUILDER_ASSETS")
     return Path(folder) if folder else None
 
 
 class KubeServer:
     """
-    One etcd and one kube-apiserver.
+    Run a real etcd and kube-apiserver on free loopback ports, as envtest does.
 
-    `url`, `token`, `certificate` (a file: the authority to trust) and `kubeconfig` (a file with mode 0600)
-    are valid after `start()`. All methods block; all but `stop()` raise `KubeServerError`.
+    The binaries come from `assets` or `KUBEBUILDER_ASSETS`, and `options` are extra kube-apiserver flags. There is no
+    scheduler, kubelet or controller manager, so Pods stay pending and nothing is garbage-collected.
 
-    `options` are further ones for the command line of kube-apiserver.
+    `url`, `token` (an administrator's), `certificate` (the CA file) and `kubeconfig` (a file with mode 0600) are valid
+    after `start()`. All methods block, and all but `stop()` can raise `KubeServerError`. The processes and their files
+    are removed at the end of the `with` block, or else when the interpreter exits.
+
+    ```python
+    import subprocess
+
+    from opkit.testing import KubeServer
+
+    def test_with_a_real_server():
+        with KubeServer() as server:
+            subprocess.run(["kubectl", "--kubeconfig", server.kubeconfig, "get", "namespaces"], check=True)
+    ```
     """
 
     def __init__(
@@ -70,7 +72,7 @@ class KubeServer:
             raise KubeServerError("set KUBEBUILDER_ASSETS to the folder that holds etcd and kube-apiserver")
         for binary in ("etcd", "kube-apiserver"):
             if not os.access(folder / binary, os.X_OK):
-                raise KubeServerError(f"there is no program {binary} in {folder}, which KUBEBUILDER_ASSETS names")
+                raise KubeServerError(f"{binary} not found in {folder}; check KUBEBUILDER_ASSETS")
         self._assets = folder
         self._timeout = timeout
         self._options = options
@@ -102,7 +104,7 @@ class KubeServer:
         self.stop()
 
     def start(self) -> None:
-        """Start both with an empty state, and wait until the API server says that it is ready."""
+        """Start etcd and the API server with empty state, and wait until they are ready."""
         self.directory = Path(tempfile.mkdtemp(prefix="opkit-kube-"))
         atexit.register(self.stop)
         try:
@@ -115,7 +117,7 @@ class KubeServer:
             raise
 
     def stop(self) -> None:
-        """Stop both and remove their files. May be called again."""
+        """Stop both processes and remove their files. Safe to call repeatedly."""
         atexit.unregister(self.stop)
         self.stop_apiserver()
         if self._etcd is not None:
@@ -126,17 +128,13 @@ class KubeServer:
             self.directory = Path()
 
     def stop_apiserver(self, *, kill: bool = False) -> None:
-        """
-        Stop the API server alone; its objects stay in etcd, its port is kept for `start_apiserver`.
-
-        It finishes what it has begun, unless it is killed.
-        """
+        """Stop only the API server, gracefully unless `kill` is set. `start_apiserver` reuses its data and port."""
         if self._apiserver is not None:
             self._apiserver.stop(kill=kill)
             self._apiserver = None
 
     def start_apiserver(self) -> None:
-        """Start the API server (again, on the same port) and wait until it is ready."""
+        """Start the API server, on its previous port if it had one, and wait until it is ready."""
         for attempt in range(1, _ATTEMPTS + 1):
             self.port = self.port or free_port()
             self._apiserver = _Process(self._apiserver_command(), self.directory / "apiserver.log")
@@ -144,24 +142,22 @@ class KubeServer:
                 self._wait(self._apiserver, self._is_ready)
                 return
             except KubeServerError:
-                # Someone else may have taken the port since it was found free.
+                # Another process may have taken the port in the meantime.
                 self.stop_apiserver()
                 if attempt == _ATTEMPTS or self.kubeconfig.exists():
                     raise
                 self.port = 0
 
     def restart(self) -> None:
-        """Stop and start the API server: streams are cut, and versions from before are too old to watch."""
+        """Restart the API server, which closes all watches and makes earlier resource versions too old to watch."""
         self.stop_apiserver()
         self.start_apiserver()
 
     def compact(self) -> None:
-        """
-        Let etcd forget its history: continuation tokens end; after a `restart()` older versions are gone.
-        """
+        """Compact etcd's history. Continue tokens expire, and after `restart()` so do older resource versions."""
         answer = self._ask_etcd("/v3/kv/range", {"key": base64.b64encode(b"\0").decode()})
         revision = answer["header"]["revision"]
-        with contextlib.suppress(KubeServerError):  # compacted at this very revision before
+        with contextlib.suppress(KubeServerError):  # already compacted at this revision
             self._ask_etcd("/v3/kv/compaction", {"revision": revision, "physical": True})
 
     def _start_etcd(self) -> None:
@@ -187,7 +183,7 @@ class KubeServer:
             f"--listen-peer-urls={peer}",
             f"--initial-advertise-peer-urls={peer}",
             f"--initial-cluster=default={peer}",
-            "--unsafe-no-fsync",  # the state lives no longer than the test
+            "--unsafe-no-fsync",  # the data does not outlive the test
         ]
 
     def _apiserver_command(self) -> list[str]:
@@ -204,7 +200,7 @@ class KubeServer:
             f"--service-account-key-file={key}",
             f"--service-account-signing-key-file={key}",
             "--service-cluster-ip-range=10.0.0.0/24",
-            "--disable-admission-plugins=ServiceAccount",  # no controller makes the accounts that it asks for
+            "--disable-admission-plugins=ServiceAccount",  # no controller creates default ServiceAccounts
             "--allow-privileged=true",
             *self._options,
         ]
@@ -231,10 +227,10 @@ class KubeServer:
         deadline = time.monotonic() + self._timeout
         while not is_ready():
             if process.has_ended:
-                raise KubeServerError(f"{process.name} ended at once; the end of its log: {process.log_tail()}")
+                raise KubeServerError(f"{process.name} exited during startup; the end of its log: {process.log_tail()}")
             if time.monotonic() > deadline:
                 raise KubeServerError(f"{process.name} was not ready in {self._timeout:g} s: {process.log_tail()}")
-            time.sleep(_POLL)  # a process that starts tells nobody when it is ready
+            time.sleep(_POLL)  # readiness can only be polled
 
     def _is_ready(self) -> bool:
         if not self.certificate.exists():
@@ -246,7 +242,7 @@ class KubeServer:
                 connection.request("GET", "/readyz", headers={"Authorization": f"Bearer {self.token}"})
                 return connection.getresponse().status == 200
         except (OSError, http.client.HTTPException):
-            return False  # not yet; whether the process has ended is asked by the caller
+            return False  # not ready yet; the caller checks whether the process has exited
 
     def _is_etcd_healthy(self) -> bool:
         try:
@@ -264,13 +260,13 @@ class KubeServer:
             response = connection.getresponse()
             text = response.read()
             if response.status != 200:
-                raise KubeServerError(f"etcd answers {response.status}: {text.decode(errors='replace')}")
+                raise KubeServerError(f"etcd returned HTTP {response.status}: {text.decode(errors='replace')}")
             return json.loads(text)
 
 
-# Stands between us and a program: when our end of the pipe closes, for whatever reason, the program is ended; at once,
-# and without being asked, if that is what the pipe says.
-_KEEPER = """
+# A wrapper that stops the program when its stdin closes, so the program cannot outlive the test process. If "kill" was
+# written first, it kills the program instead.
+_WRAPPER = """
 import subprocess, sys, threading
 program = subprocess.Popen(sys.argv[1:], stdin=subprocess.DEVNULL)
 def end():
@@ -285,18 +281,18 @@ sys.exit(program.wait())
 
 
 class _Process:
-    """A program that runs beside us, its output in a file. It ends when we do, even if we are killed."""
+    """Run a program with its output in a log file. It exits with this process, even if this process is killed."""
 
     def __init__(self, command: Sequence[str], log: Path) -> None:
         self.name = Path(command[0]).name
         self._log_path = log
         self._log: IO[bytes] = open(log, "ab")  # noqa: SIM115  (it stays open as long as the process)
         self._popen = subprocess.Popen(
-            [sys.executable, "-c", _KEEPER, *command],
+            [sys.executable, "-c", _WRAPPER, *command],
             stdin=subprocess.PIPE,
             stdout=self._log,
             stderr=self._log,
-            start_new_session=True,  # an interrupt at the terminal is ours to deal with
+            start_new_session=True,  # only the test process should receive Ctrl-C
         )
 
     @property
@@ -304,7 +300,7 @@ class _Process:
         return self._popen.poll() is not None
 
     def stop(self, *, kill: bool = False) -> None:
-        """Ask it to end, and after 10 seconds end it; or end it at once."""
+        """Terminate the program and kill it after 10 seconds, or kill it immediately."""
         assert self._popen.stdin is not None
         if kill:
             self._popen.stdin.write(b"kill")

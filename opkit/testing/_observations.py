@@ -1,8 +1,4 @@
-"""
-Observations: what a test may ask about the operator under test, or about several.
-
-Takes questions; answers from what the recorder has seen and from what waits in the operator. Never moves time.
-"""
+"""Let a test inspect recorded calls and writes, queued requests and metrics, without advancing time."""
 
 from __future__ import annotations
 
@@ -22,7 +18,7 @@ from opkit.testing._references import Reference
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Scheduled:
-    """A request that waits. `due_in` is in seconds; negative while its object is being reconciled."""
+    """Describe a queued request. `due_in` is in seconds, and is negative while it waits behind a run."""
 
     uid: str
     due_in: float
@@ -33,7 +29,7 @@ class Scheduled:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Refused:
-    """An event that did not become a request, and who decided that."""
+    """Describe a watch event that was filtered out, and the filter that rejected it."""
 
     type: str
     by: str
@@ -42,20 +38,20 @@ class Refused:
 
 
 class Records(ClusterEdits):
-    """The answers that the recorder has."""
+    """Query the recorded calls, writes and filtered events."""
 
     @property
     def now(self) -> float:
-        """Virtual seconds since the start."""
+        """Return the virtual seconds since the start of the test."""
         return self._recorder.now()
 
     def calls(self, handler: str | None = None, ref: Reference | None = None) -> Sequence[Call]:
-        """The calls of handlers, in order: of one handler, or for one object, or all."""
+        """Return the handler calls in order, optionally only those of one handler or object."""
         uid = self._uid(ref)
         return [call for call in self._recorder.calls if handler in (None, call.handler) and uid in (None, call.uid)]
 
     def refused(self, ref: Reference | None = None) -> Sequence[Refused]:
-        """The events that did not become requests."""
+        """Return the watch events that were filtered out."""
         uid = self._uid(ref)
         return [
             Refused(one.type, one.by, one.controller, one.uid)
@@ -64,11 +60,11 @@ class Records(ClusterEdits):
         ]
 
     def writes(self, ref: Reference | None = None) -> Sequence[Write]:
-        """What opkit and the handlers have sent, in order."""
+        """Return the API writes that opkit and the handlers sent, in order."""
         return self._of_object(self._recorder.writes, ref)
 
     def skipped_writes(self, ref: Reference | None = None) -> Sequence[Write]:
-        """What was not sent, because it would have changed nothing."""
+        """Return the writes that were skipped because they would have changed nothing."""
         return self._of_object(self._recorder.skipped, ref)
 
     def _of_object(self, writes: Sequence[Write], ref: Reference | None) -> Sequence[Write]:
@@ -79,17 +75,19 @@ class Records(ClusterEdits):
         return [write for write in writes if (write.resource, write.name, write.namespace) == wanted]
 
     def timeline(self, last: int | None = None) -> str:
-        """The history, readable: what happened when, and which rule decided. With `last` only so many moments."""
+        """
+        Return a readable log of the test's steps and the operator's decisions, optionally only the `last` entries.
+        """
         return self._recorder.timeline(last)
 
 
 class Observations(Records):
-    """Those too that the operator itself has."""
+    """Query the queues, decision log and metrics of a single operator."""
 
     _process: Process | None = None
 
     def scheduled(self, ref: Reference | None = None) -> Sequence[Scheduled]:
-        """What waits for its time, the earliest first."""
+        """Return the queued requests, earliest first."""
         uid = self._uid(ref)
         found = []
         process = self._process
@@ -101,7 +99,7 @@ class Observations(Records):
         return sorted(found, key=lambda one: one.due_in)
 
     def explain(self, ref: Reference) -> Sequence[dict[str, Any]]:
-        """The decisions about an object, as data."""
+        """Return an object's decision log, as dicts."""
         target = self._target(ref)
         process = self._process
         if process is None:
@@ -110,10 +108,10 @@ class Observations(Records):
 
     def metric(self, name: str, /, **labels: str) -> float:
         """
-        A metric as `--metrics` would show it now, as in `op.metric("workqueue_adds_total", controller="webapps")`.
+        Return the current value of a metric, as in `op.metric("workqueue_adds_total", controller="webapps")`.
 
-        Series that differ in other labels are added up. Of a histogram, `name` says whether its `_count`, `_sum` or a
-        `_bucket` with `le` is meant. Raises `LookupError` for a metric or a label that there is not.
+        Series that differ in other labels are summed. For a histogram, add `_count`, `_sum` or `_bucket` (with `le`) to
+        the name. Raises `LookupError` for an unknown metric or label.
         """
         if self._process is None:
             raise LookupError("nothing is counted before the operator has started: call drain() first")

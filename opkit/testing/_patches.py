@@ -1,8 +1,4 @@
-"""
-Patches: what a test has set in the handlers' modules, and how that outlives that they are run again.
-
-Takes modules, tells what they hold by themselves and what a test has put over it. Never runs a module.
-"""
+"""Track the attributes that a test patches in handler modules, so that the patches survive a simulated restart."""
 
 from __future__ import annotations
 
@@ -19,27 +15,27 @@ from opkit._registry.loader.source_files import source_of
 
 _GONE: Any = object()
 
-# By name: what stood there before, and what was set.
+# The original and the patched value of each attribute.
 _Patches = dict[str, tuple[Any, Any]]
 _patches: weakref.WeakKeyDictionary[ModuleType, _Patches] = weakref.WeakKeyDictionary()
 
 
 class _Watched(ModuleType):
-    """A module that tells what is set from outside. What it does itself by `global` goes past this."""
+    """Record attributes that are set from outside the module. Its own `global` assignments bypass this."""
 
     def __setattr__(self, name: str, value: Any) -> None:
         setter = sys._getframe(1).f_globals.get("__name__", "")
-        # The import system, and the operator's other modules, set what a new process would set, too.
+        # Assignments by the import system or by other handler modules are not patches: a new process repeats them.
         if not setter.startswith("importlib.") and not isinstance(sys.modules.get(setter), _Watched):
             patches = _patches[self]
             original, _ = patches.pop(name, (vars(self).get(name, _GONE), None))
-            if value is not original:  # else it is the end of a patch
+            if value is not original:  # otherwise a patch is being undone
                 patches[name] = (original, value)
         super().__setattr__(name, value)
 
 
 def watch(modules: Iterable[ModuleType]) -> None:
-    """Tell patches from now on. Modules with a class of their own are left as they are."""
+    """Start tracking patches in these modules, except in those with a custom module class."""
     for module in modules:
         if type(module) is ModuleType:
             module.__class__ = _Watched
@@ -47,7 +43,7 @@ def watch(modules: Iterable[ModuleType]) -> None:
 
 
 def _changed_constants(module: ModuleType) -> _Patches:
-    """Constants (by their names, in capitals) to which a test has given another value than the source does."""
+    """Return the upper-case constants whose values differ from the source, which a test must have patched."""
     constants = {
         target.id: statement.value.value
         for statement in source_of(module).body
@@ -60,12 +56,12 @@ def _changed_constants(module: ModuleType) -> _Patches:
 
 
 def patches_of(module: ModuleType) -> dict[str, Any]:
-    """What a test has set, and the module itself has not written over."""
+    """Return the patches that the module has not overwritten since."""
     return {name: value for name, (_, value) in _in_force(module).items()}
 
 
 def without_patches(module: ModuleType) -> dict[str, Any]:
-    """What a module holds by itself."""
+    """Return a module's attributes with the patches undone."""
     own = {**vars(module), **{name: original for name, (original, _) in _in_force(module).items()}}
     return {name: value for name, value in own.items() if value is not _GONE}
 
@@ -76,32 +72,36 @@ def _in_force(module: ModuleType) -> _Patches:
 
 
 def hold(module: ModuleType, values: Mapping[str, Any]) -> None:
-    """Make a module hold these values, and nothing else."""
+    """Replace all of a module's attributes."""
     vars(module).clear()
     vars(module).update(values)
 
 
 def carry_over(before: Mapping[str, Any], now: Any) -> None:
     """
-    Put into a module that was run again what the test had put into it before it was watched, and mocks and stand-ins
-    that it had put into its classes and objects: these can only be told by what they are.
+    Copy untracked patches into a re-executed module.
+
+    These are mocks and substitutes that were set before tracking began, or inside the module's classes and objects.
+    They can only be recognized by their values.
     """
     for name, old in before.items():
         new = getattr(now, "__dict__", {}).get(name, _GONE)
         if _stands_in(old, new):
-            with contextlib.suppress(AttributeError, TypeError):  # frozen: the test has got around that somehow
+            with contextlib.suppress(
+                AttributeError, TypeError
+            ):  # a frozen object, which the test patched by other means
                 setattr(now, name, old)
         elif old is not new and isinstance(now, ModuleType) and _kind(type(old)) == _kind(type(new)):
             carry_over(dict(getattr(old, "__dict__", {})), new)
 
 
 def _stands_in(old: Any, new: Any) -> bool:
-    """Whether a value is a mock, or stands where running the module makes a function or a class that is another."""
-    # Of `autospec`, and of spies, it is a function that has one.
+    """Return whether `old` is a mock, or a substitute for the function or class `new`."""
+    # `autospec` and spies create a function with a `mock` attribute.
     mock = getattr(old, "mock", None) if isinstance(old, FunctionType) else old
     return isinstance(mock, NonCallableMock) or (isinstance(new, (FunctionType, type)) and _kind(old) != _kind(new))
 
 
 def _kind(value: Any) -> tuple[Any, ...]:
-    """What is equal for functions and classes that one statement made in two runs."""
+    """Return a key that is equal for a function or class across executions of its module."""
     return type(value), getattr(value, "__module__", None), getattr(value, "__qualname__", None)

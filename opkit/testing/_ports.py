@@ -1,6 +1,4 @@
-"""
-Ports: a free one for a server that has to be told its port before it starts.
-"""
+"""Find a free port for a server that needs its port number before it starts."""
 
 from __future__ import annotations
 
@@ -8,15 +6,15 @@ import errno
 import random
 import socket
 
-# Below those that systems give to outgoing connections, one of which could have the port by the time the server starts.
+# Below the ephemeral range, so that no outgoing connection takes the port before the server starts.
 _PORTS = range(10_000, 30_000)
 
-# Not that of tests: with one seed, processes that run side by side would all come to the same port.
+# Not the seeded generator, which would give parallel test processes the same port.
 _random = random.SystemRandom()
 
 
 def free_port() -> int:
-    """A port of loopback at which nobody listens. Raises `OSError` where nobody could."""
+    """Return a free loopback port. Raises `OSError` if listening is impossible."""
     while True:
         port = _random.choice(_PORTS)
         try:

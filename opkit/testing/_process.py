@@ -1,9 +1,4 @@
-"""
-A process: one operator in virtual time, from its start to its end or its death.
-
-Takes the plan's registry and a connection to a store that outlives it; gives an operator that is made of the same rooms
-as in production. Only clock, randomness and cluster are exchanged.
-"""
+"""Simulate one operator process in virtual time. Only its clock, randomness and cluster differ from production."""
 
 from __future__ import annotations
 
@@ -32,30 +27,30 @@ from opkit.testing._guesses import Guesses
 from opkit.testing._usage import REQUESTS
 from opkit.testing._virtual_time import VirtualLoop
 
-# Virtual seconds within which a stopping operator has to be gone, beyond the grace of its handlers.
+# Virtual seconds that a stopping operator gets beyond its handlers' grace period.
 _STOPPING = 60.0
 
 
 class VirtualClock(LoopClock):
-    """The loop's time, with a time of day that moves along with it."""
+    """Derive the wall-clock time from a virtual loop's time."""
 
     def __init__(self, loop: VirtualLoop, start: datetime.datetime) -> None:
         super().__init__(loop)
         self._start = start
         self.ahead = datetime.timedelta(0)
-        """By how much somebody has set the time of day ahead."""
+        """The offset by which a test has set the wall clock ahead."""
 
     def wall(self) -> datetime.datetime:
         return self._start + self.ahead + datetime.timedelta(seconds=self.now())
 
 
 class Connection(SimulatedCluster):
-    """The way of one process to the cluster, which ends with the process."""
+    """Connect one simulated process to the store, until that process is killed."""
 
     is_cut = False
 
     beginning = 0
-    """Watches that the server has not answered yet: what changes meanwhile is not heard of."""
+    """The number of watch requests that are still awaiting their response."""
 
     def __init__(self, store: Store, guesses: Guesses | None = None, **options: Any) -> None:
         super().__init__(store, **options)
@@ -67,7 +62,7 @@ class Connection(SimulatedCluster):
         return await super().resolve(selector)
 
     def cut(self) -> None:
-        """The process is dead: nothing of it comes to the cluster any more."""
+        """Fail all further requests, because the process was killed."""
         self.is_cut = True
 
     async def _request(self, verb: str, resource: Resource, subresource: str | None, request: Any) -> Any:
@@ -76,7 +71,7 @@ class Connection(SimulatedCluster):
         return await super()._request(verb, resource, subresource, request)
 
     def check(self) -> None:
-        """Raise `ApiError` if the process is dead."""
+        """Raise `ApiError` if the process was killed."""
         if self.is_cut:
             raise ApiError.of(0, message="this process is dead")
 
@@ -93,14 +88,14 @@ class _LoopGuard(Observer):
 
 
 def _copy_of(settings: Settings) -> Settings:
-    """Settings of their own, with the same objects of the author's in them."""
+    """Deep-copy the settings, but share the user's scope, elector and queue backend."""
     election, queue = settings.leader_election, settings.queue
     shared = (election.scope, election.elector, queue.strategy if queue.is_shared else None)
     return copy.deepcopy(settings, {id(one): one for one in shared if one is not None})
 
 
 class Process:
-    """One operator at work."""
+    """Run one operator on a virtual loop."""
 
     def __init__(
         self,
@@ -144,11 +139,11 @@ class Process:
         return self._task.done()
 
     def error(self) -> BaseException | None:
-        """What ended the operator, if nobody asked it to end."""
+        """Return the exception that ended the operator, if any."""
         return self._task.exception() if self._task.done() and not self._task.cancelled() else None
 
     def stop(self) -> None:
-        """Let it stop in order, as by a first signal."""
+        """Stop the operator gracefully, as on SIGTERM, and wait for it."""
         self.operator.stop()
         deadline = self._loop.time() + self.operator.settings.shutdown.grace + _STOPPING
         self._loop.run_now()
@@ -156,30 +151,30 @@ class Process:
             self._loop.run_until(timer)
 
     def count_events(self) -> None:
-        """Let it bring the counts of its Events up to date, which else takes it a minute."""
+        """Flush the counts of repeated Kubernetes Events, which otherwise takes a minute."""
         manager = self.operator._internals.manager
         if manager is not None and manager.runtime is not None:
             self._loop.call_soon(manager.runtime.events.hurry)
             self._loop.run_now()
 
     def kill(self) -> None:
-        """End it as by `kill -9`: nothing that it was about to do has any effect any more."""
-        # First of all, so that cancelled tasks can't write any more.
+        """Kill the operator as with `kill -9`, so that no pending write is sent."""
+        # Do this first, so that cancelled tasks cannot write.
         self.cluster.cut()
         self._gates.clear()
-        # Tasks may resist, or start others while they end.
+        # Tasks may suppress the cancellation, or start others while they end.
         for _ in range(100):
             if not (tasks := self._tasks()):
                 return
-            # By name, since the order of a set is another one in each process, and histories are to be repeatable.
+            # Sort by name, because set order varies and a seed must be repeatable.
             for task in sorted(tasks, key=asyncio.Task.get_name):
                 task.cancel()
             self._loop.run_now()
 
     def leftovers(self) -> list[str]:
-        """Tasks that the operator, or a handler, has started and not ended."""
+        """Return the names of the operator's and handlers' unfinished tasks."""
         return [task.get_name() for task in self._tasks()]
 
     def _tasks(self) -> list[asyncio.Task[Any]]:
-        """What goes on of it, and of nothing else in its loop."""
+        """Return the loop's tasks that belong to this process."""
         return [task for task in asyncio.all_tasks(self._loop) if task not in self._before]

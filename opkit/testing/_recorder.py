@@ -1,4 +1,4 @@
-"""The recorder: sees what an operator under test does, and keeps it for the test's questions and the timeline."""
+"""Record the calls, writes and filtered events of operators under test, and format them as a timeline."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from opkit.errors import ForgottenAwait
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Moment:
-    """Something that happened: when (virtual seconds), what kind of thing, the thing itself, and in which replica."""
+    """Hold one timeline entry: its virtual time in seconds, its kind, its subject and its replica."""
 
     at: float
     kind: str
@@ -22,12 +22,12 @@ class Moment:
 
 
 class Recorder(Observer):
-    """Keeps everything, in order."""
+    """Record everything that the operators do, in order."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self.now = now
         self.who = ""
-        """The replica that is at work, if there are several: set by whoever lets them run."""
+        """The name of the replica that is currently running, if there are several."""
         self.moments: list[Moment] = []
         self.calls: list[Call] = []
         self.refusals: list[Refusal] = []
@@ -45,7 +45,7 @@ class Recorder(Observer):
         self.note("call", call)
 
     def take_mistakes(self) -> list[BaseException]:
-        """What the author forgot in calls that have ended since this was asked last: a test must not pass with it."""
+        """Return the missing-`await` errors of the calls that ended since the last check. They must fail the test."""
         ended = [call for call in self._open if call.outcome is not None]
         self._open = [call for call in self._open if call.outcome is None]
         return [call.error for call in ended if isinstance(call.error, ForgottenAwait)]
@@ -67,7 +67,7 @@ class Recorder(Observer):
         self.note("bug in opkit", error)
 
     def timeline(self, last: int | None = None) -> str:
-        """What happened, readable, one line each; with `last` only the end of it."""
+        """Format the timeline with one line per entry, optionally only the `last` entries."""
         moments = self.moments if last is None else self.moments[-last:]
         left_out = len(self.moments) - len(moments)
         width = max((len(moment.who) + 2 for moment in moments if moment.who), default=0)
@@ -81,7 +81,7 @@ def _lines(moment: Moment) -> Iterator[str]:
         yield _call(what)
     elif isinstance(what, Refusal):
         meta = what.body.get("metadata") or {}
-        yield f"refused {what.type} of {meta.get('name')} for {what.controller} by {what.by}"
+        yield f"filtered out {what.type} of {meta.get('name')} for {what.controller} by {what.by}"
     elif isinstance(what, Write):
         where = f"{what.namespace}/{what.name}" if what.namespace else what.name
         sub = f"/{what.subresource}" if what.subresource else ""
@@ -104,5 +104,5 @@ def _call(call: Call) -> str:
     elif call.result is not None and call.outcome is Outcome.FAILURE:
         why = f": {call.result.message}"
     elif call.result is not None and call.result.requeue_after is not None:
-        why = f", again in {call.result.requeue_after:g} s"
+        why = f", requeue in {call.result.requeue_after:g} s"
     return f"{line}: {call.outcome}{took}{why}"

@@ -1,4 +1,4 @@
-"""References: how a test names an object, and what that means in the store."""
+"""Resolve the resource names and object references that tests use."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from opkit.testing._guesses import Guesses
 
 
 class UnknownResource(OpkitError):
-    """A test names a resource that the simulated cluster does not serve."""
+    """Report a resource that the simulated cluster does not serve."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Handle:
-    """One object, the very one: a later object of the same name is another."""
+    """Identify one object by UID, so that a recreated object with the same name does not match."""
 
     resource: Resource
     name: str
@@ -46,7 +46,7 @@ def endpoint_of(store: Store, resource: Resource) -> Endpoint:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Target:
-    """What a reference means: a resource, a name and a namespace, and the UID if it was a handle."""
+    """Hold a resolved reference. `uid` is set only for a handle."""
 
     resource: Resource
     name: str
@@ -54,8 +54,8 @@ class Target:
     uid: str | None = None
 
 
-class Names:
-    """What the words of a test mean. Where one could mean several resources, those of the plan are meant."""
+class NameResolver:
+    """Resolve names to resources. An ambiguous name prefers the resources of the plan."""
 
     def __init__(self, store: Store, plan: Plan, guesses: Guesses) -> None:
         self._guesses = guesses
@@ -65,11 +65,11 @@ class Names:
         self._known: dict[ResourceName, Resource] = {}
 
     def resource(self, name: ResourceName) -> Resource:
-        """What a test means by a resource. Raises `UnknownResource`."""
+        """Return the resource for a name. Raises `UnknownResource`."""
         if isinstance(name, Resource):
             return name
         served = topology.resources(self._store)
-        if served is not self._served:  # definitions have changed
+        if served is not self._served:  # the CRDs have changed
             self._served = served
             self._known.clear()
         if isinstance(name, type):
@@ -90,7 +90,7 @@ class Names:
             return found[0]
         if found:
             names = ", ".join(sorted(map(str, found)))
-            raise UnknownResource(f"{selector} can mean {names}: name its group and version")
+            raise UnknownResource(f"{selector} is ambiguous ({names}); add its group and version")
         raise UnknownResource(
             f"the simulated cluster does not serve {selector}: the handlers don't mention it, and it is not built in; "
             "give its CustomResourceDefinition by `apply(...)`"
@@ -109,7 +109,7 @@ class Names:
             raise NotFound(f"the simulated cluster does not serve {selector}; add its CRD with `apply(...)`") from None
 
     def target(self, reference: Reference | type[Object]) -> Target:
-        """What a reference means. Raises `UnknownResource`, and `TypeError` for what is no reference."""
+        """Resolve an object reference. Raises `UnknownResource`, or `TypeError` for an invalid reference."""
         if isinstance(reference, Handle):
             resource = self._as_served(reference.resource)
             return Target(resource, reference.name, reference.namespace, reference.uid)
@@ -122,7 +122,7 @@ class Names:
         return Target(resource, reference[1], namespace if resource.namespaced else None)
 
     def _as_served(self, resource: Resource) -> Resource:
-        """The resource of a handle; in another version, if its own has been withdrawn since."""
+        """Return a handle's resource, in the preferred version if its own is no longer served."""
         kind = self._store.kind_at(resource.kind_key)
         if kind is None or kind.endpoint(resource.version) is not None or not kind.served_versions:
             return resource

@@ -1,8 +1,4 @@
-"""
-Running modules again, as a new process would: the same objects, with nothing in them of what was there but for patches.
-
-Takes modules that are loaded, and gives what they declare. Never makes a module that was not there.
-"""
+"""Execute handler modules again as a new process would, reusing the module objects and keeping the test's patches."""
 
 from __future__ import annotations
 
@@ -26,7 +22,7 @@ from opkit.testing._patches import carry_over, patches_of, without_patches
 
 
 def run_again(modules: Mapping[str, ModuleType]) -> Registry:
-    """Import modules by their names, as if they had not been. Raises `LoadError`, and leaves them half-run then."""
+    """Execute the modules again, and return their declarations. On `LoadError`, they are left partly executed."""
     modules = {name: module for name, module in modules.items() if file_of(module) is not None}
     for name, module in modules.items():
         take_out(name, module)
@@ -40,34 +36,34 @@ def run_again(modules: Mapping[str, ModuleType]) -> Registry:
     finally:
         sys.meta_path.remove(finder)
         for name, module in [*modules.items(), *sys.modules.items()]:
-            if name in modules or name.rpartition(".")[0] in modules:  # a package has its modules as attributes
+            if name in modules or name.rpartition(".")[0] in modules:  # also restore the package's submodule attributes
                 put_in(name, module)
     return registry
 
 
 @contextlib.contextmanager
 def _beside(name: str, module: ModuleType) -> Iterator[None]:
-    """For a block, imports find the neighbours of a module that is no part of a package, as when it was loaded."""
+    """Make a top-level module's directory importable during the block, as it was when the module was loaded."""
     if "." in name or hasattr(module, "__path__"):
         yield
         return
     folder = Path(str(file_of(module))).parent
     aside = shadowing_modules(folder)
-    for one, namesake in aside.items():
-        take_out(one, namesake)
+    for one, shadowed in aside.items():
+        take_out(one, shadowed)
     sys.path.insert(0, str(folder))
     try:
         yield
     finally:
-        with contextlib.suppress(ValueError):  # the author has removed it
+        with contextlib.suppress(ValueError):  # user code has removed it
             sys.path.remove(str(folder))
-        for one, namesake in aside.items():
+        for one, shadowed in aside.items():
             if one not in sys.modules:
-                put_in(one, namesake)
+                put_in(one, shadowed)
 
 
 class _Finder(MetaPathFinder):
-    """Finds the modules that are to be run again, before all others."""
+    """Intercept imports of the modules that are to be executed again."""
 
     def __init__(self, modules: Mapping[str, ModuleType]) -> None:
         self._modules = modules
@@ -79,17 +75,17 @@ class _Finder(MetaPathFinder):
         file = str(file_of(module))
         usual = PathFinder.find_spec(name, path)
         if usual is not None and usual.origin is not None and _is_neighbour(usual.origin, file):
-            return None  # meant is the one of equal name beside another one of the handler files
+            return None  # the import refers to a file of the same name beside another handler file
         return spec_from_file_location(name, file, loader=_Loader(name, file, module))
 
 
 def _is_neighbour(one: str, other: str) -> bool:
-    """Whether two files have one name, and are not the same."""
+    """Return whether two different files have the same name."""
     return os.path.basename(one) == os.path.basename(other) and os.path.realpath(one) != os.path.realpath(other)
 
 
 class _Loader(SourceFileLoader):
-    """Runs a file in a module that is there."""
+    """Execute a source file in an existing module object."""
 
     def __init__(self, name: str, file: str, module: ModuleType) -> None:
         super().__init__(name, file)
@@ -102,6 +98,6 @@ class _Loader(SourceFileLoader):
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
-        # At once: who imports from it gets the patches, as when it was first imported.
+        # Restore the patches now, so that modules that import from this one see them.
         carry_over(self._before, module)
         vars(module).update(self._patches)

@@ -1,8 +1,7 @@
 """
-Sources: where a test's handlers come from.
+Load a test's handlers from files, directories, modules or a registry, and unload them afterwards.
 
-Takes what a test names (files, folders, modules, a registry), gives what it declares, and takes it back at the end:
-what the test has imported itself is used as it is and stays; what it has not is run anew, and forgotten.
+Modules that the test has already imported are reused and stay loaded. All others are executed for each test.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ Handlers = Source | Registry | Sequence[Source]
 
 
 class Code:
-    """The handlers of a test: what they declare, and the modules that they stand in."""
+    """Hold a test's handler declarations and their modules."""
 
     def __init__(
         self,
@@ -44,17 +43,16 @@ class Code:
         self.registry = registry
         self._roots = roots
         self._load = load
-        # What the modules held by themselves, before they were run again.
+        # The modules' unpatched attributes from before the first restart.
         self._before: dict[ModuleType, dict[str, Any]] = {}
         watch(self._modules().values())
 
     @classmethod
     def of(cls, handlers: Handlers, beside: Sequence[Path] = ()) -> Code:
         """
-        Find the handlers. A relative path is looked for in the folder of the test (`beside`, or that of the file which
-        calls), then in the current one.
+        Load the handlers. A relative path is searched in `beside`, the calling file's directory and the current one.
 
-        Raises `LoadError` when they can't be loaded, `ValueError` when a module has declared nothing.
+        Raises `LoadError` if loading fails, or `ValueError` if a module declares no handlers.
         """
         if isinstance(handlers, Registry):
             return cls(handlers)
@@ -86,12 +84,12 @@ class Code:
 
     @property
     def folders(self) -> list[Path]:
-        """The folders of the files with declarations, where definitions may lie as well."""
+        """Return the directories of the handler files, which may also contain CRDs."""
         folders = {Path(declaration.place.file).parent for declaration in self.registry.declarations}
         return sorted(folder for folder in folders if folder.is_dir())
 
     def restart(self) -> None:
-        """Run the modules again: all that was in them is gone, but for the patches of the test."""
+        """Execute the modules again, discarding their state except for the test's patches."""
         self._collectors.restart()
         with self.in_place():
             modules = self._modules()
@@ -103,7 +101,7 @@ class Code:
 
     @contextlib.contextmanager
     def tried(self) -> Iterator[None]:
-        """A block that may run the modules again; after it they are what they were."""
+        """Restore the modules after a block that may restart them."""
         registry, before = self.registry, [(module, dict(vars(module))) for module in self._modules().values()]
         try:
             with self._collectors.temporary():
@@ -115,47 +113,47 @@ class Code:
 
     @contextlib.contextmanager
     def in_place(self) -> Iterator[None]:
-        """For a block, the names of the modules mean these."""
+        """Make this test's modules the ones in `sys.modules` during the block."""
         with self._load.alone() if self._load is not None else contextlib.nullcontext(), self._collectors.tracking():
             yield
 
     def close(self) -> None:
-        """Forget what was loaded, and leave what the test had imported as it was before it was run again."""
+        """Unload the loaded modules, and restore those that the test had imported itself."""
         for module, own in self._before.items():
-            hold(module, {**own, **patches_of(module)})  # whoever has set a patch that is left undoes it later
+            hold(module, {**own, **patches_of(module)})  # the test's fixtures undo the remaining patches later
         self._before.clear()
         if self._load is not None:
             self._load.drop()
         self._collectors.undo()
 
     def _modules(self) -> dict[str, ModuleType]:
-        """The modules that were given, and what they have imported by now, inside of functions as well."""
+        """Return the handler modules and the modules that they have imported so far, also lazily."""
         if self._load is None:
             return {}
-        # A test that holds its own handlers is running, and is not to be run again.
+        # Never execute a running test file again, even if it declares the handlers.
         running = {frame.f_code.co_filename for frame, _ in traceback.walk_stack(None)}
         roots = [name for name in self._roots if file_of(sys.modules.get(name)) not in running]
         return {**reached(roots), **self._load.modules}
 
 
 def _looked_up(source: Source, folders: Sequence[Path]) -> Sequence[Path | str | ModuleType]:
-    """A module, the files of a path, or a module's name."""
+    """Resolve a source to a module, a list of files or a module name."""
     if isinstance(source, ModuleType):
         return [source]
     path = next((folder / source for folder in folders if (folder / source).exists()), Path(source))
     if path.exists() or not isinstance(source, str) or not all(part.isidentifier() for part in source.split(".")):
         return files_of([path])
-    # `handlers.py` is a file that is missing, not the module `py` of a package.
+    # Treat `handlers.py` as a missing file, not as the module `py` in a package.
     return files_of([path]) if source.endswith(".py") and source not in sys.modules else [source]
 
 
 def _imported(wanted: Path | str | ModuleType) -> str | None:
-    """The name of the module that is meant, if the test has imported it itself."""
+    """Return the module's name if the test has already imported it, otherwise `None`."""
     names = [name for name, module in list(sys.modules.items()) if _is_meant(wanted, name, module)]
     for name in names:
         if declared_by(reached([name]).values()).declarations:
             return name
-    if names and not isinstance(wanted, Path):  # by its path, it is loaded anew
+    if names and not isinstance(wanted, Path):  # a path is loaded again instead
         raise ValueError(
             f"the module {names[0]} has declared nothing in the default registry; give its registry, or its path"
         )
@@ -172,7 +170,7 @@ def _is_meant(wanted: Path | str | ModuleType, name: str, module: ModuleType) ->
 
 
 def _folder_of_caller() -> list[Path]:
-    """The folder of the file that asks for an injector."""
+    """Return the directory of the calling test file, if it has one."""
     files = (frame.f_code.co_filename for frame, _ in traceback.walk_stack(None))
     file = next((file for file in files if not file.startswith(OURS)), "")
     folder = Path(file).absolute().parent

@@ -1,15 +1,11 @@
 """
-Virtual time: an event loop whose clock stands still while there is something to do, and jumps when there is not.
+Provide an event loop with virtual time: its clock stands still while there is work, then jumps to the next timer.
 
-Takes callbacks and timers as any asyncio loop does; `run_until(when)` runs them up to a moment of its own time. All
-of asyncio's sleeps, timeouts and timers follow it, in the author's code too. Plain functions that are handed to
-threads run one at a time, and time stands still for them as well. No sockets, no sleeping.
+All asyncio sleeps, timeouts and timers follow this clock, also in user code. Functions in executor threads run one at a
+time and take no virtual time. The loop has no sockets. A seed other than 0 reorders the tasks that are ready at the
+same time, so each seed gives one valid, repeatable interleaving.
 
-The loop relies on private parts of asyncio. tests/unit/testing/test_asyncio_contract.py names those that a new Python
-has changed.
-
-With a seed other than 0, tasks that can go on at the same moment do so in another order: each seed is one legal
-interleaving, and always the same.
+The loop relies on private parts of asyncio. tests/unit/testing/test_asyncio_contract.py detects changes to them.
 """
 
 from __future__ import annotations
@@ -31,11 +27,10 @@ from opkit.errors import OpkitError
 
 T = TypeVar("T")
 
-# Real seconds for which a thread may work before it counts as one that sleeps or hangs for real.
-PATIENCE = 2.0
+# Real seconds that a thread may run before it counts as sleeping or hung.
+THREAD_TIMEOUT = 2.0
 
-# Rounds of the loop at one moment of its time, after which there is no hope that it ends: many times what a hundred
-# thousand objects need.
+# The loop iterations at one virtual instant that count as endless. 100,000 objects need far fewer.
 MOST_ROUNDS = 300_000
 
 # Calls of one handler for one object at one moment, after which it counts as a reconcile loop.
@@ -45,42 +40,42 @@ _REALLY_SLEEP = time.sleep
 
 
 class RealSleep(OpkitError):
-    """Something under test slept for real, or blocked for so long that it must have."""
+    """Report code under test that slept or blocked in real time."""
 
 
 class Endless(OpkitError):
-    """Virtual time stands still, because something goes on for ever without letting it pass."""
+    """Report work that never ends, which keeps virtual time from advancing."""
 
 
 class _Thread:
-    """Does one job after the other: to start a thread for each takes longer than most of them."""
+    """Run jobs one after another. Threads are reused, because starting one takes longer than most jobs."""
 
     def __init__(self) -> None:
         self._jobs: queue.SimpleQueue[_Job | None] = queue.SimpleQueue()
         threading.Thread(target=self._work, name="opkit-handler", daemon=True).start()
 
     def begin(self, job: _Job) -> None:
-        """Start the job; whoever calls knows that no other is at work here."""
+        """Start a job. The thread must be idle."""
         self._jobs.put(job)
 
     def end(self) -> None:
-        """Let the thread end, once its job is done."""
+        """End the thread after its current job."""
         self._jobs.put(None)
 
     def _work(self) -> None:
         while (job := self._jobs.get()) is not None:
             job.work()
-            del job  # while the thread waits, nothing of the author's is to be kept by it
+            del job  # keep no user objects alive while idle
 
 
 class _Job:
-    """A plain function in a thread. It and the loop take turns: only one of them runs."""
+    """Run a function in a thread, alternating with the loop so that only one of them runs at a time."""
 
     def __init__(self, loop: VirtualLoop, function: Callable[..., Any], args: tuple[Any, ...]) -> None:
         self.future: asyncio.Future[Any] = loop.create_future()
         self._loop = loop
         self._call = (function, args)
-        # Locks that one side takes and the other one gives back: they are much quicker than semaphores.
+        # One side acquires each lock and the other releases it. This is much faster than semaphores.
         self._may_run, self._parked = threading.Lock(), threading.Lock()
         self._may_run.acquire()
         self._parked.acquire()
@@ -88,15 +83,17 @@ class _Job:
         self._thread: _Thread | None = None
 
     def turn(self) -> None:
-        """Let the thread run until it waits for the loop or is done. Called by the loop."""
+        """Run the thread until it waits for the loop or finishes. Called by the loop."""
         if self._thread is None:
             self._thread = self._loop.idle_threads.pop() if self._loop.idle_threads else _Thread()
             self._thread.begin(self)
         else:
             self._may_run.release()
-        if not self._parked.acquire(timeout=PATIENCE):
+        if not self._parked.acquire(timeout=THREAD_TIMEOUT):
             self._loop.fail(
-                RealSleep(f"{describe(self._call[0])} blocks its thread for more than {PATIENCE:g} s of real time")
+                RealSleep(
+                    f"{describe(self._call[0])} blocks its thread for more than {THREAD_TIMEOUT:g} s of real time"
+                )
             )
 
     def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
@@ -131,7 +128,7 @@ class _Job:
         except BaseException as error:
             failure = error
         _job.current = None
-        if self._loop.is_closed():  # the test was over long before this thread
+        if self._loop.is_closed():  # the test has already ended
             self._thread.end()
         else:
             self._loop.call_soon(_settle, self.future, result, failure)
@@ -156,9 +153,9 @@ _job = _Current()
 
 
 class VirtualLoop(asyncio.BaseEventLoop):
-    """The loop. Not thread-safe but for the jobs that it runs itself."""
+    """Run asyncio code in virtual time. Only the loop's own executor jobs may call it from other threads."""
 
-    # What the base class keeps, and its published types leave out.
+    # Base class attributes that the type stubs omit.
     _scheduled: list[Any]
     _ready: collections.deque[asyncio.Handle]
     _thread_id: int | None
@@ -174,9 +171,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._endless: Endless | None = None
         self.idle_threads: list[_Thread] = []
         self.errors: list[BaseException] = []
-        """What went wrong in the loop itself, rather than in what it runs."""
-
-    # What asyncio asks of a loop.
+        """The errors that must fail the test, such as real sleeps."""
 
     def time(self) -> float:
         return self._now
@@ -196,7 +191,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         super().close()
 
     def wait_from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """How a thread waits for the loop: see `opkit._runtime.handlers.invoker`."""
+        """Run a coroutine from a handler's thread and wait for it; see `opkit._runtime.handlers.invoker`."""
         job = _job.current
         if job is None:
             coroutine.close()
@@ -206,14 +201,14 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def call_soon_threadsafe(  # type: ignore[override]  # the base class takes any context as well
         self, callback: Callable[..., Any], *args: Any, context: Any = None
     ) -> asyncio.Handle:
-        # Threads and loop take turns, so this is as safe as any other call.
+        # Threads and the loop never run at the same time, so no locking is needed.
         return self.call_soon(callback, *args, context=context)
 
     def _check_thread(self) -> None:
-        """In debug mode asyncio forbids other threads to call; here they only do in their turn."""
+        """Skip asyncio's debug check for calls from other threads, which never run concurrently with this loop."""
 
     def _run_once(self) -> None:
-        """One iteration: everything that can run now, or else a jump of the clock to the next timer."""
+        """Run all ready callbacks, or else jump to the next timer."""
         if self._endless is not None:
             error, self._endless = self._endless, None
             raise error
@@ -229,7 +224,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
                 self._rounds = 0
                 self._calls.clear()
             else:
-                # Nothing is due before the limit: whoever drives the loop takes over.
+                # Nothing is due before the limit, so return to the caller.
                 self._stopping = True
             return
         self._rounds += 1
@@ -249,7 +244,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
                 handle._run()
 
     def _shuffle(self, batch: list[asyncio.Handle]) -> None:
-        """Let tasks go on in another order. Plain callbacks keep theirs, which asyncio promises."""
+        """Reorder the task steps. Plain callbacks keep their order, which asyncio guarantees."""
         assert self._random is not None
         places = [place for place, handle in enumerate(batch) if _is_step(handle)]
         steps = [batch[place] for place in places]
@@ -258,7 +253,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
             batch[place] = handle
 
     def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
-        """Cancelled timers are dropped when their time comes, or when they are many."""
+        """Remove cancelled timers from the heap once they are the majority."""
         self._cancelled_timers = getattr(self, "_cancelled_timers", 0) + 1
         scheduled = self._scheduled
         if self._cancelled_timers > 100 and self._cancelled_timers * 2 > len(scheduled):
@@ -266,13 +261,11 @@ class VirtualLoop(asyncio.BaseEventLoop):
             scheduled[:] = [timer for timer in scheduled if not timer._cancelled]
             heapq.heapify(scheduled)
 
-    # For whoever drives it.
-
     def run_until(self, when: float) -> None:
         """
-        Run everything that is due up to this moment of virtual time, and be at that moment then.
+        Run all work that is due until the virtual time `when`, and set the clock to that time.
 
-        Works inside of a running loop too: it moves to a thread of its own for as long as it takes.
+        Inside another running loop, this uses a temporary thread.
         """
         self._limit = when
         self._calls.clear()
@@ -284,16 +277,16 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self.run_until(self._now)
 
     def sleep_until(self, when: float) -> None:
-        """Let time pass without running anything: what becomes due meanwhile is late, as in a process that stood."""
+        """Advance the clock without running anything, as in a paused process."""
         self._now = max(self._now, when)
 
     @property
     def has_work(self) -> bool:
-        """Whether something can run at once."""
+        """Return whether any callback is ready to run."""
         return bool(self._ready)
 
     def next_timer(self) -> float | None:
-        """When the next timer is due."""
+        """Return the time of the next timer, or `None`."""
         scheduled = self._scheduled
         while scheduled and scheduled[0]._cancelled:
             heapq.heappop(scheduled)._scheduled = False
@@ -311,11 +304,11 @@ class VirtualLoop(asyncio.BaseEventLoop):
             )
 
     def fail(self, error: BaseException) -> None:
-        """Take note of something that must fail the test."""
+        """Record an error that must fail the test."""
         self.errors.append(error)
 
     def waiting_tasks(self) -> list[str]:
-        """Who waits for what, for an error that says so."""
+        """Describe where each task is waiting, for error messages."""
         return [f"{task.get_name()}: {_where(task)}" for task in asyncio.all_tasks(self)]
 
 
@@ -323,7 +316,7 @@ _STEPS = ("TaskStepMethWrapper", "TaskWakeupMethWrapper")
 
 
 def _is_step(handle: asyncio.Handle) -> bool:
-    """Whether a handle makes a task go on."""
+    """Return whether a handle resumes a task."""
     callback = getattr(handle, "_callback", None)
     owner = getattr(callback, "__self__", None)
     return isinstance(owner, asyncio.Task) or type(callback).__name__ in _STEPS
@@ -346,9 +339,9 @@ def _in_running_loop() -> bool:
 
 
 def apart_from_running_loop(run: Callable[[], None]) -> None:
-    """Call it here, or, where another event loop runs in this thread, in a thread apart."""
+    """Call `run` directly, or in a temporary thread if an event loop is running in this one."""
     if not _in_running_loop():
-        run()  # not in an except block: every error of the author's would show it as its context
+        run()  # outside any except block, whose exception would become the context of user errors
         return
     errors: collections.deque[BaseException] = collections.deque()
 
@@ -366,7 +359,7 @@ def apart_from_running_loop(run: Callable[[], None]) -> None:
 
 
 def describe(function: Any) -> str:
-    """A function by its name and place, through the wrappers around it."""
+    """Return a function's name and source location, looking through wrappers."""
     inner = function
     while True:
         if getattr(inner, "func", None) is not None:
@@ -383,18 +376,18 @@ def describe(function: Any) -> str:
 
 @contextlib.contextmanager
 def no_real_sleep(*loops: VirtualLoop) -> Iterator[None]:
-    """Report every `time.sleep` of what these loops run, by the name of who called it, for the time of the block."""
+    """Record a `RealSleep` error for each `time.sleep` call by code that these loops run during the block."""
 
     def sleep(seconds: Any) -> None:
-        # Only one of them runs at a time.
+        # Only one loop runs at a time.
         running = [loop for loop in loops if loop._thread_id is not None]
         if not running or (threading.get_ident() != running[0]._thread_id and _job.current is None):
-            _REALLY_SLEEP(seconds)  # a thread that is none of ours
+            _REALLY_SLEEP(seconds)  # a thread that the loops do not manage
             return
         instead = "use `await asyncio.sleep()`, or a result's requeue_after"
         running[0].fail(RealSleep(f"{_caller()} sleeps for real; {instead}"))
 
-    before, time.sleep = time.sleep, sleep  # whoever imported the module sleeps by its attribute
+    before, time.sleep = time.sleep, sleep  # affects callers that use `time.sleep`
     try:
         yield
     finally:

@@ -1,14 +1,14 @@
 """
-The pytest plugin: fixtures and options. Imports nothing optional, and costs nothing where it is not used.
+Provide opkit's pytest fixtures and options. Everything else is imported only when a fixture or option is used.
 
-    event_injector      makes fake event injectors: `op = event_injector("handlers.py")`
-    replicas            makes towns of several replicas: `town = replicas("handlers.py", n=3)`
-    embedded_cluster    an embedded API server for the test, over HTTP
-    kube_cluster        a real kube-apiserver for the session (needs KUBEBUILDER_ASSETS)
+    event_injector      creates a FakeEventInjector: `op = event_injector("handlers.py")`
+    replicas            creates a ReplicaGroup: `group = replicas("handlers.py", n=3)`
+    embedded_cluster    a simulated API server over HTTP, per test
+    kube_cluster        a real kube-apiserver, per session (needs KUBEBUILDER_ASSETS)
 
-    --opkit-seed N              run every injector and every town with this seed
-    --opkit-interleavings N     run every test of these two with the seeds 0 to N-1
-    --opkit-rbac FILE           write what operators have asked of these two, for `opkit generate --observed FILE`
+    --opkit-seed N              run event_injector and replicas tests with this seed
+    --opkit-interleavings N     run them with each of the seeds 0 to N-1
+    --opkit-rbac FILE           record their API requests, for `opkit generate --observed FILE`
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# Moments of a timeline that are shown when a test fails.
+# The number of timeline entries shown when a test fails.
 _LAST = 100
 
 _SEED = "_opkit_seed"
@@ -38,18 +38,20 @@ _MAKERS = frozenset({"event_injector", "replicas"})
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("opkit")
-    group.addoption("--opkit-seed", type=int, default=None, help="seed of every event injector and town")
+    group.addoption(
+        "--opkit-seed", type=int, default=None, help="run tests that use event_injector or replicas with this seed"
+    )
     group.addoption(
         "--opkit-interleavings",
         type=int,
         default=None,
         metavar="N",
-        help="run each test that uses event_injector or replicas with N seeds, in N interleavings",
+        help="run tests that use event_injector or replicas with each of the seeds 0 to N-1",
     )
     group.addoption(
         "--opkit-rbac",
         metavar="FILE",
-        help="write the verbs and resources that operators under test have used",
+        help="record the API requests of operators under test, for `opkit generate --observed FILE`",
     )
 
 
@@ -63,7 +65,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _check_file(file: Path) -> None:
-    """Refuse to write over what is somebody else's: a test, if the file was forgotten after the option."""
+    """Reject an existing file that is not a usage file, such as a test path taken as the option's value."""
     from opkit._cli.manifests.usage import UnusableUsage, Usage
 
     if not file.parent.is_dir():
@@ -72,7 +74,7 @@ def _check_file(file: Path) -> None:
         try:
             Usage.read(str(file))
         except UnusableUsage as error:
-            raise pytest.UsageError(f"--opkit-rbac would write over it: {error}") from None
+            raise pytest.UsageError(f"--opkit-rbac will not overwrite this file: {error}") from None
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
@@ -82,7 +84,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     from opkit._cli.manifests.usage import as_file
     from opkit.testing._usage import REQUESTS
 
-    # A worker of pytest-xdist hands over what it has seen; the main process ends after all of them, and writes it.
+    # pytest-xdist workers pass their requests to the main process, which finishes last and writes the file.
     output = getattr(session.config, "workeroutput", None)
     if output is not None:
         output["opkit_rbac"] = sorted(REQUESTS.seen)
@@ -92,7 +94,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node: Any) -> None:
-    """A worker of pytest-xdist has ended."""
+    """Merge the requests that a pytest-xdist worker recorded."""
     if seen := getattr(node, "workeroutput", {}).get("opkit_rbac"):
         from opkit.testing._usage import REQUESTS
 
@@ -121,7 +123,7 @@ def _seeds(metafunc: pytest.Metafunc) -> list[int] | None:
 
 @pytest.fixture
 def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., FakeEventInjector]]:
-    """Makes fake event injectors, and ends them with the test. Prints their timelines when it fails."""
+    """Return a factory of `FakeEventInjector`s, which are closed after the test. A failure prints their timelines."""
     from opkit.testing._injector import FakeEventInjector
 
     with _maker(request, FakeEventInjector) as make:
@@ -130,7 +132,7 @@ def event_injector(request: pytest.FixtureRequest) -> Iterator[Callable[..., Fak
 
 @pytest.fixture
 def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., ReplicaGroup]]:
-    """Makes towns of several replicas, and ends them with the test. Prints their timelines when it fails."""
+    """Return a factory of `ReplicaGroup`s, which are closed after the test. A failure prints their timelines."""
     from opkit.testing._replicas.group import ReplicaGroup
 
     with _maker(request, ReplicaGroup) as make:
@@ -139,7 +141,7 @@ def replicas(request: pytest.FixtureRequest) -> Iterator[Callable[..., ReplicaGr
 
 @contextlib.contextmanager
 def _maker(request: pytest.FixtureRequest, kind: Callable[..., T]) -> Iterator[Callable[..., T]]:
-    """What makes these from handlers beside the test, with its seed."""
+    """Yield a factory that finds handlers beside the test file and applies the test's seed."""
     from opkit.testing._sources import Code
 
     callspec = getattr(request.node, "callspec", None)
@@ -177,7 +179,7 @@ def pytest_runtest_makereport(
 
 @pytest.fixture
 def embedded_cluster() -> Iterator[EmbeddedCluster]:
-    """An embedded API server on loopback, in a thread of its own: `.url`, `.token`, `.kubeconfig`, `.store`."""
+    """Run a simulated API server on loopback for one test. It has `.url`, `.token`, `.kubeconfig` and `.store`."""
     from opkit.testing._embedded import EmbeddedCluster
 
     with EmbeddedCluster() as cluster:
@@ -186,7 +188,7 @@ def embedded_cluster() -> Iterator[EmbeddedCluster]:
 
 @pytest.fixture(scope="session")
 def kube_cluster() -> Iterator[KubeServer]:
-    """A real kube-apiserver with etcd, shared by the session: `.url`, `.token`, `.kubeconfig`."""
+    """Run a real kube-apiserver and etcd for the session. It has `.url`, `.token` and `.kubeconfig`."""
     from opkit.testing._kube import KubeServer, assets_from_environment
 
     assets = assets_from_environment()

@@ -1,23 +1,7 @@
 """
-Backlogs: what every engine of a shared queue has to keep, as tests that it can inherit.
+Define the conformance tests for implementations of `opkit.backlog.Backlog`.
 
-    class TestMyBacklog(BacklogConformance):
-        def make_backlog(self, name):
-            return MyBacklog("myengine://localhost", name=name)
-
-The protocol itself is `opkit.backlog.Backlog`. Time is that of the engine; no test fails because a machine is slow.
-
-What the tests of backlogs are made of: entries, clients and how they are compared.
-
-Takes an author's suite (`BacklogSuite`) and gives each test two clients of the same data, in an event loop of its own.
-
-Histories: whatever several clients of a shared queue do, in any order and at the same time, as tests.
-
-A part of `opkit.testing.BacklogConformance`.
-
-Holds: the promises of a shared queue about objects that somebody runs, as tests.
-
-A part of `opkit.testing.BacklogConformance`.
+The tests use the backend's real clock, and their assertions allow for a slow machine.
 """
 
 from __future__ import annotations
@@ -38,26 +22,29 @@ from opkit.queue import Request
 KIND, WEB, AUDIT = "webapps.example.com", "web", "audit"
 HOUR, LONG = 3600.0, 60.0
 TOLERANCE = 0.05
-"""Seconds by which two clocks may differ in what they measure, and an engine may round."""
+"""The tolerance in seconds for clock differences and rounding in the backend."""
 
 _RETRY = {"triggers": {Trigger.RETRY}, "attempt": 4, "generation": 1}
 MERGED: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
-    "the earlier time counts": ({"due": HOUR}, {"due": LONG}),
-    "the later time does not": ({"due": LONG}, {"due": HOUR, "triggers": {Trigger.REQUEUE}}),
-    "a new generation starts afresh": ({**_RETRY, "due": HOUR}, {"generation": 2}),
-    "a deletion starts afresh": ({**_RETRY, "due": HOUR, "conflicts": 2}, {"generation": 1, "afresh": True}),
+    "the earlier due time wins": ({"due": HOUR}, {"due": LONG}),
+    "a later due time is ignored": ({"due": LONG}, {"due": HOUR, "triggers": {Trigger.REQUEUE}}),
+    "a new generation resets the attempts": ({**_RETRY, "due": HOUR}, {"generation": 2}),
+    "a deletion resets the attempts": ({**_RETRY, "due": HOUR, "conflicts": 2}, {"generation": 1, "afresh": True}),
     "a change overtakes a backoff": ({**_RETRY, "due": HOUR}, {"generation": 1}),
-    "it does so once": (
+    "a backoff is overtaken only once": (
         {**_RETRY, "due": LONG, "retry_due": HOUR, "overtaken": True},
         {"generation": 1, "triggers": {Trigger.SECONDARY}},
     ),
-    "a wish always does": ({**_RETRY, "due": HOUR, "overtaken": True}, {"triggers": {Trigger.MANUAL}}),
-    "the later attempt counts": ({**_RETRY, "due": HOUR}, {**_RETRY, "due": LONG, "attempt": 7, "conflicts": 1}),
-    "a change is no listing": ({"listed": True, "triggers": {Trigger.ADDED}}, {"generation": 5}),
-    "two listings are one": ({"listed": True, "due": LONG}, {"listed": True}),
-    "a resync is no reason beside others": ({"triggers": {Trigger.RESYNC}, "listed": True, "due": HOUR}, {}),
-    "lost runs are counted": ({"returns": 3, "due": HOUR}, {"returns": 1}),
-    "an object has its last name": ({"name": "before"}, {"name": "after", "namespace": None}),
+    "a manual trigger always overtakes a backoff": (
+        {**_RETRY, "due": HOUR, "overtaken": True},
+        {"triggers": {Trigger.MANUAL}},
+    ),
+    "the higher attempt wins": ({**_RETRY, "due": HOUR}, {**_RETRY, "due": LONG, "attempt": 7, "conflicts": 1}),
+    "a change outranks an initial list": ({"listed": True, "triggers": {Trigger.ADDED}}, {"generation": 5}),
+    "two list entries merge": ({"listed": True, "due": LONG}, {"listed": True}),
+    "a resync is dropped beside other triggers": ({"triggers": {Trigger.RESYNC}, "listed": True, "due": HOUR}, {}),
+    "expired claims are counted": ({"returns": 3, "due": HOUR}, {"returns": 1}),
+    "the latest name wins": ({"name": "before"}, {"name": "after", "namespace": None}),
 }
 
 
@@ -73,29 +60,29 @@ def entry(
     returns: int = 0,
     **request: Any,
 ) -> Entry:
-    """An entry for tests; further arguments are those of its `Request`."""
+    """Build a queue entry. Further keyword arguments go to its `Request`."""
     wanted = Request(uid, due, frozenset(triggers), **request)
     return Entry(resource, controller, namespace, f"name-of-{uid}" if name is None else name, wanted, returns)
 
 
 class BacklogSuite:
-    """Tests that need clients."""
+    """Define the client factory that the conformance tests use."""
 
     def make_backlog(self, name: str) -> Backlog:
         """
-        A new client, not open yet, of the data that go by this name.
+        Return a new, unopened client of the queue with this name.
 
-        Each test has a name of its own, of letters, digits and `_`, so that it begins without data; it asks for two
-        clients of it.
+        Each test requests two clients of a unique, and therefore empty, queue. The name has only letters, digits and
+        `_`.
         """
-        raise TypeError(f"{type(self).__name__} has to implement make_backlog()")
+        raise TypeError(f"{type(self).__name__} must implement make_backlog()")
 
 
 Suite = TypeVar("Suite", bound=BacklogSuite)
 
 
 def two_clients(test: Callable[[Suite, Backlog, Backlog], Awaitable[None]]) -> Callable[[Suite], None]:
-    """Run a test in an event loop of its own, with two clients of the same data, which are closed in any case."""
+    """Run an async test in its own event loop, with two open clients of the same queue."""
 
     async def run(suite: Suite) -> None:
         name = f"opkit_{uuid.uuid4().hex[:12]}"
@@ -121,7 +108,7 @@ async def take(
 
 
 async def eventually(ask: Callable[[], Awaitable[Sequence[Any]]]) -> Sequence[Any]:
-    """What is found, once there is something."""
+    """Poll until the result is not empty, and return it."""
     async with asyncio.timeout(30):
         while True:
             if found := await ask():
@@ -130,7 +117,7 @@ async def eventually(ask: Callable[[], Awaitable[Sequence[Any]]]) -> Sequence[An
 
 
 async def lose(backlog: Backlog, hold: Hold, delay: Callable[[Entry], float] = lambda _: HOUR) -> Entry:
-    """Let the time of a hold end, as if its worker had been killed, and put its entry back."""
+    """Expire a claim as if its worker had been killed, and return the requeued entry."""
     await backlog.extend([hold], 0.0)
     (back,) = await eventually(lambda: backlog.reclaim(delay))
     assert isinstance(back, Entry)
@@ -142,7 +129,7 @@ def uids_of(holds: Sequence[Hold]) -> list[str]:
 
 
 def _facts(entry: Entry) -> dict[str, Any]:
-    """All of an entry but its times."""
+    """Return an entry's fields, except for its times."""
     request = entry.request
     names = ("triggers", "attempt", "generation", "overtaken", "conflicts", "afresh", "listed")
     facts = {name: getattr(request, name) for name in names}
@@ -150,7 +137,7 @@ def _facts(entry: Entry) -> dict[str, Any]:
 
 
 def check_same(found: Entry, expected: Entry, since: float) -> None:
-    """Whether an entry is what was put at that moment or later; its times come nearer."""
+    """Assert that an entry equals the one that was put after `since`, allowing for the elapsed time."""
     assert _facts(found) == _facts(expected)
     passed = time.monotonic() - since
     for name in ("due", "retry_due"):
@@ -162,11 +149,11 @@ def check_same(found: Entry, expected: Entry, since: float) -> None:
 
 
 class HistoryConformance(BacklogSuite):
-    """Each test states one promise of the protocol."""
+    """Test random sequences of operations by several clients."""
 
     @two_clients
     async def test_a_backlog_is_what_it_was_told(self, one: Backlog, other: Backlog) -> None:
-        """After any history, one call after the other, it holds what a model of it holds."""
+        """Check the queue against a model after each of many random sequential operations."""
         for seed in range(3):
             model = _Model(random.Random(seed), (one, other), f"kind-{seed}")
             for _ in range(150):
@@ -175,7 +162,7 @@ class HistoryConformance(BacklogSuite):
 
     @two_clients
     async def test_nothing_is_lost_or_doubled(self, one: Backlog, other: Backlog) -> None:
-        """Each change is followed by a run that saw it, and no object has two runs, though workers die."""
+        """Check that a run follows every change and that no runs of an object overlap, even when workers die."""
         crowd = _Crowd(random.Random(1))
         async with asyncio.TaskGroup() as group:
             workers = [group.create_task(crowd.work(client, what)) for client in (one, other) for what in (WEB, AUDIT)]
@@ -187,7 +174,7 @@ class HistoryConformance(BacklogSuite):
 
 
 class _Model:
-    """What a backlog of one resource should hold, and a client that changes both."""
+    """Apply random operations to both a queue and a model of it."""
 
     def __init__(self, chance: random.Random, clients: tuple[Backlog, Backlog], resource: str) -> None:
         self._chance, self._clients, self._resource = chance, clients, resource
@@ -195,7 +182,7 @@ class _Model:
         self._holds: dict[str, Hold] = {}
 
     async def step(self) -> None:
-        """Do something, and see that the answer is right."""
+        """Perform a random operation, and check its result."""
         chance = self._chance
         client = chance.choice(self._clients)
         uid, controller = f"u{chance.randrange(5)}", chance.choice((WEB, AUDIT))
@@ -242,7 +229,7 @@ class _Model:
             self._wait_for(follows.place, due == 0)
 
     async def check(self) -> None:
-        """See that the other clients see the same."""
+        """Check that a client sees the same entries as the model."""
         found = await self._chance.choice(self._clients).waiting(self._resource)
         held = {one.entry.place for one in found if one.holder is not None}
         assert held == {hold.entry.place for hold in self._holds.values()}
@@ -251,18 +238,18 @@ class _Model:
 
 
 class _Crowd:
-    """Clients that change objects and run them, all at the same time."""
+    """Simulate concurrent clients that change and reconcile objects."""
 
     def __init__(self, chance: random.Random) -> None:
         self._chance = chance
         self.changes: Counter[Place] = Counter()
-        """How often each object has changed, for each controller."""
+        """The number of changes of each object, per controller."""
         self.seen: dict[Place, int] = {}
-        """Which change the last run that came to its end has seen."""
+        """The change count that the last completed run saw."""
         self._running: set[str] = set()
 
     async def change(self, client: Backlog) -> None:
-        """Change objects, and tell the backlog after it, as a watch does."""
+        """Change objects and enqueue them afterwards, as a watch does."""
         for _ in range(100):
             uid, due = f"u{self._chance.randrange(8)}", self._chance.choice((0.0, 0.0, 0.02))
             entries = [entry(uid, due, controller=controller) for controller in (WEB, AUDIT)]
@@ -270,12 +257,12 @@ class _Crowd:
             await client.put(entries)
 
     async def work(self, client: Backlog, controller: str) -> None:
-        """Run what there is, until cancelled."""
+        """Claim and run entries until cancelled."""
         while True:
             for hold in await take(client, self._chance.randrange(1, 5), controller=controller):
                 await self._run(client, hold)
             await client.wait(KIND, controller, 0.02)
-            await asyncio.sleep(0)  # lets others go on, if the wait never waits
+            await asyncio.sleep(0)  # yield, in case `wait` returns without blocking
             await client.reclaim(lambda _: 0.0)
 
     async def _run(self, client: Backlog, hold: Hold) -> None:
@@ -287,23 +274,23 @@ class _Crowd:
         self._running.remove(place.uid)
         fate = self._chance.random()
         if fate < 0.1:
-            await client.extend([hold], 0.0)  # it dies, and its time is over
+            await client.extend([hold], 0.0)  # the worker dies, and its claim expires
             return
         again = entry(place.uid, 0.01, triggers={Trigger.REQUEUE}, controller=place.controller) if fate < 0.3 else None
         self.seen[place] = saw
         assert list(await client.done([End(hold, again)])) == []
 
     async def is_quiet(self, client: Backlog) -> list[bool]:
-        """Whether nothing waits or runs."""
+        """Return a non-empty list if no entry is waiting or claimed."""
         return [] if await client.waiting() else [True]
 
 
 class HoldConformance(BacklogSuite):
-    """Each test states one promise of the protocol."""
+    """Test the guarantees about claimed entries."""
 
     @two_clients
     async def test_a_put_during_a_run_gives_one_more(self, one: Backlog, other: Backlog) -> None:
-        """However many there are: nothing while the object is held, and one run after it."""
+        """Check that any number of puts during a claim cause exactly one run after it."""
         await one.put([entry("a")])
         (hold,) = await take(one)
         for _ in range(3):
@@ -318,7 +305,9 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_an_object_is_held_for_all_controllers(self, one: Backlog, other: Backlog) -> None:
-        """The entry of another one waits until the run is over. Objects of other resources are not concerned."""
+        """
+        Check that a claim blocks the object for the other controllers of its resource, but not for other resources.
+        """
         await one.put([entry("a"), entry("a", controller=AUDIT), entry("a", resource="others.example.com")])
         (hold,) = await take(one)
         assert await take(other, controller=AUDIT) == []
@@ -328,7 +317,7 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_what_is_held_hides_nothing(self, one: Backlog, other: Backlog) -> None:
-        """Though a thousand entries stand before it that have to wait for a run of another controller."""
+        """Check that a free entry is returned even behind 1,000 entries that are blocked by other claims."""
         uids = [f"u{number}" for number in range(1000)]
         await one.put([entry(uid) for uid in uids])
         assert len(await take(one, 2000)) == 1000
@@ -340,7 +329,7 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_no_object_is_given_twice(self, one: Backlog, other: Backlog) -> None:
-        """To several workers that take at the same time, for two controllers."""
+        """Check that concurrent workers of two controllers never claim the same object at once."""
         uids = [f"u{number}" for number in range(200)]
         for controller in (WEB, AUDIT):
             await one.put([entry(uid, controller=controller) for uid in uids])
@@ -363,7 +352,7 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_tokens_rise(self, one: Backlog, other: Backlog) -> None:
-        """With each hold of an object, whoever holds it and however the one before ended."""
+        """Check that an object's fencing token increases with every claim, however the previous one ended."""
         tokens = []
         for client, controller in ((one, WEB), (other, AUDIT), (other, WEB), (one, AUDIT)) * 2:
             await client.put([entry("a", controller=controller)])
@@ -378,7 +367,7 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_a_lost_run_comes_back(self, one: Backlog, other: Backlog) -> None:
-        """When its time is over, merged with what was put meanwhile; and to one of those who ask at once."""
+        """Check that an expired claim is requeued exactly once, merged with any entry put meanwhile."""
         await one.put([entry("a", attempt=3, generation=1), entry("b")])
         (lost,) = await take(one, 1, hold=0.1)
         (kept,) = await take(one, 1)
@@ -398,7 +387,7 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_a_run_that_is_always_lost_has_to_wait(self, one: Backlog, other: Backlog) -> None:
-        """From the fifth time in a row on, for as long as the caller says. One that ends sets the count back."""
+        """Check that the fifth consecutive expired claim is delayed, and that a completed run resets the count."""
         await one.put([entry("a")])
         for client in (one, other) * 2:
             (hold,) = await take(client)
@@ -415,7 +404,7 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_who_has_lost_an_object_changes_nothing(self, one: Backlog, other: Backlog) -> None:
-        """Its old token is told to it, by `extend` and `done`, and another's hold stays."""
+        """Check that `extend` and `done` report an expired claim, and leave the new claim untouched."""
         await one.put([entry("a"), entry("b")])
         old, kept = sorted(await take(one), key=lambda hold: hold.entry.request.key)
         await one.extend([old], 0.0)
@@ -434,11 +423,24 @@ _LETTERS = "a\"b\\c'd:e/f {g} %h $1 é漢🙂 \n|*?[i]"
 
 
 class BacklogConformance(HoldConformance, HistoryConformance):
-    """Inherit from it, and implement `make_backlog`. Each test states one promise of the protocol."""
+    """
+    Test a custom shared queue backend against the `Backlog` protocol.
+
+    Subclass it in a pytest file and implement `make_backlog`. Each inherited test checks one guarantee.
+
+    ```python
+    from opkit.backlog import from_url
+    from opkit.testing import BacklogConformance
+
+    class TestRedisBacklog(BacklogConformance):
+        def make_backlog(self, name):
+            return from_url("redis://localhost", name=name)
+    ```
+    """
 
     @two_clients
     async def test_an_entry_comes_out_once_with_all_that_it_says(self, one: Backlog, other: Backlog) -> None:
-        """What one client puts, another takes, unchanged and once. Nothing else comes out."""
+        """Check that an entry put by one client is taken by another, once and unchanged."""
         assert await take(other) == []
         since = time.monotonic()
         put = entry("a", -5.0, triggers=(Trigger.RETRY, Trigger.POLL), attempt=3, generation=7, retry_due=HOUR)
@@ -450,7 +452,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_entries_for_one_place_are_merged(self, one: Backlog, other: Backlog) -> None:
-        """By `opkit.backlog.merge_entries` and nothing else, whoever puts them."""
+        """Check that entries for one object and controller are merged by `opkit.backlog.merge_entries`."""
         since = time.monotonic()
         await one.put([entry(uid, **waiting) for uid, (waiting, _) in MERGED.items()])
         await other.put([entry(uid, **arriving) for uid, (_, arriving) in MERGED.items()])
@@ -458,7 +460,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_what_follows_a_run_is_merged(self, one: Backlog, other: Backlog) -> None:
-        """With what was put during the run, as if it had been put after that."""
+        """Check that the follow-up entry of a run is merged into any entry put during the run."""
         await one.put([entry(uid) for uid in MERGED])
         holds = {hold.entry.request.key: hold for hold in await take(one)}
         since = time.monotonic()
@@ -475,7 +477,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_nothing_is_lost_where_two_put_at_once(self, one: Backlog, other: Backlog) -> None:
-        """Each of many that put entries for one place at the same moment finds its own in the one that waits."""
+        """Check that concurrent puts for one object and controller are all merged."""
         triggers = sorted(set(Trigger) - {Trigger.RESYNC, Trigger.RETRY})
         puts = [
             client.put([entry(uid, LONG + number, triggers=[trigger]) for uid in "abc"])
@@ -490,7 +492,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_the_most_urgent_come_first(self, one: Backlog, other: Backlog) -> None:
-        """Changes before listings before resyncs, and of each what is due for longest; no more than `limit`."""
+        """Check the order of `take`: changes, then initial lists, then resyncs, each oldest first, up to `limit`."""
         resync = {Trigger.RESYNC}
         await one.put([entry("f", -50, triggers=resync), entry("d", -40, listed=True), entry("b", -20)])
         await one.put([entry("e", -30, listed=True), entry("a", -30), entry("g", -5, triggers=resync)])
@@ -499,7 +501,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_nothing_comes_out_before_it_is_due(self, one: Backlog, other: Backlog) -> None:
-        """And `next_in` says when that is, of this controller's entries alone."""
+        """Check that no entry is taken early, and that `next_in` gives this controller's next due time."""
         since = time.monotonic()
         await one.put([entry("a", 0.3), entry("b", LONG), entry("c", HOUR), entry("d", 1.0, controller=AUDIT)])
         (hold,) = await eventually(lambda: take(other))
@@ -512,7 +514,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_a_cancelled_entry_is_gone(self, one: Backlog, other: Backlog) -> None:
-        """That of this controller alone. A run goes on, and what follows from it waits."""
+        """Check that `cancel` removes only this controller's waiting entry, and does not affect a run."""
         places = [Place(KIND, WEB, uid) for uid in ("a", "b", "unknown")]
         await one.put([entry("a"), entry("a", controller=AUDIT), entry("b", -1.0)])
         (hold,) = await take(one, 1)
@@ -525,7 +527,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_a_wait_ends_with_news(self, one: Backlog, other: Backlog) -> None:
-        """With what came since the last `take` as with what comes now: put, given back or let go, by whomever."""
+        """Check that `wait` returns for any entry put, requeued or unblocked since the last `take`."""
         changes: list[tuple[str | None, Callable[[Hold], Awaitable[object]]]] = [
             (None, lambda _: other.put([entry("a")])),
             (None, lambda _: one.put([entry("a")])),
@@ -556,13 +558,13 @@ class BacklogConformance(HoldConformance, HistoryConformance):
         async with asyncio.timeout(20):
             while True:
                 await backlog.wait(KIND, WEB, HOUR)
-                await asyncio.sleep(0)  # lets the timeout end it, if the wait never waits
+                await asyncio.sleep(0)  # let the timeout fire, in case `wait` returns without blocking
                 if holds := await take(backlog):
                     return holds
 
     @two_clients
     async def test_a_wait_lasts(self, one: Backlog, other: Backlog) -> None:
-        """While nothing is new: it may end early, but nobody is to ask all the time."""
+        """Check that `wait` blocks while nothing changes. It may return early, but not so often that it busy-polls."""
         await other.put([entry("a", LONG)])
         started, rounds = time.monotonic(), 0
         while time.monotonic() - started < 0.5:
@@ -573,7 +575,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_others_see_what_waits(self, one: Backlog, other: Backlog) -> None:
-        """What is held, then the rest by due time; of everything, one resource or one object. And how much it is."""
+        """Check the order and filters of `waiting` (claimed entries first, then by due time), and `counts`."""
         elsewhere = "others.example.com"
         await one.put([entry("a"), entry("b", HOUR), entry("c", -5.0, listed=True), entry("d", LONG)])
         await one.put([entry("b", -9.0, controller=AUDIT), entry("b", 1 + LONG, resource=elsewhere)])
@@ -600,7 +602,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_names_have_any_letters(self, one: Backlog, other: Backlog) -> None:
-        """And are never taken for each other, wherever a word ends."""
+        """Check that names may contain any characters, and that separators in them cause no collisions."""
         put = entry(_LETTERS, resource=_LETTERS, controller=_LETTERS, name=_LETTERS, namespace=_LETTERS)
         await one.put([put])
         since = time.monotonic()
@@ -619,7 +621,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_the_identity_stays_while_nothing_is_lost(self, one: Backlog, other: Backlog) -> None:
-        """It is that of the data, not of a client, and doesn't change when they come to an end."""
+        """Check that all clients see the same queue identity, also after the queue has emptied."""
         identity = await one.identity()
         assert identity == await other.identity() != ""
         await one.put([entry("a")])
@@ -629,7 +631,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_calls_may_be_repeated(self, one: Backlog, other: Backlog) -> None:
-        """With the same values, by a caller that has not heard whether they were carried out."""
+        """Check that calls are idempotent, so that a client can retry after a lost response."""
         backoff = entry("a", HOUR, triggers={Trigger.RETRY}, attempt=4, generation=1)
         change = entry("a", generation=1)
         await one.put([backoff])
@@ -649,7 +651,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_nothing_is_a_batch_too(self, one: Backlog, other: Backlog) -> None:
-        """Calls without entries do nothing; those with thousands do all."""
+        """Check that batch calls work with no entries and with thousands."""
         await one.put([])
         await one.cancel([])
         assert [list(await one.extend([], LONG)), list(await one.done([]))] == [[], []]

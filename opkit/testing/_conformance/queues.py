@@ -1,12 +1,4 @@
-"""
-Queues: what every implementation of the queue protocol has to keep, as tests that it can inherit.
-
-    class TestMyQueue(QueueConformance):
-        def make_queue(self):
-            return MyQueue()
-
-The protocol itself is `opkit._workqueue.queue.Queue`.
-"""
+"""Define the conformance tests for implementations of `opkit.queue.Queue`."""
 
 from __future__ import annotations
 
@@ -21,27 +13,40 @@ _RETRY = frozenset({Trigger.RETRY})
 
 
 def request(key: str, due: float = 0.0, *, generation: int | None = None, attempt: int = 1) -> Request:
-    """A request for tests; one with a later attempt waits for its retry."""
+    """Build a request. With `attempt` above 1, it is a retry."""
     triggers = _RETRY if attempt > 1 else _MODIFIED
     return Request(key, due, triggers, generation=generation, attempt=attempt)
 
 
 class QueueConformance:
-    """Inherit from it, and implement `make_queue`. Each test states one promise of the protocol."""
+    """
+    Test a custom in-process queue against the `Queue` protocol.
+
+    Subclass it in a pytest file and implement `make_queue`. Each inherited test checks one guarantee.
+
+    ```python
+    from opkit.queue import InMemoryQueue
+    from opkit.testing import QueueConformance
+
+    class TestInMemoryQueue(QueueConformance):
+        def make_queue(self):
+            return InMemoryQueue()
+    ```
+    """
 
     def make_queue(self) -> Queue:
-        """A new, empty, open queue."""
-        raise TypeError(f"{type(self).__name__} has to implement make_queue()")
+        """Return a new, empty, open queue."""
+        raise TypeError(f"{type(self).__name__} must implement make_queue()")
 
     def test_nothing_comes_out_of_an_empty_queue(self) -> None:
-        """An empty queue gives nothing, and is due never."""
+        """Check that an empty queue returns no request and no due time."""
         queue = self.make_queue()
         assert queue.take(1e9) is None
         assert queue.next_due() is None
         assert len(queue) == 0
 
     def test_a_request_comes_out_once_and_not_before_its_time(self) -> None:
-        """What is added is taken exactly once, when it is due."""
+        """Check that a request is taken exactly once, when it is due."""
         queue = self.make_queue()
         assert queue.add(request("a", 5.0)) is Added.SCHEDULED
         assert queue.next_due() == 5.0
@@ -53,7 +58,7 @@ class QueueConformance:
         assert len(queue) == 0
 
     def test_one_request_waits_for_a_key(self) -> None:
-        """Additions for one key are merged: due the earlier time, and told which it was."""
+        """Check that requests for one key merge to the earlier due time, and that `add` reports which was earlier."""
         queue = self.make_queue()
         queue.add(request("a", 5.0))
         assert queue.add(request("a", 9.0)) is Added.MERGED
@@ -64,7 +69,7 @@ class QueueConformance:
         assert queue.take(1e9) is None
 
     def test_a_new_generation_starts_afresh(self) -> None:
-        """A change that the failed runs have not seen sets the attempt back to 1, and runs now."""
+        """Check that a new generation resets the attempt to 1 and is due immediately."""
         queue = self.make_queue()
         queue.add(request("a", 60.0, generation=1, attempt=4))
         queue.add(request("a", 0.0, generation=2))
@@ -73,7 +78,7 @@ class QueueConformance:
         assert taken.attempt == 1
 
     def test_a_backoff_is_overtaken_once(self) -> None:
-        """A change without a new generation runs early, with its attempt; the next one waits for the retry."""
+        """Check that one change of the same generation runs early, and that the next waits for the retry."""
         queue = self.make_queue()
         queue.add(request("a", 60.0, generation=1, attempt=4))
         queue.add(request("a", 0.0, generation=1))
@@ -87,7 +92,7 @@ class QueueConformance:
         assert queue.take(60.0) is not None
 
     def test_a_held_key_is_kept_and_let_go(self) -> None:
-        """While a key is held its request waits and merges; then it comes out once."""
+        """Check that requests for a held key wait and merge, and are taken once after the release."""
         queue = self.make_queue()
         queue.hold("a")
         queue.add(request("a", 0.0))
@@ -106,7 +111,7 @@ class QueueConformance:
         assert queue.take(1e9) is None
 
     def test_a_request_is_held_that_waited_before(self) -> None:
-        """Holding counts for what waits already, too."""
+        """Check that `hold` also blocks a request that is already queued."""
         queue = self.make_queue()
         queue.add(request("a"))
         queue.hold("a")
@@ -116,7 +121,7 @@ class QueueConformance:
         assert queue.take(1e9) is not None
 
     def test_a_cancelled_request_is_gone(self) -> None:
-        """Cancelling gives the request back, and leaves nothing."""
+        """Check that `cancel` returns the request and removes it."""
         queue = self.make_queue()
         queue.add(request("a"))
         cancelled = queue.cancel("a")
@@ -127,7 +132,7 @@ class QueueConformance:
         assert list(queue.waiting()) == []
 
     def test_a_closed_queue_refuses(self) -> None:
-        """Closed, it refuses additions and keeps what waits; opened again, it takes them."""
+        """Check that a closed queue rejects new requests and keeps queued ones, until it is reopened."""
         queue = self.make_queue()
         queue.add(request("a"))
         queue.close()
@@ -137,7 +142,7 @@ class QueueConformance:
         assert queue.add(request("b")) is Added.SCHEDULED
 
     def test_clearing_leaves_the_holds(self) -> None:
-        """A cleared queue is empty, and a held key stays held."""
+        """Check that `clear` removes all requests, and that held keys stay held."""
         queue = self.make_queue()
         queue.hold("a")
         queue.add(request("a"))
@@ -147,7 +152,7 @@ class QueueConformance:
         assert queue.take(1e9) is None
 
     def test_nothing_is_lost_or_doubled(self) -> None:
-        """After any history, each key comes out exactly once after its last addition."""
+        """Check that after random operations, each key is taken exactly once after its last `add`."""
         for seed in range(20):
             self._check_history(random.Random(seed))
 

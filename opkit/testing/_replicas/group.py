@@ -1,27 +1,8 @@
 """
-The town: several replicas of one operator over one API server, in virtual time.
+Run several replicas of an operator against one simulated API server, and check that they never overlap.
 
-    def test_another_one_takes_over(replicas):
-        town = replicas("handlers.py", n=2)
-        web = town.add("webapps", "shop", spec={"replicas": 2})
-        town.settle()
-        town.leader.kill()
-        town.modify(web, {"spec": {"replicas": 3}})
-        town.settle()
-        assert town.get("deployments", "shop")["spec"]["replicas"] == 3
-
-Each replica has an event loop and a clock of its own. What they and the API server send each other takes its time, and
-can be cut, late or lost. Whenever a replica works on an object while another one may do so too, the test fails.
-
-The judge of a town: sees to it that no two replicas work on one object.
-
-Is told of each run as it begins, and of each write as it reaches the store. Both are wrong while another replica may
-work on the same object, whether it does or not: what keeps them apart is the election, and never luck.
-
-What is served: which objects were reconciled as they are, by whichever replica.
-
-Is told of all runs and refusals; compares them with what stands in the store. That somebody else worked on an object at
-some time is no excuse for leaving its last change alone.
+A run or a write is an overlap if another replica is allowed to work on the same object at that moment, whether or not
+it does. Only leader election may keep replicas apart, never timing.
 """
 
 from __future__ import annotations
@@ -61,42 +42,56 @@ from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
 from opkit.testing._references import endpoint_of
 from opkit.testing._replicas.leases import Lease
-from opkit.testing._replicas.network import ApiServer, Network, Timeline, Wire
+from opkit.testing._replicas.network import ApiServer, Network, NetworkConnection, Timeline
 from opkit.testing._replicas.replica import Replica
 from opkit.testing._sources import Code, Handlers
 from opkit.testing._virtual_time import VirtualLoop, apart_from_running_loop, no_real_sleep
 
-# What every replica may write at any time: the election itself, and what is said of it.
+# Resources that any replica may write at any time: those of leader election, and Events.
 _FREE = frozenset({"leases", "selfsubjectaccessreviews", "events"})
 
 
 class Overlap(OpkitError):
-    """Two replicas could work on one object at the same time."""
+    """
+    Report that two replicas were allowed to work on one object at the same time.
+
+    ```python
+    import pytest
+
+    from opkit.testing import Overlap
+
+    def test_needs_leader_election(replicas):
+        group = replicas("handlers.py", n=2, settings=opkit.Settings())  # no leader election
+        group.add("webapps", "shop", spec={"replicas": 2})
+        with pytest.raises(Overlap):
+            group.settle()
+    ```
+    """
 
 
 class Worker(Protocol):
-    """A replica, as far as it can be in the way of another."""
+    """Describe a replica for the overlap check."""
 
     name: str
 
     def may_work_on(self, uid: str) -> bool:
-        """Whether it would begin a run of this object now, or write for it."""
+        """Return whether the replica would start a run of this object now, or write for it."""
 
 
-class Judge:
-    """One for all replicas."""
+class OverlapChecker:
+    """Detect overlaps among the replicas of a group."""
 
     def __init__(self, workers: Sequence[Worker]) -> None:
         self._workers = workers
         self.is_watching = True
         self.overlap: str | None = None
-        """The first that it has seen, until somebody takes it."""
+        """The description of the first overlap, until it is raised."""
 
-    def of(self, worker: Worker) -> Witness:
-        """What is to be told of a replica."""
-        return Witness(functools.partial(self._look, worker))
+    def of(self, worker: Worker) -> OverlapObserver:
+        """Return the observer to install in a replica."""
+        return OverlapObserver(functools.partial(self._check, worker))
 
-    def _look(self, worker: Worker, uid: str, what: str) -> None:
+    def _check(self, worker: Worker, uid: str, what: str) -> None:
         if self.overlap is not None or not self.is_watching:
             return
         others = [other.name for other in self._workers if other is not worker and other.may_work_on(uid)]
@@ -104,33 +99,33 @@ class Judge:
             self.overlap = f"{worker.name} {what}, while {' and '.join(others)} may work on the same object"
 
 
-class Witness(Observer):
-    """Tells the judge what one replica does."""
+class OverlapObserver(Observer):
+    """Report one replica's runs and writes to the overlap checker."""
 
-    def __init__(self, look: Callable[[str, str], None]) -> None:
-        self._look = look
+    def __init__(self, check: Callable[[str, str], None]) -> None:
+        self._check = check
 
     def on_call(self, call: Call) -> None:
         where = f"{call.namespace}/{call.name}" if call.namespace else call.name
-        self._look(call.uid, f"runs {call.handler} for {where}")
+        self._check(call.uid, f"runs {call.handler} for {where}")
 
     def see_write(self, verb: str, plural: str, sent_for: str | None, answer: Any) -> None:
-        """A write was carried out; `sent_for` is the object (UID) whose handler has sent it, if one has."""
+        """Report a completed write. `sent_for` is the UID of the object whose handler sent it, if any."""
         if plural not in _FREE:
             body: Raw = answer if isinstance(answer, dict) else {}
-            self._look(sent_for or identity(body), f"writes {plural} {reference(body)} ({verb})")
+            self._check(sent_for or identity(body), f"writes {plural} {reference(body)} ({verb})")
 
 
-# Refusals of changes that need no run, not of the object.
+# These filters drop irrelevant changes; they do not exclude the object.
 _NO_NEWS = frozenset({"default", "write-echo"})
 
 
-class Served(Observer):
-    """One for all replicas."""
+class ReconcileTracker(Observer):
+    """Track the generation at which any replica last reconciled or filtered out each object."""
 
     def __init__(self) -> None:
         self._seen: dict[tuple[str, str], int] = {}
-        """The last generation that each controller has dealt with, by the object (UID) and its name."""
+        """The last handled generation, by object UID and controller name."""
 
     def on_run(self, uid: str, controller: str, attempt: int, triggers: frozenset[Trigger], report: Report) -> None:
         if report.subject is not None:
@@ -144,7 +139,7 @@ class Served(Observer):
         self._seen[uid, controller] = max(self._seen.get((uid, controller), 0), _generation(body))
 
     def missing(self, store: Store, plan: Plan) -> Iterator[str]:
-        """What has been left alone since its last change, in words."""
+        """Yield a message for each object that was not reconciled after its last change."""
         for one in plan.resources:
             for found in one.resource.select(topology.resources(store))[:1]:
                 endpoint = endpoint_of(store, found)
@@ -162,7 +157,7 @@ class Served(Observer):
 
 
 def _generation(body: Raw) -> int:
-    """0 for kinds that have none: of these it is only known whether they were looked at."""
+    """Return an object's generation, or 0 for kinds without one, which then need only one run."""
     return metadata(body).get("generation") or 0
 
 
@@ -175,13 +170,13 @@ def _is_wanted(body: Raw, resource: ResourcePlan, controller: ControllerPlan) ->
     )
 
 
-# Virtual seconds within which stopping replicas have to be gone, beyond the grace of their handlers.
+# Virtual seconds that stopping replicas get beyond their handlers' grace period.
 _STOPPING = 60.0
 
-# Virtual seconds after which there is no hope that all that is under way has arrived.
+# The maximum virtual seconds that `drain` waits for messages in flight.
 _LONGEST_DRAIN = 600.0
 
-# Moments of the timeline that are shown with an overlap.
+# The number of timeline entries shown with an error.
 _LAST = 60
 
 _NO_ELECTION = "; leader election is off, so set settings.leader_election.mode, or pass no settings"
@@ -206,19 +201,31 @@ def _with_election(registry: Registry) -> Registry:
 
 class ReplicaGroup(Records):
     """
-    `n` replicas of one operator, `pod-0`, `pod-1` and so on: `town[0]`, `town[1]`.
+    Run `n` replicas of one operator against a simulated API server, in virtual time.
 
-    `handlers` are a path, a module or a registry, and all replicas run the same: what handlers keep in their modules
-    is shared here, and would not be in a cluster. `settings` are as in production, and each replica has a copy.
-    Without them, several replicas elect a leader, as with `--leader-election single`.
-    `seed` draws how long messages take, and the order of what is due at the same moment; 0 is the natural order, in
-    which all messages take 10 ms. `start` is the time of day.
+    The replicas are named `pod-0`, `pod-1` and so on, and are available as `group[0]`, `group[1]`. Each has its own
+    event loop, clock and network connection, which a test can pause, skew or cut. The test fails with `Overlap` if a
+    replica works on an object while another one is allowed to. `Town` is an alias of this class.
 
-    `namespaces` are those that the operator serves (default: all). `clients` stand in for those of other libraries.
+    The arguments are those of `FakeEventInjector`, with these differences:
 
-    Objects are deleted with their owners and namespaces, as in a cluster, unless `collect_garbage` is false.
+    - All replicas share the handler modules, and therefore their global variables, unlike in a cluster.
+    - Each replica gets a copy of `settings`. Without settings, several replicas elect a leader, as with
+      `--leader-election single`.
+    - `seed` also selects the network latencies. With 0, every message takes 10 ms.
 
-    A context manager: at its end all replicas are stopped, and whatever went wrong unnoticed is raised.
+    The `replicas` fixture creates groups and closes them; otherwise use a `with` block.
+
+    ```python
+    def test_failover(replicas):
+        group = replicas("handlers.py", n=2)
+        shop = group.add("webapps", "shop", spec={"replicas": 2})
+        group.settle()
+        group.leader.kill()
+        group.modify(shop, {"spec": {"replicas": 3}})
+        group.settle()
+        assert group.get("deployments", "shop").spec["replicas"] == 3
+    ```
     """
 
     def __init__(
@@ -243,8 +250,8 @@ class ReplicaGroup(Records):
         self._clients = clients
         self._timeline = timeline = Timeline()
         self._replicas: list[Replica] = []
-        self._judge, self._served = Judge(self._replicas), Served()
-        self._told: list[BaseException] = []
+        self._overlaps, self._served = OverlapChecker(self._replicas), ReconcileTracker()
+        self._raised: list[BaseException] = []
         self._errors: list[BaseException] = []
         self._closed = False
         chance = random.Random(seed) if seed else None
@@ -268,10 +275,8 @@ class ReplicaGroup(Records):
     def _wall(self) -> datetime.datetime:
         return self._start + datetime.timedelta(seconds=self._timeline.now)
 
-    # Who is there.
-
     def join(self) -> Replica:
-        """Start one more replica, in a pod of its own."""
+        """Start another replica in a new pod, and return it."""
         name = f"pod-{len(self._replicas)}"
         loop = VirtualLoop(self._seed_of(name) if self.seed else 0)
         loop.set_exception_handler(self._on_loop_error)
@@ -280,18 +285,18 @@ class ReplicaGroup(Records):
         return replica
 
     def _seed_of(self, what: str) -> int:
-        """Another one for each: replicas that draw the same would do everything at the same moment."""
+        """Derive a separate seed for each replica, so that they do not act in lockstep."""
         return random.Random(f"{self.seed} {what}").getrandbits(32)
 
     def _new_process(self, replica: Replica) -> Process:
-        witness = self._judge.of(replica)
+        observer = self._overlaps.of(replica)
         registry = _with_election(self._code.registry) if self._elects else self._code.registry
         process = Process(
             loop=replica.loop,
-            cluster=Wire(self.store, self._guesses, self.api, replica, witness.see_write),
+            cluster=NetworkConnection(self.store, self._guesses, self.api, replica, observer.see_write),
             registry=registry,
             settings=self._settings,
-            observers=[self._recorder, self._served, witness],
+            observers=[self._recorder, self._served, observer],
             gates=Gates(),
             seed=self._seed_of(f"{replica.name} {self.now}"),
             start=self._start,
@@ -328,22 +333,20 @@ class ReplicaGroup(Records):
 
     @property
     def leader(self) -> Replica | None:
-        """The one that works at this moment; `None` if there is none."""
+        """Return the current leader, or `None`."""
         return next((replica for replica in self._replicas if replica.leads), None)
 
     def lease(self, name: str, namespace: str = "default") -> Lease:
-        """A Lease, to be changed or deleted by hand."""
+        """Return a handle for reading, editing or deleting a Lease."""
         return Lease(self, name, namespace)
 
-    # Time.
-
     def drain(self) -> None:
-        """Let all that is under way arrive, and run what follows from it at once. No timer is waited for."""
+        """Deliver all messages in flight and run the work that they cause, without waiting for timers."""
         with self._running():
             self._run_until(self.now + _LONGEST_DRAIN, lambda: not self._network.under_way and self._next() > self.now)
 
     def advance(self, seconds: float | datetime.timedelta) -> None:
-        """Move the clock, and run all that becomes due on the way."""
+        """Advance virtual time, running all work that becomes due."""
         if isinstance(seconds, datetime.timedelta):
             seconds = seconds.total_seconds()
         with self._running():
@@ -351,9 +354,9 @@ class ReplicaGroup(Records):
 
     def settle(self, within: float = 600) -> None:
         """
-        Go on until somebody leads, nothing but resyncs is due, and each fault with an end is over.
+        Advance virtual time until there is a leader, all timed faults have ended, and only resyncs are pending.
 
-        Raises `NotSettled`, which says who waits for what, if that takes more than `within` virtual seconds.
+        Raises `NotSettled`, naming the outstanding work, if that takes more than `within` virtual seconds.
         """
         deadline = self.now + within
         with self._running():
@@ -367,19 +370,19 @@ class ReplicaGroup(Records):
         self.drain()
 
     def _unrest(self) -> str:
-        """Why it is too early to look at the result; empty if it is not."""
+        """Return why the group has not settled, or an empty string if it has."""
         if self._network.under_way or self._next() <= self.now:
-            return "something is under way"
+            return "messages or work are still in flight"
         if self.api.is_down:
             return "the API server is down"
         if not any(replica.leads for replica in self._replicas):
-            return "nobody leads"
+            return "there is no leader"
         if self._has_gap():
-            return "a part of the objects is nobody's"
+            return "some shards are not held by any replica"
         return next((f"{one.name} {unrest}" for one in self._replicas if (unrest := one.unrest())), "")
 
     def _has_gap(self) -> bool:
-        """Whether replicas that share the objects leave some of them out."""
+        """Return whether any shard is held by no replica."""
         shares = [slots for one in self._replicas if one.leads and (slots := one.operator.slots()) is not None]
         held: collections.Counter[str] = collections.Counter()
         for slots in shares:
@@ -388,20 +391,20 @@ class ReplicaGroup(Records):
 
     @property
     def _slots(self) -> int:
-        """Into how many parts the objects are divided."""
+        """Return the total number of shards."""
         scope = self._replicas[0].operator.settings.leader_election.scope or Shards()
         return scope.slots if isinstance(scope, Shards) else 0
 
     def _next(self) -> float:
-        """When something happens next."""
+        """Return the time of the next event in the network or in any replica."""
         return min(self._timeline.next(), *(replica.due() for replica in self._replicas))
 
     def _run_until(self, when: float, is_enough: Callable[[], bool] = lambda: False) -> None:
-        """Let whoever is due first have its turn, up to a moment or until it is enough."""
+        """Run the network and the replicas in time order, until `when` or until `is_enough` returns true."""
 
         def run() -> None:
             timeline, replicas = self._timeline, self._replicas
-            while self._judge.overlap is None and not is_enough():
+            while self._overlaps.overlap is None and not is_enough():
                 first = min(replicas, key=Replica.due)
                 moment = min(timeline.next(), first.due())
                 if moment > when:
@@ -414,23 +417,21 @@ class ReplicaGroup(Records):
                     first.go_on()
 
         apart_from_running_loop(run)
-        overlap, self._judge.overlap = self._judge.overlap, None
+        overlap, self._overlaps.overlap = self._overlaps.overlap, None
         if overlap is not None:
             is_off = self[0].operator.settings.leader_election.mode is LeaderElectionMode.NONE
             raise Overlap(f"{overlap}{_NO_ELECTION if is_off else ''}\n{self.timeline(_LAST)}")
 
     def check_served(self) -> None:
         """
-        Settle, and see to it that somebody has reconciled every object since its spec was changed last.
+        Settle, and check that every object was reconciled after its last spec change.
 
-        Raises `AssertionError` with those that were left alone. What your filters refuse may be.
+        Raises `AssertionError` listing the objects that were not. Objects that your filters exclude are exempt.
         """
         self.settle()
         if missing := list(self._served.missing(self.store, self._plan)):
             lines = "\n  ".join(missing)
-            raise AssertionError(f"left alone:\n  {lines}\n{self.timeline(_LAST)}")
-
-    # Its end, and what went wrong.
+            raise AssertionError(f"not reconciled:\n  {lines}\n{self.timeline(_LAST)}")
 
     def __enter__(self) -> ReplicaGroup:
         return self
@@ -441,16 +442,14 @@ class ReplicaGroup(Records):
         if error is None:
             self.close()
         else:
-            with contextlib.suppress(BaseException):  # the test's own error is what has to be seen
+            with contextlib.suppress(BaseException):  # do not mask the test's own error
                 self.close()
 
     def close(self) -> None:
-        """
-        Stop all replicas. Raises what went wrong in the runtime unnoticed: a bug, a task that is left, a real sleep.
-        """
+        """Stop all replicas, and raise any unreported problem: an internal error, a leftover task or a real sleep."""
         if self._closed:
             return
-        self._closed, self._judge.is_watching = True, False
+        self._closed, self._overlaps.is_watching = True, False
         leftovers: list[str] = []
         try:
             with self._running():
@@ -464,7 +463,7 @@ class ReplicaGroup(Records):
         verify(self._errors, leftovers)
 
     def _stop_all(self) -> list[str]:
-        """Stop those in order that can hear it and reach the API server. Gives what they have left running."""
+        """Gracefully stop the replicas that can reach the API server, and return their leftover tasks."""
         within = self._settings.shutdown.grace + _STOPPING
         running = [one for one in self._replicas if one.is_running and not one.is_stuck and not self.api.is_down]
         for replica in running:
@@ -474,7 +473,7 @@ class ReplicaGroup(Records):
 
     @contextlib.contextmanager
     def _running(self) -> Iterator[None]:
-        """A block in which handlers run: real sleeps are forbidden, and what has gone wrong in it is raised."""
+        """Forbid real sleeps during the block, and raise runtime errors afterwards."""
         for replica in self._replicas:
             replica.reconsider()
         with no_real_sleep(*(replica.loop for replica in self._replicas)), self._code.in_place():
@@ -482,7 +481,7 @@ class ReplicaGroup(Records):
         verify(self._unnoticed(), ())
 
     def _unnoticed(self) -> list[BaseException]:
-        """What has gone wrong in the runtime since this was asked last."""
+        """Return the runtime errors that occurred since the last call."""
         errors = [*self._recorder.bugs, *self._recorder.take_mistakes()]
         self._recorder.bugs.clear()
         for replica in self._replicas:
@@ -490,11 +489,11 @@ class ReplicaGroup(Records):
             replica.loop.errors.clear()
             if (ended := replica.process.error()) is not None:
                 errors.append(ended)
-        errors = [error for error in errors if error not in self._told]
-        # Raised once: a test that expects it must not fail with it again at the end.
-        self._told += errors[:1]
+        errors = [error for error in errors if error not in self._raised]
+        # Raise each error once, so that a test that expects it does not fail again on close.
+        self._raised += errors[:1]
         return errors
 
 
 Town = ReplicaGroup
-"""The released name of `ReplicaGroup`."""
+"""An alias of `ReplicaGroup`, kept for compatibility."""

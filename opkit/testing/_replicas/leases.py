@@ -1,4 +1,4 @@
-"""Leases in the hands of a person with kubectl, who may do anything to them at any time."""
+"""Let a test edit or delete Leases, as an administrator could with kubectl."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _LEASES = "leases"
 
 
 class Lease:
-    """One Lease, by its name: it need not be there."""
+    """Refer to a Lease by name. It does not have to exist."""
 
     def __init__(self, cluster: ClusterEdits, name: str, namespace: str) -> None:
         self._cluster = cluster
@@ -18,15 +18,15 @@ class Lease:
 
     @property
     def holder(self) -> str:
-        """Who holds it; empty if nobody does, or if it is not there."""
+        """Return the holder's identity, or an empty string if there is no holder or no Lease."""
         if not self._cluster.exists(*self._reference):
             return ""
         return self._cluster.get(*self._reference).spec.get("holderIdentity") or ""
 
     def edit(self, **spec: Any) -> None:
-        """Change fields of its spec, as in `edit(holderIdentity="me")`. Raises `NotFound`."""
+        """Change fields of the Lease's spec, as in `edit(holderIdentity="me")`. Raises `NotFound`."""
         self._cluster.modify(self._reference, {"spec": spec})
 
     def delete(self) -> None:
-        """Delete it. Raises `NotFound`."""
+        """Delete the Lease. Raises `NotFound`."""
         self._cluster.delete(self._reference)

@@ -1,24 +1,8 @@
 """
-The wire: one process's connection to the API server of a town.
+Simulate the network and the API server of a replica group.
 
-`opkit._core.api.protocol.ClusterApi` for the operator in that process. Requests and answers travel by the ways of its
-pod;
-what a watch tells arrives later too, and in order. Both ends hold only what has come to them.
-
-The timeline: a town's own time, in which its network and its faults live.
-
-Takes callbacks with the moment at which each is due; calls them when whoever drives the town gets there. No process can
-stop it, whatever becomes of that process and its clock.
-
-The network of a town: what is sent arrives later, whatever has become of its sender by then.
-
-Takes messages as callbacks, one for each arrival; calls them in the town's own time. It belongs to no process: what a
-process has sent before it was stopped or killed is on its way all the same. Never looks into a message.
-
-The API server of a town: carries out requests at the moment at which they arrive, and tells watches what has changed.
-
-Takes requests and the store; sends its answers back by what each request brings with it. Never waits, and knows nothing
-of the processes that ask.
+Requests, responses and watch events arrive after a delay, on a timeline that is independent of the replicas' clocks. A
+message that has been sent still arrives if its sender is paused or killed. The server executes each request on arrival.
 """
 
 from __future__ import annotations
@@ -53,7 +37,7 @@ from opkit.testing._usage import REQUESTS
 
 
 class Timeline:
-    """What is due, in order. Times are virtual seconds since the start of the town."""
+    """Schedule callbacks in the group's time, measured in virtual seconds since its start."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -61,32 +45,32 @@ class Timeline:
         self._numbers = itertools.count()
 
     def after(self, seconds: float, callback: Callable[[], None]) -> None:
-        """Call back in so many seconds. What is due at the same moment is called in the order of these calls."""
+        """Schedule a callback. Callbacks that are due at the same time run in the order of scheduling."""
         heapq.heappush(self._due, (self.now + seconds, next(self._numbers), callback))
 
     def next(self) -> float:
-        """When something is due next; `math.inf` for never."""
+        """Return the time of the next callback, or `math.inf`."""
         return self._due[0][0] if self._due else math.inf
 
     def go_on(self) -> None:
-        """Go to what is due next, and let it happen."""
+        """Advance to the next callback and run it."""
         when, _, callback = heapq.heappop(self._due)
         self.now = max(self.now, when)
         callback()
 
 
-# Seconds that a message usually takes: all the same in the natural order, and between these with a seed.
+# The message latency in seconds: fixed for seed 0, otherwise drawn from this range.
 _USUAL, _SHORTEST, _LONGEST = 0.01, 0.005, 0.015
 
-# With a seed, the share of messages that a busy network or server holds up, and for how many seconds.
+# With a seed, the fraction of messages that are delayed further, and their maximum latency in seconds.
 _SLOW, _SLOWEST = 0.005, 3.0
 
 RESET = _SHORTEST
-"""Seconds until a server knows that a connection was closed."""
+"""Seconds until the server notices that a connection was closed."""
 
 
 class Network:
-    """How long messages take, and how many are under way. Without `chance` they all take the same time."""
+    """Draw message latencies, which are constant without `chance`, and count the messages in flight."""
 
     def __init__(self, timeline: Timeline, chance: random.Random | None) -> None:
         self.timeline = timeline
@@ -94,7 +78,7 @@ class Network:
         self._chance = chance
 
     def latency(self) -> float:
-        """Seconds for the next message."""
+        """Return the latency of the next message, in seconds."""
         if self._chance is None:
             return _USUAL
         if self._chance.random() < _SLOW:
@@ -103,9 +87,9 @@ class Network:
 
     def wait_for_retry(self, cut: float) -> float:
         """
-        Seconds from the end of a cut until what has fallen into it is sent again. `cut` is how long it has waited.
+        Return the seconds from the end of a partition until a message that has waited `cut` seconds is resent.
 
-        The pauses between the tries of TCP are as long as all that went before them.
+        TCP backs off exponentially, so the delay can be as long as the wait so far.
         """
         return 0.0 if self._chance is None else self._chance.uniform(0.0, cut)
 
@@ -116,12 +100,12 @@ class _Held:
     since: float
 
 
-class Way:
+class Channel:
     """
-    One direction between a pod and the API server. What arrives while it is cut is sent again when it has healed.
+    Carry messages in one direction between a pod and the API server, resending them after a partition.
 
-    Not so while whoever sends is stopped (`sends_again`): its kernel might do it all the same, and then nothing but a
-    fence in the server would help.
+    A paused or killed sender does not resend (`sends_again`). A real kernel might, and only server-side fencing
+    protects against that.
     """
 
     def __init__(self, network: Network) -> None:
@@ -132,7 +116,7 @@ class Way:
         self.sends_again = True
 
     def send(self, arrive: Callable[[], None]) -> None:
-        """Let a message travel; `arrive` is called at its end."""
+        """Send a message, and call `arrive` when it is delivered."""
         self._travel(arrive, self._network.latency())
 
     def _travel(self, arrive: Callable[[], None], seconds: float) -> None:
@@ -147,12 +131,12 @@ class Way:
         self._timeline.after(seconds, end)
 
     def forget(self) -> None:
-        """Whoever sends is stopped, for a while or for ever: what has not got through by now never will."""
+        """Drop the messages held by a partition, because the sender was paused or killed."""
         self.sends_again = False
         self._held.clear()
 
     def heal(self) -> None:
-        """Let messages pass again."""
+        """End the partition, and resend the held messages."""
         self.is_cut = False
         held, self._held = self._held, []
         for message in held:
@@ -164,33 +148,33 @@ class Way:
 _BOOKMARKS = 60.0
 
 Pump = Callable[[], None]
-"""Sends what there is to be told."""
+"""A function that sends pending watch events."""
 
 
 @dataclasses.dataclass(slots=True, eq=False)
-class Request:
-    """One request, as it travels."""
+class NetworkRequest:
+    """Hold one request in flight."""
 
     verb: str
     resource: Resource
     subresource: str | None
     carry_out: Callable[[Fault], Any]
-    """Does it; gives the answer or raises `ApiError`."""
+    """Execute the request and return the response, or raise `ApiError`."""
     reply: Callable[[Any], None]
-    """Sends the answer, which may be an error."""
+    """Send the response, which may be an error."""
     closed: float = math.inf
-    """When its sender has closed the connection: it takes back what has not arrived by the time that this is known."""
+    """The time at which the client closed the connection. The request is dropped if the server learns of that first."""
 
 
 class ApiServer:
-    """The server, which may be down. With `chance`, some requests to a server that is down hang until it is back."""
+    """Simulate an API server that can be down. With `chance`, some requests then hang until it is up again."""
 
     def __init__(self, timeline: Timeline, faults: FaultPlan, chance: random.Random | None) -> None:
         self._timeline = timeline
         self._faults = faults
         self._chance = chance
-        self._feeds: dict[Feed, None] = {}
-        self._hanging: list[Request] = []
+        self._feeds: dict[WatchFeed, None] = {}
+        self._hanging: list[NetworkRequest] = []
         self.is_down = False
 
     @property
@@ -198,25 +182,23 @@ class ApiServer:
         return self._timeline.now
 
     def down(self, seconds: float | None = None) -> None:
-        """Stop answering, for so many seconds or until `up` is called: all its connections are closed."""
+        """Close all connections and stop serving, for `seconds` or until `up` is called."""
         self.is_down = True
         for feed in list(self._feeds):
-            feed.tell(_closed())
+            feed.send(_closed())
             feed.close()
         if seconds is not None:
             self._timeline.after(seconds, self.up)
 
     def up(self) -> None:
-        """Answer again."""
+        """Resume serving requests."""
         self.is_down = False
         hanging, self._hanging = self._hanging, []
         for request in hanging:
             request.reply(_closed())
 
-    # Requests.
-
-    def receive(self, request: Request) -> None:
-        """A request arrives."""
+    def receive(self, request: NetworkRequest) -> None:
+        """Handle an arriving request."""
         if request.closed + RESET <= self._timeline.now:
             return
         if self.is_down:
@@ -231,22 +213,20 @@ class ApiServer:
         else:
             self._carry_out(request, fault)
 
-    def _carry_out(self, request: Request, fault: Fault) -> None:
+    def _carry_out(self, request: NetworkRequest, fault: Fault) -> None:
         try:
-            answer = request.carry_out(fault)
+            response = request.carry_out(fault)
         except ApiError as error:
-            answer = error
-        request.reply(answer)
+            response = error
+        request.reply(response)
 
-    # Watches.
-
-    def feed(self, send: Callable[[Any], None]) -> Feed:
-        """A new way for what one client is told without asking again."""
-        feed = Feed(send, self._feeds.pop)
+    def feed(self, send: Callable[[Any], None]) -> WatchFeed:
+        """Open the server's end of a watch."""
+        feed = WatchFeed(send, self._feeds.pop)
         self._feeds[feed] = None
         return feed
 
-    def keep_alive(self, feed: Feed, bookmark: Pump) -> None:
+    def keep_alive(self, feed: WatchFeed, bookmark: Pump) -> None:
         """Send bookmarks for as long as the feed is open."""
 
         def go_on() -> None:
@@ -257,29 +237,29 @@ class ApiServer:
         self._timeline.after(_BOOKMARKS, go_on)
 
 
-class Feed:
-    """The server's end of a stream: it sends, in order, what its watchers see."""
+class WatchFeed:
+    """Send the events of one watch to its client, in order."""
 
-    def __init__(self, send: Callable[[Any], None], forget: Callable[[Feed], None]) -> None:
-        self.tell = send
-        """Sends anything to the client; `None` is the end."""
+    def __init__(self, send: Callable[[Any], None], forget: Callable[[WatchFeed], None]) -> None:
+        self.send = send
+        """Send an item to the client; `None` ends the watch."""
         self.is_closed = False
         self._forget = forget
         self._watchers: Sequence[Watcher] = ()
 
     def open(self, watchers: Sequence[Watcher]) -> None:
-        """These watchers end with it."""
+        """Attach store watchers, which are closed with the feed."""
         self._watchers = watchers
-        if self.is_closed:  # whoever asked for it has gone meanwhile
+        if self.is_closed:  # the client has already disconnected
             self._end_watchers()
 
     def end(self) -> None:
-        """Tell the client that nothing more will come."""
+        """Notify the client that the watch has ended."""
         if not self.is_closed:
-            self.tell(None)
+            self.send(None)
 
     def close(self) -> None:
-        """End it, from either side. May be called again."""
+        """Close the feed from either side. Safe to call repeatedly."""
         if not self.is_closed:
             self.is_closed = True
             self._forget(self)
@@ -296,45 +276,43 @@ def _closed() -> ApiError:
 
 _T = TypeVar("_T")
 
-# Seconds after which the real client gives up a request.
-_PATIENCE = 300.0
+# The real client's request timeout in seconds.
+_TIMEOUT = 300.0
 
 
 _READS = frozenset({"get", "list", "watch", "discover"})
 
 OnWrite = Callable[[str, str, str | None, Any], None]
-"""Takes the verb, the plural, the object (UID) whose handler has sent it, if one has, and the answer."""
+"""A callback with the verb, the plural, the UID of the object whose handler sent the write, and the response."""
 
 
 class Pod(Protocol):
-    """Where the process runs."""
+    """Describe the network interface of a replica."""
 
-    requests: Way
-    replies: Way
+    requests: Channel
+    replies: Channel
 
     def receive(self, callback: Callable[[], None]) -> None:
-        """Something has arrived: call back in the process, as soon as that runs."""
+        """Run a callback in the replica's process as soon as that process runs."""
 
 
-class Wire(Connection):
-    """The connection. A request that is cancelled is taken back, if it is not there yet."""
+class NetworkConnection(Connection):
+    """Connect a replica to the API server over the simulated network. A cancelled request may never arrive."""
 
     def __init__(self, store: Store, guesses: Guesses, server: ApiServer, pod: Pod, on_write: OnWrite) -> None:
-        """`on_write` is told of each write when the server has carried it out."""
+        """Connect a pod to the server. `on_write` is called after the server has executed each write."""
         super().__init__(store, guesses)
         self._server = server
         self._pod = pod
         self._on_write = on_write
 
     def _reply(self, callback: Callable[[], None]) -> None:
-        """Called by the server: something is on its way to this process."""
+        """Send a callback from the server to this process."""
         self._pod.replies.send(functools.partial(self._arrive, callback))
 
     def _arrive(self, callback: Callable[[], None]) -> None:
         if not self.is_cut:
             self._pod.receive(callback)
-
-    # Requests.
 
     async def _request(
         self,
@@ -342,73 +320,71 @@ class Wire(Connection):
         resource: Resource,
         subresource: str | None,
         request: Callable[[Endpoint], _T],
-        within: float = _PATIENCE,
+        within: float = _TIMEOUT,
     ) -> _T:
         self.check()
         if verb != "discover":  # which needs no RBAC permission
             REQUESTS.note(verb, resource, subresource)
         loop = asyncio.get_running_loop()
-        answer: asyncio.Future[_T] = loop.create_future()
+        response: asyncio.Future[_T] = loop.create_future()
         if verb not in _READS:
-            request = self._told(verb, request)
-        sent = Request(
+            request = self._reported(verb, request)
+        sent = NetworkRequest(
             verb,
             resource,
             subresource,
             carry_out=lambda fault: self._execute(fault, resource, request),
-            reply=lambda result: self._reply(functools.partial(_settle, answer, result)),
+            reply=lambda result: self._reply(functools.partial(_settle, response, result)),
         )
         self._pod.requests.send(functools.partial(self._server.receive, sent))
-        patience = loop.call_later(within, _settle, answer, ApiError.of(0, message="there was no answer"))
+        timeout = loop.call_later(within, _settle, response, ApiError.of(0, message="the request timed out"))
         try:
-            return await answer
+            return await response
         finally:
-            patience.cancel()
-            if not self.is_cut:  # a process that is killed has no time to take anything back
+            timeout.cancel()
+            if not self.is_cut:  # a killed process cannot withdraw its requests
                 sent.closed = self._server.now
 
-    def _told(self, verb: str, request: Callable[[Endpoint], _T]) -> Callable[[Endpoint], _T]:
-        """The same write, told when it is carried out."""
+    def _reported(self, verb: str, request: Callable[[Endpoint], _T]) -> Callable[[Endpoint], _T]:
+        """Wrap a write so that it is reported when the server executes it."""
         run = current_run.get()
         sent_for = identity(run.raw) if run is not None else None
 
         def carry_out(endpoint: Endpoint) -> _T:
-            answer = request(endpoint)
-            self._on_write(verb, endpoint.kind.plural, sent_for, answer)
-            return answer
+            response = request(endpoint)
+            self._on_write(verb, endpoint.kind.plural, sent_for, response)
+            return response
 
         return carry_out
 
-    # Watches.
-
     async def _changes(
-        self, resource: Resource, selection: Selection, version: int, patience: float | None
+        self, resource: Resource, selection: Selection, version: int, timeout: float | None
     ) -> AsyncGenerator[Batch, None]:
         with self._feed() as (inbox, feed):
 
             def request(endpoint: Endpoint) -> Endpoint:
                 def pump() -> None:
                     if seen := watcher.drain():
-                        feed.tell(seen)
+                        feed.send(seen)
                     if watcher.is_closed:
                         feed.end()
 
                 watcher = self.store.watch(endpoint, selection, version, pump)
                 feed.open([watcher])
                 pump()
-                self._server.keep_alive(feed, lambda: feed.tell(self.store.version))
+                self._server.keep_alive(feed, lambda: feed.send(self.store.version))
                 return endpoint
 
             self.beginning += 1
             try:
-                endpoint = await self._request("watch", resource, None, request, patience or _PATIENCE)
+                endpoint = await self._request("watch", resource, None, request, timeout or _TIMEOUT)
             finally:
                 self.beginning -= 1
-            while (told := await inbox.next(patience)) is not None:
-                if isinstance(told, int):
-                    yield [bookmark(endpoint, told)]
+            while (item := await inbox.next(timeout)) is not None:
+                if isinstance(item, int):
+                    yield [bookmark(endpoint, item)]
                 else:
-                    yield self._events(endpoint, told)
+                    yield self._events(endpoint, item)
 
     async def topology(
         self, selectors: frozenset[ResourceSelector], namespaces: frozenset[str], clusterwide: bool
@@ -425,7 +401,7 @@ class Wire(Connection):
                     current = topology.of(self.store, selectors, namespaces, clusterwide, last)
                     if current != last and not feed.is_closed:
                         last = current
-                        feed.tell(current)
+                        feed.send(current)
 
                 watchers: list[Watcher] = []
                 for names in topology.WATCHED:
@@ -435,12 +411,12 @@ class Wire(Connection):
                 pump()
 
             await self._request("discover", self.store.endpoint(*topology.WATCHED[0]).resource(), None, request)
-            while (told := await inbox.next(None)) is not None:
-                yield told
+            while (item := await inbox.next(None)) is not None:
+                yield item
 
     @contextlib.contextmanager
-    def _feed(self) -> Iterator[tuple[_Inbox, Feed]]:
-        """Both ends of a stream, for a block."""
+    def _feed(self) -> Iterator[tuple[_Inbox, WatchFeed]]:
+        """Yield both ends of a watch, and close it after the block."""
         inbox = _Inbox(self._reply)
         feed = self._server.feed(inbox.send)
         try:
@@ -450,7 +426,7 @@ class Wire(Connection):
 
 
 class _Inbox:
-    """What the server tells in one stream: it arrives in the order in which it was sent, however long each took."""
+    """Receive the items of one watch in the order in which they were sent, whatever their latencies."""
 
     def __init__(self, reply: Callable[[Callable[[], None]], None]) -> None:
         self._reply = reply
@@ -459,7 +435,7 @@ class _Inbox:
         self._wakeup = Wakeup()
 
     def send(self, what: Any) -> None:
-        """Called by the server."""
+        """Send an item from the server."""
         self._sent.append(what)
         self._reply(self._arrive)
 
@@ -467,23 +443,21 @@ class _Inbox:
         self._arrived.append(self._sent.popleft())
         self._wakeup.wake()
 
-    async def next(self, patience: float | None) -> Any:
-        """
-        What comes next; `None` if the server has ended it. Raises what the server says, or that it is silent for long.
-        """
+    async def next(self, timeout: float | None) -> Any:
+        """Return the next item, or `None` when the watch ends. Raises `ApiError` for a server error or a timeout."""
         while not self._arrived:
-            if not await self._wakeup.wait(patience):
+            if not await self._wakeup.wait(timeout):
                 raise ApiError.of(0, message="the watch was silent for too long")
-        told = self._arrived.popleft()
-        if isinstance(told, ApiError):
-            raise told
-        return told
+        item = self._arrived.popleft()
+        if isinstance(item, ApiError):
+            raise item
+        return item
 
 
-def _settle(answer: asyncio.Future[Any], result: Any) -> None:
-    if answer.done():
+def _settle(response: asyncio.Future[Any], result: Any) -> None:
+    if response.done():
         return
     if isinstance(result, BaseException):
-        answer.set_exception(result)
+        response.set_exception(result)
     else:
-        answer.set_result(result)
+        response.set_result(result)

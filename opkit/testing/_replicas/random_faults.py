@@ -1,15 +1,4 @@
-"""
-Histories: faults at random, to see that an operator of several replicas comes through them.
-
-    @pytest.mark.opkit_interleavings(100)
-    def test_nothing_is_left_alone(replicas):
-        town = replicas("handlers.py")
-        web = town.add("webapps", "shop", spec={"replicas": 2})
-        disturb(town, 120, change=lambda: town.modify(web, {"spec": {"replicas": town.now}}))
-        town.check_served()
-
-Takes a town, and draws all from its seed: a history that fails can be repeated. The judge of the town looks on.
-"""
+"""Inject random faults into a replica group, repeatably from its seed."""
 
 from __future__ import annotations
 
@@ -20,19 +9,19 @@ from opkit.testing._replicas.group import ReplicaGroup
 from opkit.testing._replicas.leases import Lease
 from opkit.testing._replicas.replica import Replica
 
-# Seconds between two faults, on average. Most of them last longer, so that several come together.
+# The mean seconds between faults. Most faults last longer, so they overlap.
 _PAUSE = 8.0
 
-# The slowest and the fastest clock: of real ones the worst differ by a thousandth.
+# The slowest and fastest clock rates. Real clocks differ by 0.1% at worst.
 _RATES = (0.86, 1.2)
 
-# Seconds by which somebody's time of day may be wrong.
+# The maximum wall-clock error in seconds.
 _WRONG = 7200.0
 
-# Replicas that join, beyond those that were there.
+# The default number of additional replicas that may join.
 _MOST_NEW = 2
 
-# The longest faults, in seconds.
+# The maximum durations of faults, in seconds.
 _CUT, _PAUSED, _DOWN = 40.0, 60.0, 40.0
 
 
@@ -44,30 +33,45 @@ def disturb(
     most: int | None = None,
 ) -> None:
     """
-    Let this go wrong for so many seconds: cuts of either direction, pauses, clocks that drift or are set, kills,
-    restarts, stops, joins, outages of the API server, Leases that somebody changes or deletes. Then end all of it.
+    Inject random faults into a replica group for `seconds` of virtual time, then repair them all.
 
-    `change` is called between the faults: it is to change objects. Replicas join until there are `most` of them, or
-    else two more than there were.
+    The faults are network partitions in either direction, pauses, clock drift and jumps, kills, restarts, stops, new
+    replicas, API server outages, and edited or deleted Leases. They depend only on the group's seed.
+
+    `change` is called between faults, and should modify objects. Replicas join until there are `most` of them; by
+    default, two more than at the start.
+
+    ```python
+    import pytest
+
+    from opkit.testing import disturb
+
+    @pytest.mark.opkit_interleavings(100)
+    def test_survives_faults(replicas):
+        group = replicas("handlers.py")
+        shop = group.add("webapps", "shop", spec={"replicas": 2})
+        disturb(group, 120, change=lambda: group.modify(shop, {"spec": {"replicas": int(group.now) % 5}}))
+        group.check_served()
+    ```
     """
-    trouble = _Trouble(
+    faults = _RandomFaults(
         town,
         random.Random(f"{town.seed} faults"),
         len(town) + _MOST_NEW if most is None else most,
     )
     end = town.now + seconds
     while town.now < end:
-        town.advance(min(trouble.chance.expovariate(1 / _PAUSE), end - town.now))
-        trouble.chance.choice([change, change, *trouble.kinds])()
-    trouble.end()
+        town.advance(min(faults.chance.expovariate(1 / _PAUSE), end - town.now))
+        faults.chance.choice([change, change, *faults.kinds])()
+    faults.end()
 
 
-class _Trouble:
-    """What can go wrong in a town."""
+class _RandomFaults:
+    """Provide the random faults for one replica group."""
 
-    def __init__(self, town: ReplicaGroup, chance: random.Random, most: int) -> None:
+    def __init__(self, group: ReplicaGroup, chance: random.Random, most: int) -> None:
         self.chance = chance
-        self._replica_group = town
+        self._replica_group = group
         self._most = most
         self.kinds = [
             self._cut,
@@ -121,7 +125,7 @@ class _Trouble:
 
     def _edit_lease(self) -> None:
         if leases := self._leases():
-            self.chance.choice(leases).edit(holderIdentity="somebody")
+            self.chance.choice(leases).edit(holderIdentity="another-holder")
 
     def _delete_lease(self) -> None:
         if leases := self._leases():
@@ -132,7 +136,7 @@ class _Trouble:
         return [self._replica_group.lease(meta["name"], meta["namespace"]) for meta in found]
 
     def end(self) -> None:
-        """Let everything work again."""
+        """Repair all faults, and restart the stopped replicas."""
         self._replica_group.api.up()
         for replica in self._replica_group:
             replica.resume()

@@ -1,9 +1,4 @@
-"""
-A replica: one pod of a town, with a process, a clock and a way to the API server of its own.
-
-Takes what goes wrong with it from a test, and its turns from the town; gives moments of its own clock as moments of the
-town, and the other way round. Never runs anything while it is paused.
-"""
+"""Simulate one pod of a replica group, with its own process, clock and network connection."""
 
 from __future__ import annotations
 
@@ -18,17 +13,17 @@ from opkit._core.reconcile.triggers import Trigger
 from opkit._runtime.operator import Operator
 from opkit.testing._process import Process
 from opkit.testing._recorder import Recorder
-from opkit.testing._replicas.network import Network, Way
+from opkit.testing._replicas.network import Channel, Network
 from opkit.testing._virtual_time import VirtualLoop
 
 _RESYNC = frozenset({Trigger.RESYNC})
 
-# Seconds until a container that has ended by itself is started again.
+# Seconds until a container that exited is restarted.
 _RESTART = 1.0
 
 
 class Replica:
-    """One pod. What is done to it takes effect at once, and shows when time moves: `town.advance()`, `.settle()`."""
+    """Inject faults into one pod. They apply immediately, and their effects show when the group's time advances."""
 
     def __init__(
         self,
@@ -39,24 +34,24 @@ class Replica:
         make_process: Callable[[Replica], Process],
         running: Callable[[], contextlib.AbstractContextManager[None]],
     ) -> None:
-        """`running` is the block in which handlers may run."""
+        """Start the pod's process. `running` returns the context in which handlers may run."""
         self.name = name
         self.loop = loop
-        self.requests, self.replies = Way(network), Way(network)
+        self.requests, self.replies = Channel(network), Channel(network)
         self._timeline = network.timeline
         self._recorder = recorder
         self._make_process = make_process
         self._running = running
         self.ahead = datetime.timedelta(0)
-        """By how much its time of day is ahead of the town's, whatever its clock's rate adds to that."""
+        """The offset of this pod's wall clock, in addition to its drift."""
         self._rate = 1.0
-        # A moment at which both clocks are known.
+        # A reference time, on this pod's clock and on the group's.
         self._here = self._there = self._timeline.now
         loop.sleep_until(self._here)
         self._arrived: list[Callable[[], None]] = []
         self._pauses = 0
         self._recoveries = 0
-        """Faults that will end by themselves."""
+        """The number of timed faults that have not ended yet."""
         self.is_paused = False
         self._due: float | None = None
         self.process = make_process(self)
@@ -64,54 +59,52 @@ class Replica:
     def __repr__(self) -> str:
         return f"<{self.name}>"
 
-    # What a test asks.
-
     @property
     def operator(self) -> Operator:
-        """The operator in it: its `explain(...)`, `statistics()` and so on."""
+        """Return the replica's `Operator`."""
         return self.process.operator
 
     @property
     def is_running(self) -> bool:
-        """Whether there is a process, be it paused."""
+        """Return whether the process is alive, even if paused."""
         return not self.process.has_ended
 
     @property
     def leads(self) -> bool:
-        """Whether it may work at this moment."""
-        self.loop.sleep_until(self._now())  # it may look at its clock
+        """Return whether the replica is currently allowed to reconcile."""
+        self.loop.sleep_until(self._now())  # the operator reads its clock for this
         operator = self.operator
         return self.is_running and operator.is_connected and operator.leads
 
     @property
     def is_stuck(self) -> bool:
-        """Whether it is paused, or cut off."""
+        """Return whether the replica is paused or partitioned."""
         return self.is_paused or self.requests.is_cut or self.replies.is_cut
 
     def unrest(self) -> str:
-        """What it has yet to do, in words; empty if that is nothing, or if only a test can end what keeps it."""
+        """Describe the replica's outstanding work. The result is empty if it is idle, or stuck until the test acts."""
         if not self.is_running or (self.is_stuck and not self._recoveries):
             return ""
         if self._recoveries:
-            return "is cut off or paused for a while"
+            return "is temporarily partitioned or paused"
         if not self.operator.is_ready:
-            return "has not listed everything, or is stopping"
+            return "has not synced its caches, or is stopping"
         if any(stream.pausing for stream in self.operator.streams()):
-            return "waits before it watches again"
+            return "is waiting to reconnect a watch"
         if self.process.cluster.beginning:
-            return "waits for the answer to a watch"
+            return "is waiting for a watch to start"
         if self.operator.statistics().running:
-            return "runs a handler"
+            return "is running a handler"
         due = self.operator.next_due(ignoring=_RESYNC)
         return "" if due is None else f"has a run that is due in {due:g} s"
 
     def calls(self, handler: str | None = None) -> Sequence[Call]:
-        """The calls of handlers in this replica, in order."""
+        """Return this replica's handler calls, in order."""
         moments = [moment for moment in self._recorder.moments if moment.who == self.name]
         return [one.what for one in moments if isinstance(one.what, Call) and handler in (None, one.what.handler)]
 
     def may_work_on(self, uid: str) -> bool:
-        """Whether it would begin a run of this object now, or write for it."""
+        """Return whether the replica would start a run of this object now, or write for it."""
         if not (self.leads and self.operator.leads):
             return False
         for served in self.operator._internals.resources():
@@ -122,13 +115,11 @@ class Replica:
                 return True
         return False
 
-    # What goes wrong with it.
-
     def cut(self, seconds: float | None = None, *, requests: bool = True, replies: bool = True) -> None:
         """
-        Cut it off from the API server, for so many seconds or until `heal`: what it asks, what it is told, or both.
+        Block the replica's requests, the API server's replies, or both, for `seconds` or until `heal` is called.
 
-        What is sent meanwhile arrives after it, unless the operator has closed the connection by then.
+        Blocked messages arrive afterwards, unless the operator has closed the connection by then.
         """
         self._note(f"cut off: {' and '.join(['requests'] * requests + ['replies'] * replies)}")
         self.requests.is_cut |= requests
@@ -137,17 +128,17 @@ class Replica:
             self._recover(seconds, self.heal)
 
     def heal(self) -> None:
-        """End all cuts."""
+        """End the network partition in both directions."""
         self._note("healed")
         self.requests.heal()
         self.replies.heal()
 
     def pause(self, seconds: float | None = None) -> None:
         """
-        Stop the process as by SIGSTOP, for so many seconds or until `resume`. Its clock goes on.
+        Pause the process as with SIGSTOP, for `seconds` or until `resume` is called. Its clock keeps running.
 
-        What it has sent arrives all the same; what has come for it and what has become due meanwhile is there at once
-        when it wakes.
+        Messages that it has already sent still arrive. Incoming messages and expired timers are handled when it
+        resumes.
         """
         self._note("paused")
         self.is_paused = True
@@ -162,7 +153,7 @@ class Replica:
             self.resume()
 
     def _recover(self, seconds: float, end: Callable[[], None]) -> None:
-        """Let a fault end after so many seconds."""
+        """Schedule the end of a fault."""
 
         def recover() -> None:
             self._recoveries -= 1
@@ -172,7 +163,7 @@ class Replica:
         self._timeline.after(seconds, recover)
 
     def resume(self) -> None:
-        """Let the process go on, as by SIGCONT."""
+        """Resume the process, as with SIGCONT."""
         if not self.is_paused:
             return
         self._note("resumed")
@@ -184,26 +175,26 @@ class Replica:
         self.reconsider()
 
     def drift(self, rate: float) -> None:
-        """Let its clock run at this rate from now on: 1.2 gains 12 seconds a minute."""
+        """Set the rate of the replica's clock: 1.2 gains 12 seconds per minute."""
         self._note(f"clock rate {rate:g}")
         self._here, self._there = self._now(), self._timeline.now
         self._rate = rate
         self.reconsider()
 
     def set_clock(self, ahead: float) -> None:
-        """Set its time of day to so many seconds ahead of everybody else's, or behind. No duration changes by that."""
+        """Set the replica's wall clock `ahead` seconds ahead, or behind if negative. Durations are unaffected."""
         self._note(f"time of day {ahead:+g} s")
         self.ahead = datetime.timedelta(seconds=ahead)
         self.process.clock.ahead = self.ahead
 
     def stop(self) -> None:
-        """Ask the process to stop in order, as by SIGTERM."""
+        """Start a graceful shutdown, as with SIGTERM."""
         self._note("asked to stop")
         self.operator.stop()
         self.reconsider()
 
     def kill(self) -> None:
-        """End the process at once, as by SIGKILL."""
+        """Kill the process, as with SIGKILL."""
         if self.is_running:
             self._note("killed")
             with self._running():
@@ -220,13 +211,13 @@ class Replica:
 
     def give_up(self, names: Sequence[str]) -> None:
         """
-        End the process with the status 70, as `opkit run` does while `names` go on and another replica may begin.
+        Simulate the exit with status 70 that `opkit run` makes when the work in `names` cannot be stopped.
 
-        Its container is started again, as by the kubelet.
+        The container is then restarted, as the kubelet would do.
         """
-        self._note(f"leaves with the status 70, since this does not end: {', '.join(names)}")
+        self._note(f"exits with status 70, because this cannot be stopped: {', '.join(names)}")
         self.process.cluster.cut()
-        # It is at work at this moment, and can only be ended from outside.
+        # This runs inside the process, which can only be killed from outside its loop.
         self._timeline.after(0, functools.partial(self._leave, self.process))
 
     def _leave(self, process: Process) -> None:
@@ -235,13 +226,13 @@ class Replica:
             self._recover(_RESTART, functools.partial(self._start_again, process))
 
     def _start_again(self, process: Process) -> None:
-        if self.process is process:  # else somebody was faster
+        if self.process is process:  # otherwise it was already restarted
             self.restart()
 
     def restart(self) -> None:
-        """Start its container again, in the same pod. A process that still runs is killed."""
+        """Restart the container in the same pod, killing the process if it is still running."""
         self.kill()
-        self._note("started again")
+        self._note("restarted")
         self.requests.sends_again = True
         self.process = self._make_process(self)
         self.process.clock.ahead = self.ahead
@@ -252,18 +243,16 @@ class Replica:
         self._recorder.note("fault", what)
         self._recorder.who = ""
 
-    # Its time.
-
     def _now(self) -> float:
-        """What its clock shows."""
+        """Return the time on the replica's clock."""
         return self._here + (self._timeline.now - self._there) * self._rate
 
     def reconsider(self) -> None:
-        """Something has been done to the process from outside: it may be due earlier."""
+        """Discard the cached due time after an outside change to the process."""
         self._due = None
 
     def due(self) -> float:
-        """When it has something to do next, in the town's time; `math.inf` for never."""
+        """Return the group time of the replica's next work, or `math.inf`."""
         if self._due is None:
             self._due = self._next_due()
         return self._due
@@ -277,21 +266,21 @@ class Replica:
         return math.inf if timer is None else self._moment_of(timer)
 
     def _moment_of(self, time: float) -> float:
-        """When its clock shows this time."""
+        """Convert a time on the replica's clock to the group's time."""
         return self._there + (time - self._here) / self._rate
 
     def go_on(self) -> None:
-        """Do all that is due by now."""
+        """Run all work that is due."""
         until, timer = self._now(), self.loop.next_timer()
         if timer is not None and self._moment_of(timer) <= self._timeline.now:
-            until = max(until, timer)  # it is due, however the two clocks are rounded
+            until = max(until, timer)  # run the timer despite rounding between the two clocks
         self._recorder.who = self.name
         self.loop.run_until(until)
         self._recorder.who = ""
         self._due = None
 
     def receive(self, callback: Callable[[], None]) -> None:
-        """Something has arrived for the process: call back in it, as soon as it runs."""
+        """Deliver a callback to the process, deferring it while the process is paused."""
         if self.is_paused:
             self._arrived.append(callback)
         else:

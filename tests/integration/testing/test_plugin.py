@@ -146,7 +146,10 @@ def test_what_was_used_is_written_down(session, pytester, options):
 @pytest.mark.parametrize(
     ("file", "told"),
     [
-        ("test_it.py", "--opkit-rbac would write over it: .*test_it.py is no file of `pytest --opkit-rbac`"),
+        (
+            "test_it.py",
+            "--opkit-rbac will not overwrite this file: .*test_it.py was not written by `pytest --opkit-rbac`",
+        ),
         ("nowhere/used.json", "--opkit-rbac: there is no folder .*nowhere"),
     ],
 )

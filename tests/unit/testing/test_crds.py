@@ -155,7 +155,7 @@ def test_an_unusable_crd_is_not_skipped_silently(injector, caplog, content):
 
 def test_refused_definition_is_named_with_its_file(injector):
     """A definition that a server would refuse is a mistake that the author wants to know."""
-    with pytest.raises(ManifestError, match=r"crds/web\.yaml: the definition webs\.x\.io is refused: "):
+    with pytest.raises(ManifestError, match=r"crds/web\.yaml: the CRD webs\.x\.io was rejected: "):
         injector({"crds/web.yaml": DEFINITION.replace("scope: Namespaced", "scope: Everywhere")})
 
 

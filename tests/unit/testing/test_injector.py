@@ -604,7 +604,7 @@ def test_a_thread_that_blocks_for_real_is_told_by_name(monkeypatch):
     """On something that virtual time knows nothing of."""
     import threading
 
-    monkeypatch.setattr("opkit.testing._virtual_time.PATIENCE", 0.05)
+    monkeypatch.setattr("opkit.testing._virtual_time.THREAD_TIMEOUT", 0.05)
     event = threading.Event()
 
     def blocks():

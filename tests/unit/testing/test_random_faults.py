@@ -40,6 +40,6 @@ def test_a_town_is_left_whole(replicas):
     replica_group = replicas(registry, n=1, seed=3)
     disturb(replica_group, 300, most=1)
     assert replica_group[0].is_running and not replica_group[0].is_stuck and not replica_group.api.is_down
-    assert {"cut off", "paused", "killed", "started again"} <= {
+    assert {"cut off", "paused", "killed", "restarted"} <= {
         word for moment in replica_group._recorder.moments for word in [str(moment.what).partition(":")[0]]
     }

@@ -410,7 +410,7 @@ def test_settle_says_who_has_something_left(replicas):
 def test_settle_waits_for_a_leader(replica_group):
     """Without one nothing is at rest."""
     replica_group[0].operator.lose_lead()
-    with pytest.raises(NotSettled, match="nobody leads"):
+    with pytest.raises(NotSettled, match="there is no leader"):
         replica_group.settle(within=100)
 
 
