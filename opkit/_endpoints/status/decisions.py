@@ -145,6 +145,9 @@ _EVENTS = {"ADDED": "object first seen", "UPDATED": "object updated", "DELETED":
 
 def _event(one: Decision) -> str:
     what: str = _EVENTS.get(one["type"]) or one["type"]
+    old, new = one.get("generations") or (None, None)
+    if None not in (old, new) and old != new:
+        what = f"generation {old} -> {new}"
     if one["accepted"] and one["type"] == "DELETED":
         return what  # a delete handler's run has its own line
     if one["accepted"]:

@@ -219,6 +219,11 @@ def test_a_write_that_was_not_needed_is_told_once():
     ("event", "said"),
     [
         ({"accepted": True, "by": "every filter"}, "Object updated: reconcile queued"),
+        ({"accepted": True, "by": "", "generations": [1, 2]}, "Generation 1 -> 2: reconcile queued"),
+        ({"accepted": False, "by": "paused", "generations": [1, 2]}, "Generation 1 -> 2: ignored by the filter paused"),
+        ({"accepted": True, "by": "", "generations": [2, 2]}, "Object updated: reconcile queued"),
+        ({"accepted": True, "by": "", "generations": [None, None]}, "Object updated: reconcile queued"),
+        ({"accepted": True, "by": "", "generations": None}, "Object updated: reconcile queued"),
         ({"accepted": False, "by": "default"}, "ignored by the default filters, because no relevant field changed"),
         (
             {"accepted": False, "by": "default", "changed": ["labels"]},
