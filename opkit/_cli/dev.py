@@ -109,9 +109,9 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
         raise click.UsageError(f"{given[0]} is not supported by `opkit dev`; use `opkit run`")
     if not cluster and (options["kubeconfig"] or options["context"]):
         raise click.UsageError("to use the cluster of a kubeconfig, add --cluster")
-    if cluster and (options["embedded"] or options["applied"] or options["data"]):
+    if cluster and (options["embedded"] or options["applied"] or options["data"] or options["write_kubeconfig"]):
         raise click.UsageError(
-            "--embedded, --apply and --data are for the embedded server and cannot be combined with --cluster"
+            "--embedded, --apply, --data and --write-kubeconfig are for the embedded server and cannot be combined with --cluster"
         )
     command = [sys.executable, "-P", "-m", "opkit", "run", *context.meta[__name__]]
     page: _Page = contextlib.nullcontext()
@@ -127,7 +127,8 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
         if cluster:
             return asyncio.run(_run(Reloader(command, places, others=tuple, install=_nothing, log=_log), page))
         manifests = options["applied"] or [path for path in _MANIFESTS if Path(path).exists()]
-        return asyncio.run(_embedded([*command, "--embedded"], places, manifests, options["data"], page))
+        data, kubeconfig = options["data"], options["write_kubeconfig"]
+        return asyncio.run(_embedded([*command, "--embedded"], places, manifests, data, kubeconfig, page))
 
 
 def _log(text: str) -> None:
@@ -139,16 +140,22 @@ async def _nothing(_: object) -> None:
 
 
 async def _embedded(
-    command: Sequence[str], places: Sequence[Path], manifests: Sequence[str], data: str | None, page: _Page
+    command: Sequence[str],
+    places: Sequence[Path],
+    manifests: Sequence[str],
+    data: str | None,
+    kubeconfig: Path | None,
+    page: _Page,
 ) -> int:
     from opkit._apiserver.http.embedded import embedded_server
+    from opkit._cli.embedded import written_kubeconfig
     from opkit._cli.reload.contents import Contents
 
     async with embedded_server(data=data) as embedded:
         contents = Contents(embedded.server.store, manifests)
         install: Install = contents.renew
-        with embedded_environment(embedded.kubeconfig):
-            _log(f"The embedded API server is running. To use it: export KUBECONFIG={embedded.kubeconfig}")
+        with embedded_environment(embedded.kubeconfig), written_kubeconfig(embedded.kubeconfig, kubeconfig) as file:
+            _log(f"The embedded API server is running. To use it: export KUBECONFIG={file}")
             return await _run(Reloader(command, places, others=contents.files, install=install, log=_log), page)
 
 

@@ -11,6 +11,7 @@ import os
 import socket
 import sys
 from collections.abc import AsyncIterator, Callable
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -175,7 +176,15 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
     return wrapper
 
 
-@click.command()
+class _Run(click.Command):
+    """Keep the raw arguments, so that the summary can print a variant of the command."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.meta[__name__] = list(args)
+        return super().parse_args(ctx, args)
+
+
+@click.command(cls=_Run)
 @click.argument("paths", nargs=-1)
 @click.option("-m", "--module", "modules", multiple=True, help="A module with handlers. May be repeated.")
 @click.option(
@@ -197,6 +206,12 @@ def _logging_options(function: Callable[..., Any]) -> Callable[..., Any]:
     help="A file or directory of manifests to apply to the embedded server. May be repeated.",
 )
 @click.option("--data", type=click.Path(dir_okay=False), help="Persist the embedded server's objects in this file.")
+@click.option(
+    "--write-kubeconfig",
+    type=click.Path(dir_okay=False, path_type=Path),
+    callback=lambda _context, _option, path: path and path.absolute(),  # handlers may change the directory
+    help="Write the embedded server's kubeconfig to this file, for kubectl. It is removed on exit.",
+)
 @click.option("--until-idle", is_flag=True, help="Exit with a summary once everything is reconciled.")
 @click.option(
     "--timeout",
@@ -227,6 +242,7 @@ def run(
     embedded: bool,
     applied: tuple[str, ...],
     data: str | None,
+    write_kubeconfig: Path | None,
     until_idle: bool,
     timeout: float | None,
     strategy: str | None,
@@ -249,6 +265,8 @@ def run(
         raise click.UsageError("--apply is for the embedded server: add --embedded, or use `kubectl apply -f`")
     if data and not embedded:
         raise click.UsageError("--data is for the embedded server: add --embedded")
+    if write_kubeconfig and not embedded:
+        raise click.UsageError("--write-kubeconfig is for the embedded server: add --embedded")
     if timeout is not None and not until_idle:
         raise click.UsageError("--timeout only works with --until-idle")
     if embedded and (kubeconfig or context):
@@ -266,7 +284,7 @@ def run(
         if reservation is None:
             return _share(processes, endpoints, contextlib.nullcontext())
         plan = load(paths, modules).compile()  # for its CRDs: the handlers run in the child processes
-        return _share(processes, endpoints, _embedded(reservation, objects, data, plan))
+        return _share(processes, endpoints, _embedded(reservation, objects, data, plan, write_kubeconfig))
     link = member.open_link() if member is not None else None
     # Errors above are usage errors (exit status 2); errors below are in the user's files.
     settings = Settings() if member is None else member.settings()
@@ -312,7 +330,7 @@ def run(
         # Install this before user code can fork.
         stack.enter_context(default_signals_in_forks())
         runner = stack.enter_context(asyncio.Runner(loop_factory=_loop_factory()))
-        server = _embedded(reservation, objects, data, operator.plan) if reservation else None
+        server = _embedded(reservation, objects, data, operator.plan, write_kubeconfig, idle) if reservation else None
         shown = offered(operator) if link is None else _answering(link, operator)
         signals = Signals(operator, is_child=member is not None)
         status = 1
@@ -429,18 +447,26 @@ def _load_manifests(paths: tuple[str, ...]) -> list[dict[str, Any]]:
 
 @contextlib.asynccontextmanager
 async def _embedded(
-    reservation: Reservation, objects: list[dict[str, Any]], data: str | None, plan: Plan
+    reservation: Reservation,
+    objects: list[dict[str, Any]],
+    data: str | None,
+    plan: Plan,
+    kubeconfig: Path | None,
+    idle: IdleWatch | None = None,
 ) -> AsyncIterator[None]:
     """Run an API server in this process. The operator connects to it over HTTP."""
     # Imported lazily, because an operator on a real cluster does not need it.
     from opkit._apiserver.http.embedded import embedded_server
+    from opkit._cli.embedded import CreatedObjects, written_kubeconfig
 
     async with embedded_server(
         objects=objects, data=data, definitions=plan.definitions, reservation=reservation
     ) as embedded:
         # Again, because a handler module may have changed the environment when it was imported.
-        with embedded_environment(embedded.kubeconfig):
-            click.echo(
-                f"The embedded API server is running. To use it: export KUBECONFIG={embedded.kubeconfig}", err=True
-            )
+        with embedded_environment(embedded.kubeconfig), written_kubeconfig(embedded.kubeconfig, kubeconfig) as file:
+            click.echo(f"The embedded API server is running. To use it: export KUBECONFIG={file}", err=True)
+            created = CreatedObjects(embedded.server.store, plan) if idle is not None else None
             yield
+            if idle is not None and created is not None:
+                idle.created = str(created)
+                idle.hint = created.hint(click.get_current_context().meta[__name__], kubeconfig)

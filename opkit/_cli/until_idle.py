@@ -46,6 +46,8 @@ class IdleWatch:
         self._incomplete_since: float | None = None
         self.problems: list[str] = []
         """The problems other than failed handler calls, one line each."""
+        self.created = self.hint = ""
+        """The summary's list of created objects and its closing hint, with the embedded server."""
 
     async def run(self) -> None:
         """Stop the operator when there is nothing to wait for."""
@@ -70,8 +72,12 @@ class IdleWatch:
     def report(self) -> int:
         """Print the summary, and return the exit status."""
         echo(str(self._summary))
+        if self.created:
+            echo(f"\n{self.created}")
         for problem in self.problems:
             echo(f"Failed: {problem}")
+        if self.hint:
+            echo(f"\n{self.hint}")
         return 1 if self._summary.failed or self.problems else 0
 
     def _waiting_for(self, now: float) -> list[str]:

@@ -1,0 +1,139 @@
+"""Let the user inspect the embedded API server: write its kubeconfig, and list the objects that the operator created."""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import heapq
+import os
+import shlex
+import shutil
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import yaml
+
+from opkit._apiserver import topology
+from opkit._apiserver.storage.records import Record
+from opkit._apiserver.store import Store
+from opkit._cli.failure import Failure
+from opkit._core.api.body import metadata
+from opkit._core.api.resource import Resource
+from opkit._endpoints.status.formatting import table
+from opkit._registry.plan.plan import Plan
+
+_MAX_ROWS = 20
+
+# Records of the operator's activity, not results of it.
+_OMITTED = frozenset({("", "events"), ("events.k8s.io", "events"), ("coordination.k8s.io", "leases")})
+
+_KUBECONFIG = "opkit.kubeconfig"
+
+
+@contextlib.contextmanager
+def written_kubeconfig(source: Path, target: Path | None) -> Iterator[Path]:
+    """Copy the server's kubeconfig to `target`, if given, for the duration of the block. Yield the path to use."""
+    if target is None:
+        yield source
+        return
+    content = source.read_bytes()
+    try:
+        if _is_embedded_kubeconfig(target):  # left by a killed process
+            target.unlink()
+        with open(os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+            file.write(content)
+    except FileExistsError:
+        raise Failure(f"{target} already exists; pass a new file to --write-kubeconfig") from None
+    except OSError as error:
+        raise Failure(f"cannot write the kubeconfig to {target}: {error.strerror}") from error
+    try:
+        yield target
+    finally:
+        with contextlib.suppress(OSError):
+            if target.read_bytes() == content:  # otherwise another process has replaced it
+                target.unlink()
+
+
+def _is_embedded_kubeconfig(file: Path) -> bool:
+    """Return whether a file is a kubeconfig with only the embedded server's entries, and so is safe to replace."""
+    try:
+        config = yaml.safe_load(file.read_bytes()) if file.is_file() else {}
+        names = [[one["name"] for one in config[part]] for part in ("clusters", "contexts", "users")]
+        return names == [["opkit"]] * 3 and config["clusters"][0]["cluster"]["server"].startswith("http://127.0.0.1:")
+    except (OSError, yaml.YAMLError, LookupError, TypeError, AttributeError):
+        return False
+
+
+class CreatedObjects:
+    """Report the objects that were added to a store after this instance was created. Only metadata is shown."""
+
+    def __init__(self, store: Store, plan: Plan) -> None:
+        self._store = store
+        self._plan = plan
+        self._initial = {record.uid for _, record in store.all_records()}
+
+    def _created(self) -> Iterator[tuple[Resource, list[Record]]]:
+        by_kind = collections.defaultdict(list)
+        resources = {}
+        for kind, record in self._store.all_records():
+            if record.uid not in self._initial and kind.key not in _OMITTED:
+                if kind.key not in resources:
+                    resources[kind.key] = kind.preferred.resource()
+                by_kind[kind.key].append(record)
+        return ((resource, by_kind[key]) for key, resource in resources.items())
+
+    def __str__(self) -> str:
+        created = sorted(self._created(), key=lambda one: one[0].kind)
+        if not created:
+            return "The operator created no objects."
+        # Take the first objects of every kind, so that a numerous kind does not hide the others.
+        ranked = (
+            (rank, resource.kind, record)
+            for resource, records in created
+            for rank, record in enumerate(heapq.nsmallest(_MAX_ROWS, records, key=lambda record: record.key))
+        )
+        shown = heapq.nsmallest(_MAX_ROWS, ranked, key=lambda one: one[:2])
+        rows = sorted((kind, record.key, _owners(record)) for _, kind, record in shown)
+        lines = ["Objects created by the operator:", table([("KIND", "OBJECT", "OWNER"), *rows])]
+        if hidden := sum(len(records) for _, records in created) - len(rows):
+            totals = ", ".join(f"{len(records)} {resource.kind}" for resource, records in created)
+            lines.append(f"and {hidden} more (in total: {totals})")
+        return "\n".join(lines)
+
+    def hint(self, arguments: Sequence[str], kubeconfig: Path | None) -> str:
+        """Return the commands that repeat `opkit run` with these arguments, keep it running, and list its objects."""
+        command = [*_program(), "run", *_without_idle_options(arguments, add_kubeconfig=kubeconfig is None)]
+        served = topology.resources(self._store)
+        primary = [found for one in self._plan.resources for found in one.resource.select(served)]
+        names = dict.fromkeys(one.kind_name for one in (*primary, *(resource for resource, _ in self._created())))
+        kubectl = ["kubectl", "--kubeconfig", str(kubeconfig or _KUBECONFIG), "get", ",".join(names) or "crds", "-A"]
+        return (
+            f"To keep the operator running:\n    {shlex.join(command)}\n"
+            f"Then, in another terminal in this directory:\n    {shlex.join(kubectl)}"
+        )
+
+
+def _owners(record: Record) -> str:
+    owners = metadata(record.body()).get("ownerReferences") or ()
+    return ", ".join(f"{owner.get('kind')}/{owner.get('name')}" for owner in owners) or "-"
+
+
+def _program() -> list[str]:
+    """Return the command that started opkit, in a form that works in the user's shell."""
+    program = Path(sys.argv[0])
+    if program.name == "__main__.py":
+        return [sys.executable, "-m", "opkit"]
+    return [program.name if shutil.which(program.name) == sys.argv[0] else sys.argv[0]]
+
+
+def _without_idle_options(arguments: Sequence[str], *, add_kubeconfig: bool) -> list[str]:
+    """Remove `--until-idle` and `--timeout`, and optionally add `--write-kubeconfig`."""
+    end = arguments.index("--") if "--" in arguments else len(arguments)
+    kept, options = [], iter(arguments[:end])
+    for option in options:
+        if option == "--timeout":
+            next(options, None)
+        elif option != "--until-idle" and not option.startswith("--timeout="):
+            kept.append(option)
+    return [*kept, *(("--write-kubeconfig", _KUBECONFIG) if add_kubeconfig else ()), *arguments[end:]]
