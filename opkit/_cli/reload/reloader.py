@@ -9,16 +9,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import os
-import signal
-import socket
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
+from opkit._cli.child_process import ChildProcess
 from opkit._cli.reload.changes import FileWatcher
-from opkit._cli.reload.worker import GO, VARIABLE
+from opkit._cli.reload.worker import VARIABLE
 from opkit._registry.plan.printing import short_path
 from opkit.errors import OpkitError
 
@@ -39,69 +37,45 @@ Install = Callable[[Sequence[dict[str, Any]]], Awaitable[None]]
 class Version:
     """Manage the child process that runs one version of the operator."""
 
-    def __init__(self, process: asyncio.subprocess.Process, link: socket.socket) -> None:
+    def __init__(self, process: ChildProcess) -> None:
         self.since = time.time_ns()
         """The start time in nanoseconds. The process reads its files later than this."""
-        self._process = process
-        self._link = link
+        self.process = process
         self._is_stopping = False
 
     @classmethod
     async def start(cls, command: Sequence[str]) -> Version:
-        """Start a process that loads the handlers and then waits for `begin`."""
-        ours, theirs = socket.socketpair()
-        ours.setblocking(False)
-        with theirs:
-            process = await asyncio.create_subprocess_exec(
-                *command,
-                stdin=asyncio.subprocess.DEVNULL,
-                env={**os.environ, VARIABLE: str(theirs.fileno())},
-                pass_fds=[theirs.fileno()],
-                # Only the parent should receive the terminal's signals.
-                start_new_session=True,
-            )
-        return cls(process, ours)
+        """Start a process that loads the handlers and then waits for the go-ahead."""
+        return cls(await ChildProcess.start(command, lambda link: {VARIABLE: str(link)}))
 
     async def report(self) -> dict[str, Any] | None:
         """Wait for the process to report its files and CRDs. Return `None` if it exits first."""
         text = b""
         with contextlib.suppress(ConnectionError):
-            while part := await asyncio.get_running_loop().sock_recv(self._link, 2**16):
+            while part := await asyncio.get_running_loop().sock_recv(self.process.link, 2**16):
                 text += part
                 if text.endswith(b"\n"):
                     found: dict[str, Any] = json.loads(text)
                     return found
         return None
 
-    def begin(self) -> None:
-        """Let the process start its operator."""
-        with contextlib.suppress(ConnectionError):
-            self._link.send(GO)
-
     async def end(self) -> int:
         """Wait for the process to exit, and return its shell-style exit status."""
-        status = await self._process.wait()
-        self.kill()  # its leftover subprocesses
-        self._link.close()
-        return status if status >= 0 else 128 - status
+        status = await self.process.wait()
+        self.process.close()
+        return status
 
     async def stop(self, grace: float | None = _GRACE) -> int:
         """Stop the process gracefully, and kill it after `grace` seconds unless that is `None`."""
         if not self._is_stopping:  # a second signal would abort its graceful shutdown
             self._is_stopping = True
-            with contextlib.suppress(ProcessLookupError):
-                self._process.terminate()
+            self.process.terminate()
         try:
             async with asyncio.timeout(grace):
-                await self._process.wait()
+                return await self.end()
         except TimeoutError:
-            self.kill()
+            self.process.kill()
         return await self.end()
-
-    def kill(self) -> None:
-        """Kill the process and its subprocesses."""
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.killpg(self._process.pid, signal.SIGKILL)
 
 
 class Reloader:
@@ -144,7 +118,7 @@ class Reloader:
         """Kill the current and the next version."""
         for version in (self._now, self._next):
             if version is not None:
-                version.kill()
+                version.process.kill()
 
     async def _renew(self) -> FileWatcher | None:
         """Start the next version, switch to it if it loads, and return the files to watch."""
@@ -179,7 +153,7 @@ class Reloader:
         self._now, self._next = version, None
         self._files = set(files)
         self._folders |= {file.parent for file in self._files}
-        version.begin()
+        version.process.go_ahead()
 
     def _all_around(self) -> Iterator[Path]:
         """Yield every file whose change could fix a load error, including files that were not imported yet."""

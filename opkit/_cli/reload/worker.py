@@ -7,22 +7,20 @@ parent's go-ahead. It stops when the parent exits.
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import json
 import os
-import signal
 import socket
-import sys
 import threading
 
+from opkit._cli.child_process import keep_private, stop_orphan, wait_for_go_ahead
 from opkit._registry.loader import loaded_files
 from opkit._registry.loader.isolation import import_library
 from opkit._runtime.operator import Operator
 
 VARIABLE = "OPKIT_SUCCESSOR"
 """The environment variable with the descriptor of the socket to the parent."""
-
-GO = b"!"
 
 
 class Successor:
@@ -36,23 +34,15 @@ class Successor:
         # Do the slowest import while the previous version is still running.
         import_library("opkit._client.remote")
         message = {"files": loaded_files(), "definitions": operator.plan.definitions}
-        try:
-            self._link.sendall(json.dumps(message).encode() + b"\n")
-            if self._link.recv(len(GO)) != GO:
-                sys.exit(1)
-        except ConnectionError:
-            sys.exit(1)
+        wait_for_go_ahead(self._link, json.dumps(message).encode() + b"\n")
         # Use a thread, because the event loop may be blocked when the parent exits.
         threading.Thread(target=self._outlive, args=(operator,), name="opkit-link", daemon=True).start()
 
     def _outlive(self, operator: Operator) -> None:
         """Stop this process when the parent closes the socket."""
-        try:
+        with contextlib.suppress(OSError):
             self._link.recv(1)
-        except OSError:
-            pass
-        if not operator.is_stopping:  # a second signal would abort the graceful shutdown
-            os.kill(os.getpid(), signal.SIGTERM)
+        stop_orphan(operator)
 
 
 @functools.cache
@@ -61,5 +51,5 @@ def this_version() -> Successor | None:
     descriptor = os.environ.pop(VARIABLE, None)
     if descriptor is None:
         return None
-    os.set_inheritable(int(descriptor), False)  # subprocesses of handlers would keep it open
+    keep_private(int(descriptor))
     return Successor(socket.socket(fileno=int(descriptor)))

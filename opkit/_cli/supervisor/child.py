@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import dataclasses
 import math
-import os
 import signal
 import socket
 import sys
@@ -14,7 +13,8 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from opkit._cli.supervisor.link import GO, Progress, call
+from opkit._cli.child_process import ChildProcess
+from opkit._cli.supervisor.link import Progress, call
 from opkit._cli.supervisor.membership import VARIABLE
 from opkit._cli.supervisor.worker import WorkerInfo
 
@@ -40,7 +40,7 @@ class Child:
         self.number = member.number
         self._member = member
         self._on_progress = on_progress
-        self._process: asyncio.subprocess.Process | None = None
+        self._process: ChildProcess | None = None
         self._link: socket.socket | None = None
         """The socket to the process, while it accepts connections."""
         self._since = math.inf
@@ -67,45 +67,33 @@ class Child:
 
         The process starts immediately, but loads the handlers only once `may_load` is set.
         """
-        ours, theirs = socket.socketpair()
-        ours.setblocking(False)
-        member = dataclasses.replace(self._member, link=theirs.fileno())
         self.starts += 1
-        with ours, theirs:
-            self._process = process = await asyncio.create_subprocess_exec(
-                sys.executable,
-                *sys.orig_argv[1:],
-                stdin=asyncio.subprocess.DEVNULL,
-                env={**os.environ, VARIABLE: member.as_text()},
-                pass_fds=(member.link, member.log_lock),
-                # Only the parent should receive the terminal's signals.
-                start_new_session=True,
-            )
-            theirs.close()
-            self._since = math.inf
-            if self._end is not None:  # `end` was called while the process was starting
-                self.end(self._end)
-            hearing = asyncio.create_task(self._on_link(ours, may_load), name=f"progress of process {self.number}")
+        self._process = process = await ChildProcess.start(
+            [sys.executable, *sys.orig_argv[1:]],
+            lambda link: {VARIABLE: dataclasses.replace(self._member, link=link).as_text()},
+            pass_fds=[self._member.log_lock],
+        )
+        self._since = math.inf
+        if self._end is not None:  # `end` was called while the process was starting
+            self.end(self._end)
+        progress = asyncio.create_task(self._follow(process, may_load), name=f"progress of process {self.number}")
+        with contextlib.closing(process):
             try:
-                status = await process.wait()
+                return await process.wait()
             finally:
                 self._link = self._process = None
-                hearing.cancel()
-                await asyncio.wait({hearing})
-        # Its leftover subprocesses could still work on objects that its replacement takes over.
-        _kill_group(process.pid)
-        return status if status >= 0 else 128 - status
+                progress.cancel()
+                await asyncio.wait({progress})
 
-    async def _on_link(self, link: socket.socket, may_load: asyncio.Event) -> None:
+    async def _follow(self, process: ChildProcess, may_load: asyncio.Event) -> None:
         """Give the process the go-ahead, and forward its progress reports."""
-        loop = asyncio.get_running_loop()
         await may_load.wait()
         self._since = time.monotonic()
+        process.go_ahead()
         with contextlib.suppress(ConnectionError):  # the process has exited
-            await loop.sock_sendall(link, GO)
-            while word := await loop.sock_recv(link, 1):
-                self._link = link
-                self._on_progress(Progress(word))
+            while stage := await asyncio.get_running_loop().sock_recv(process.link, 1):
+                self._link = process.link
+                self._on_progress(Progress(stage))
 
     async def ask(self, path: str, method: str = "GET", token: str | None = None) -> ChildResponse | None:
         """Send an HTTP request to the process. Return `None` if it is not running or does not respond."""
@@ -118,20 +106,14 @@ class Child:
             return None
 
     def end(self, how: signal.Signals) -> None:
-        """Signal the process, or the one that is being started. SIGKILL also kills its subprocesses."""
+        """Send SIGTERM or SIGKILL to the process, or to the one that is being started."""
         self._end = how
         if self._process is None:
             return
         if how is signal.SIGKILL:
-            _kill_group(self._process.pid)
+            self._process.kill()
         else:
-            with contextlib.suppress(ProcessLookupError):
-                self._process.send_signal(how)
-
-
-def _kill_group(pid: int) -> None:
-    with contextlib.suppress(ProcessLookupError, PermissionError):
-        os.killpg(pid, signal.SIGKILL)
+            self._process.terminate()
 
 
 async def _send_request(connection: socket.socket, method: str, path: str, token: str | None) -> ChildResponse:

@@ -10,9 +10,6 @@ from __future__ import annotations
 import enum
 import socket
 
-GO = b"!"
-"""The go-ahead to load the handlers."""
-
 
 class Progress(enum.Enum):
     """Name the startup stages that a child reports."""

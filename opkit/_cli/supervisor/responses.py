@@ -10,13 +10,12 @@ import asyncio
 import contextlib
 import importlib
 import logging
-import os
-import signal
 import socket
 import threading
 from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING
 
+from opkit._cli.child_process import stop_orphan
 from opkit._cli.supervisor.link import Progress, called
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.status.recent import Recent
@@ -61,9 +60,9 @@ def _listen(
             loop.call_soon_threadsafe(calls.put_nowait, connection)
         except RuntimeError:  # the loop has ended
             connection.close()
-    if not operator.is_stopping:  # a second signal would abort the graceful shutdown
+    if not operator.is_stopping:
         logger.warning("The parent process has exited; stopping.")
-        os.kill(os.getpid(), signal.SIGTERM)
+    stop_orphan(operator)
 
 
 async def _report(link: socket.socket, operator: Operator) -> None:

@@ -18,7 +18,7 @@ import tempfile
 from collections.abc import Iterator
 from types import TracebackType
 
-from opkit._cli.supervisor.link import GO
+from opkit._cli.child_process import keep_private, wait_for_go_ahead
 from opkit._core.config.settings import LeaderElectionMode, Settings
 from opkit._leaderelection.pod_identity import PodIdentity
 
@@ -64,8 +64,7 @@ class WorkerInfo:
         # most of them over.
         importlib.import_module("opkit._client.remote")
         link = socket.socket(fileno=self.link)
-        if link.recv(len(GO)) != GO:
-            sys.exit(1)
+        wait_for_go_ahead(link)
         return link
 
 
@@ -73,7 +72,7 @@ def joined(text: str) -> WorkerInfo:
     """Set up this process as the child that the parent described."""
     member = WorkerInfo(**json.loads(text))
     for descriptor in (member.link, member.log_lock):
-        os.set_inheritable(descriptor, False)  # subprocesses of handlers would keep them open
+        keep_private(descriptor)
     _write_lines()
     return member
 

@@ -1,0 +1,100 @@
+"""
+Start and stop the child processes of `opkit dev` and `opkit run --processes`.
+
+Parent and child share a socket pair, over which the parent gives the child its go-ahead. The system closes a socket
+when its process exits, however that happens, so each side notices the other's exit.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import sys
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from opkit._runtime.operator import Operator
+
+_GO = b"!"
+
+
+class ChildProcess:
+    """Control one child process and its subprocesses from the parent."""
+
+    def __init__(self, process: asyncio.subprocess.Process, link: socket.socket) -> None:
+        self._process = process
+        self.link = link
+        """The parent's end of the socket pair, in non-blocking mode."""
+
+    @classmethod
+    async def start(
+        cls, command: Sequence[str], variables: Callable[[int], dict[str, str]], pass_fds: Sequence[int] = ()
+    ) -> ChildProcess:
+        """Start a process. `variables` returns its extra environment, given the descriptor of its socket."""
+        ours, theirs = socket.socketpair()
+        ours.setblocking(False)
+        with theirs:
+            try:
+                process = await asyncio.create_subprocess_exec(
+                    *command,
+                    stdin=asyncio.subprocess.DEVNULL,
+                    env={**os.environ, **variables(theirs.fileno())},
+                    pass_fds=(theirs.fileno(), *pass_fds),
+                    # Only the parent should receive the terminal's signals.
+                    start_new_session=True,
+                )
+            except BaseException:
+                ours.close()
+                raise
+        return cls(process, ours)
+
+    def go_ahead(self) -> None:
+        """Let the process continue from `wait_for_go_ahead`."""
+        with contextlib.suppress(ConnectionError):  # the process has exited
+            self.link.send(_GO)
+
+    async def wait(self) -> int:
+        """Wait for the process to exit, kill its leftover subprocesses, and return its shell-style exit status."""
+        status = await self._process.wait()
+        # They could still work on objects that the next process takes over.
+        self.kill()
+        return status if status >= 0 else 128 - status
+
+    def terminate(self) -> None:
+        """Send SIGTERM. A second one aborts the process's graceful shutdown."""
+        with contextlib.suppress(ProcessLookupError):
+            self._process.terminate()
+
+    def kill(self) -> None:
+        """Kill the process and its subprocesses."""
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._process.pid, signal.SIGKILL)
+
+    def close(self) -> None:
+        """Close the socket to the process."""
+        self.link.close()
+
+
+def keep_private(descriptor: int) -> None:
+    """Keep subprocesses of handlers from inheriting a descriptor, which they would hold open."""
+    os.set_inheritable(descriptor, False)
+
+
+def wait_for_go_ahead(link: socket.socket, report: bytes = b"") -> None:
+    """Send `report` to the parent, and block until its go-ahead. Exit if the parent is gone."""
+    with contextlib.suppress(ConnectionError):
+        if report:
+            link.sendall(report)
+        if link.recv(len(_GO)) == _GO:
+            return
+    sys.exit(1)
+
+
+def stop_orphan(operator: Operator) -> None:
+    """Stop this process gracefully after its parent has exited. Safe to call from a thread."""
+    if not operator.is_stopping:  # a second signal would abort the graceful shutdown
+        os.kill(os.getpid(), signal.SIGTERM)
