@@ -5,9 +5,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import datetime
-import random
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from types import TracebackType
 from typing import Any, Literal
 
 from opkit._apiserver.faults import StreamFailure
@@ -16,24 +14,20 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.config.settings import Settings
 from opkit._core.reconcile.triggers import Trigger
 from opkit.testing._cluster_edits import as_received, describe
-from opkit.testing._convergence import History, check, remembered
-from opkit.testing._crds import define
-from opkit.testing._failures import NotSettled, verify
+from opkit.testing._convergence import check, remembered
+from opkit.testing._failures import NotSettled
 from opkit.testing._gates import Gate, Gates
+from opkit.testing._harness import Harness
 from opkit.testing._observations import Observations
 from opkit.testing._process import Connection, Process
-from opkit.testing._recorder import Recorder
 from opkit.testing._references import Reference, ResourceName, UnknownResource
 from opkit.testing._sources import Code, Handlers
-from opkit.testing._virtual_time import VirtualLoop, no_real_sleep
-
-START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
-"""The default wall-clock time at which a test starts."""
+from opkit.testing._virtual_time import VirtualLoop
 
 _RESYNC = frozenset({Trigger.RESYNC})
 
 
-class FakeEventInjector(Observations):
+class FakeEventInjector(Harness, Observations):
     """
     Run one operator against a simulated API server in virtual time, without sockets or sleeping.
 
@@ -69,85 +63,39 @@ class FakeEventInjector(Observations):
         clients: Mapping[str, Any] | None = None,
         collect_garbage: bool = True,
     ) -> None:
-        self.seed = seed
-        self._code = handlers if isinstance(handlers, Code) else Code.of(handlers)
-        self._owns_code = True
-        self._settings = settings or Settings()
-        self._start = start or START
-        self._namespaces = tuple(namespaces)
-        self._clients = clients
-        self._collect_garbage = collect_garbage
         self._gates = Gates()
-        self._loop = VirtualLoop(seed)
-        self._loop.set_exception_handler(self._on_loop_error)
-        try:
-            store = Store(self._wall, random.Random(seed), collect_garbage=collect_garbage)
-            plan = self._code.registry.compile(self._settings)
-            super().__init__(store, plan, Recorder(self._loop.time))
-            define(store, plan, self._code.folders)
-            self._guesses.define_missing()
-        except BaseException:
-            self._loop.close()
-            self._code.close()
-            raise
-        self.history = History()
-        """The test's steps so far, for `check_converges`."""
-        self._errors: list[BaseException] = []
-        self._raised: list[BaseException] = []
-        self._closed = False
+        loop: VirtualLoop | None = None  # the clock is read during setup, before the loop exists
+        super().__init__(
+            handlers,
+            settings,
+            seed,
+            start,
+            namespaces=namespaces,
+            clients=clients,
+            collect_garbage=collect_garbage,
+            now=lambda: 0.0 if loop is None else loop.time(),
+        )
+        self._loop = loop = self._new_loop(seed)
 
-    def _wall(self) -> datetime.datetime:
-        return self._start + datetime.timedelta(seconds=self._loop.time())
+    def _processes(self) -> Sequence[Process]:
+        return [] if self._process is None else [self._process]
 
-    def _on_loop_error(self, _loop: object, context: dict[str, Any]) -> None:
-        self._errors.append(context.get("exception") or RuntimeError(str(context.get("message"))))
-
-    def __enter__(self) -> FakeEventInjector:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        if error is None:
-            self.close()
-        else:
-            with contextlib.suppress(BaseException):  # do not mask the test's own error
-                self.close()
-
-    def close(self) -> None:
-        """Stop the operator, and raise any unreported problem: an internal error, a leftover task or a real sleep."""
-        if self._closed:
-            return
-        self._closed = True
-        leftovers: list[str] = []
-        try:
-            if self._process is not None and not self._process.has_ended:
-                with self._running():
-                    self._process.stop()
-                    leftovers = self._process.leftovers()
-                    self._process.kill()
-        finally:
-            self._loop.close()
-            if self._owns_code:
-                self._code.close()
-        ended = self._process.error() if self._process is not None else None
-        errors = [
-            *self._errors,
-            *self._loop.errors,
-            *self._recorder.bugs,
-            *self._recorder.take_mistakes(),
-            *([ended] if ended is not None else []),
-        ]
-        verify([error for error in errors if error not in self._raised], leftovers)
+    def _stop(self) -> list[str]:
+        if self._process is None or self._process.has_ended:
+            return []
+        with self._running() as process:
+            process.stop()
+            leftovers = process.leftovers()
+            process.kill()
+        return leftovers
 
     @contextlib.contextmanager
     def _running(self) -> Iterator[Process]:
         """Start the operator if needed, forbid real sleeps during the block, and raise runtime errors afterwards."""
         if self._process is None:
             self._process = self._new_process()
-        with no_real_sleep(self._loop), self._code.in_place():
+        with self._guarded():
             yield self._process
-        self._raise_errors()
 
     def _new_process(self) -> Process:
         cluster = Connection(self.store, self._guesses, faults=self._faults, bookmark_interval=None)
@@ -163,17 +111,6 @@ class FakeEventInjector(Observations):
             namespaces=self._namespaces,
             clients=self._clients,
         )
-
-    def _raise_errors(self) -> None:
-        errors = [*self._loop.errors, *self._recorder.bugs, *self._recorder.take_mistakes()]
-        self._loop.errors.clear()
-        self._recorder.bugs.clear()
-        if self._process is not None and (ended := self._process.error()) is not None:
-            errors.append(ended)
-        errors = [error for error in errors if error not in self._raised]
-        # Raise each error once, so that a test that expects it does not fail again on close.
-        self._raised += errors[:1]
-        verify(errors, ())
 
     @remembered
     def restart(self, kill: bool = False) -> None:

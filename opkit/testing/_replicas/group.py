@@ -13,7 +13,6 @@ import datetime
 import functools
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from types import TracebackType
 from typing import Any, Protocol
 
 from opkit._apiserver import topology
@@ -32,20 +31,16 @@ from opkit._registry.plan.plan import Plan
 from opkit._registry.registry import Registry
 from opkit._runtime.observers.observer import Observer, Refusal
 from opkit.errors import OpkitError
-from opkit.testing._convergence import History
-from opkit.testing._crds import define
-from opkit.testing._failures import NotSettled, verify
+from opkit.testing._failures import NotSettled
 from opkit.testing._gates import Gates
-from opkit.testing._injector import START
-from opkit.testing._observations import Records
+from opkit.testing._harness import Harness
 from opkit.testing._process import Process
-from opkit.testing._recorder import Recorder
 from opkit.testing._references import endpoint_of
 from opkit.testing._replicas.leases import Lease
 from opkit.testing._replicas.network import ApiServer, Network, NetworkConnection, Timeline
 from opkit.testing._replicas.replica import Replica
 from opkit.testing._sources import Code, Handlers
-from opkit.testing._virtual_time import VirtualLoop, apart_from_running_loop, no_real_sleep
+from opkit.testing._virtual_time import apart_from_running_loop
 
 # Resources that any replica may write at any time: those of leader election, and Events.
 _FREE = frozenset({"leases", "selfsubjectaccessreviews", "events"})
@@ -199,7 +194,7 @@ def _with_election(registry: Registry) -> Registry:
     return copied
 
 
-class ReplicaGroup(Records):
+class ReplicaGroup(Harness):
     """
     Run `n` replicas of one operator against a simulated API server, in virtual time.
 
@@ -240,46 +235,31 @@ class ReplicaGroup(Records):
         clients: Mapping[str, Any] | None = None,
         collect_garbage: bool = True,
     ) -> None:
-        self.seed = seed
-        self.history = History()
-        self._code = handlers if isinstance(handlers, Code) else Code.of(handlers)
-        self._settings = settings or Settings()
-        self._elects = settings is None and n > 1
-        self._start = start or START
-        self._namespaces = tuple(namespaces)
-        self._clients = clients
         self._timeline = timeline = Timeline()
+        super().__init__(
+            handlers,
+            settings,
+            seed,
+            start,
+            namespaces=namespaces,
+            clients=clients,
+            collect_garbage=collect_garbage,
+            now=lambda: timeline.now,
+        )
+        self._elects = settings is None and n > 1
         self._replicas: list[Replica] = []
         self._overlaps, self._served = OverlapChecker(self._replicas), ReconcileTracker()
-        self._raised: list[BaseException] = []
-        self._errors: list[BaseException] = []
-        self._closed = False
         chance = random.Random(seed) if seed else None
-        try:
-            store = Store(self._wall, random.Random(seed), collect_garbage=collect_garbage)
-            plan = self._code.registry.compile(self._settings)
-            super().__init__(store, plan, Recorder(lambda: timeline.now))
-            self._plan = plan
-            define(store, plan, self._code.folders)
-            self._guesses.define_missing()
-            self._network = Network(timeline, chance)
-            self.api = ApiServer(timeline, self._faults, chance)
+        self._network = Network(timeline, chance)
+        self.api = ApiServer(timeline, self._faults, chance)
+        with self._releasing_on_error():
             for _ in range(n):
                 self.join()
-        except BaseException:
-            for replica in self._replicas:
-                replica.loop.close()
-            self._code.close()
-            raise
-
-    def _wall(self) -> datetime.datetime:
-        return self._start + datetime.timedelta(seconds=self._timeline.now)
 
     def join(self) -> Replica:
         """Start another replica in a new pod, and return it."""
         name = f"pod-{len(self._replicas)}"
-        loop = VirtualLoop(self._seed_of(name) if self.seed else 0)
-        loop.set_exception_handler(self._on_loop_error)
+        loop = self._new_loop(self._seed_of(name) if self.seed else 0)
         replica = Replica(name, loop, self._network, self._recorder, self._new_process, self._running)
         self._replicas.append(replica)
         return replica
@@ -318,9 +298,6 @@ class ReplicaGroup(Records):
                     one.restart()
             self.advance(0)
         getattr(replica.operator, method)()
-
-    def _on_loop_error(self, _loop: object, context: dict[str, Any]) -> None:
-        self._errors.append(context.get("exception") or RuntimeError(str(context.get("message"))))
 
     def __getitem__(self, number: int) -> Replica:
         return self._replicas[number]
@@ -362,7 +339,7 @@ class ReplicaGroup(Records):
         with self._running():
             self._run_until(deadline, lambda: not self._unrest())
             if unrest := self._unrest():
-                verify(self._unnoticed(), ())  # such as a failed startup, which is the better explanation
+                self._raise_errors()  # such as a failed startup, which is the better explanation
                 raise NotSettled(f"not settled within {within:g} s of virtual time: {unrest}")
             for replica in self._replicas:
                 if replica.is_running and not replica.is_paused:
@@ -433,34 +410,16 @@ class ReplicaGroup(Records):
             lines = "\n  ".join(missing)
             raise AssertionError(f"not reconciled:\n  {lines}\n{self.timeline(_LAST)}")
 
-    def __enter__(self) -> ReplicaGroup:
-        return self
+    def _processes(self) -> Sequence[Process]:
+        return [replica.process for replica in self._replicas]
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        if error is None:
-            self.close()
-        else:
-            with contextlib.suppress(BaseException):  # do not mask the test's own error
-                self.close()
-
-    def close(self) -> None:
-        """Stop all replicas, and raise any unreported problem: an internal error, a leftover task or a real sleep."""
-        if self._closed:
-            return
-        self._closed, self._overlaps.is_watching = True, False
-        leftovers: list[str] = []
-        try:
-            with self._running():
-                leftovers = self._stop_all()
-                for replica in self._replicas:
-                    replica.process.kill()
-        finally:
+    def _stop(self) -> list[str]:
+        self._overlaps.is_watching = False
+        with self._running():
+            leftovers = self._stop_all()
             for replica in self._replicas:
-                replica.loop.close()
-            self._code.close()
-        verify(self._errors, leftovers)
+                replica.process.kill()
+        return leftovers
 
     def _stop_all(self) -> list[str]:
         """Gracefully stop the replicas that can reach the API server, and return their leftover tasks."""
@@ -476,23 +435,8 @@ class ReplicaGroup(Records):
         """Forbid real sleeps during the block, and raise runtime errors afterwards."""
         for replica in self._replicas:
             replica.reconsider()
-        with no_real_sleep(*(replica.loop for replica in self._replicas)), self._code.in_place():
+        with self._guarded():
             yield
-        verify(self._unnoticed(), ())
-
-    def _unnoticed(self) -> list[BaseException]:
-        """Return the runtime errors that occurred since the last call."""
-        errors = [*self._recorder.bugs, *self._recorder.take_mistakes()]
-        self._recorder.bugs.clear()
-        for replica in self._replicas:
-            errors += replica.loop.errors
-            replica.loop.errors.clear()
-            if (ended := replica.process.error()) is not None:
-                errors.append(ended)
-        errors = [error for error in errors if error not in self._raised]
-        # Raise each error once, so that a test that expects it does not fail again on close.
-        self._raised += errors[:1]
-        return errors
 
 
 Town = ReplicaGroup

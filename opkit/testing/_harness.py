@@ -1,0 +1,145 @@
+"""Provide the setup, error collection and teardown that `FakeEventInjector` and `ReplicaGroup` share."""
+
+from __future__ import annotations
+
+import abc
+import contextlib
+import datetime
+import random
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from types import TracebackType
+from typing import Any, Self
+
+from opkit._apiserver.store import Store
+from opkit._core.config.settings import Settings
+from opkit.testing._convergence import History
+from opkit.testing._crds import define
+from opkit.testing._failures import verify
+from opkit.testing._observations import Records
+from opkit.testing._process import Process
+from opkit.testing._recorder import Recorder
+from opkit.testing._sources import Code, Handlers
+from opkit.testing._virtual_time import VirtualLoop, no_real_sleep
+
+START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
+"""The default wall-clock time at which a test starts."""
+
+
+class Harness(Records, abc.ABC):
+    """Own a test's handlers, store and virtual loops, and raise the errors that occur outside handler calls."""
+
+    def __init__(
+        self,
+        handlers: Handlers | Code,
+        settings: Settings | None,
+        seed: int,
+        start: datetime.datetime | None,
+        *,
+        namespaces: Sequence[str],
+        clients: Mapping[str, Any] | None,
+        collect_garbage: bool,
+        now: Callable[[], float],
+    ) -> None:
+        self.seed = seed
+        self.history = History()
+        """The test's steps so far, for `check_converges`."""
+        self._settings = settings or Settings()
+        self._start = start or START
+        self._namespaces = tuple(namespaces)
+        self._clients = clients
+        self._collect_garbage = collect_garbage
+        self._now = now
+        self._loops: list[VirtualLoop] = []
+        self._task_errors: list[BaseException] = []
+        self._raised: list[BaseException] = []
+        self._closed = False
+        self._code = handlers if isinstance(handlers, Code) else Code.of(handlers)
+        self._owns_code = True
+        with self._releasing_on_error():
+            store = Store(self._wall, random.Random(seed), collect_garbage=collect_garbage)
+            self._plan = self._code.registry.compile(self._settings)
+            super().__init__(store, self._plan, Recorder(now))
+            define(store, self._plan, self._code.folders)
+            self._guesses.define_missing()
+
+    @abc.abstractmethod
+    def _processes(self) -> Sequence[Process]:
+        """Return the current process of each replica."""
+
+    @abc.abstractmethod
+    def _stop(self) -> list[str]:
+        """Stop all processes, and return the names of the tasks that they left running."""
+
+    def _wall(self) -> datetime.datetime:
+        return self._start + datetime.timedelta(seconds=self._now())
+
+    def _new_loop(self, seed: int) -> VirtualLoop:
+        """Create a loop whose errors are collected, and which is closed with the harness."""
+        loop = VirtualLoop(seed)
+        loop.set_exception_handler(self._on_loop_error)
+        self._loops.append(loop)
+        return loop
+
+    def _on_loop_error(self, _loop: object, context: dict[str, Any]) -> None:
+        self._task_errors.append(context.get("exception") or RuntimeError(str(context.get("message"))))
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        if error is None:
+            self.close()
+        else:
+            with contextlib.suppress(BaseException):  # do not mask the test's own error
+                self.close()
+
+    def close(self) -> None:
+        """Stop the operator, and raise any unreported problem: an internal error, a leftover task or a real sleep."""
+        if self._closed:
+            return
+        self._closed = True
+        try:
+            leftovers = self._stop()
+        finally:
+            self._release()
+        unraised = [error for error in self._task_errors if error not in self._raised]
+        verify([*unraised, *self._take_errors()], leftovers)
+
+    def _release(self) -> None:
+        for loop in self._loops:
+            loop.close()
+        if self._owns_code:
+            self._code.close()
+
+    @contextlib.contextmanager
+    def _releasing_on_error(self) -> Iterator[None]:
+        try:
+            yield
+        except BaseException:
+            self._release()
+            raise
+
+    @contextlib.contextmanager
+    def _guarded(self) -> Iterator[None]:
+        """Forbid real sleeps during a block in which handlers run, and raise runtime errors afterwards."""
+        with no_real_sleep(*self._loops), self._code.in_place():
+            yield
+        self._raise_errors()
+
+    def _raise_errors(self) -> None:
+        verify(self._take_errors(), ())
+
+    def _take_errors(self) -> list[BaseException]:
+        """Return the runtime errors that occurred since the last call."""
+        errors = [error for loop in self._loops for error in loop.errors]
+        errors += [*self._recorder.bugs, *self._recorder.take_mistakes()]
+        errors += [error for process in self._processes() if (error := process.error()) is not None]
+        for loop in self._loops:
+            loop.errors.clear()
+        self._recorder.bugs.clear()
+        errors = [error for error in errors if error not in self._raised]
+        # Raise each error once, so that a test that expects it does not fail again on close.
+        self._raised += errors[:1]
+        return errors
