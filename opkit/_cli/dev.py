@@ -110,9 +110,7 @@ def _dev(context: click.Context, /, cluster: bool, browser: bool, **options: Any
     if not cluster and (options["kubeconfig"] or options["context"]):
         raise click.UsageError("to use the cluster of a kubeconfig, add --cluster")
     if cluster and (options["embedded"] or options["applied"] or options["data"] or options["write_kubeconfig"]):
-        raise click.UsageError(
-            "--embedded, --apply, --data and --write-kubeconfig are for the embedded server and cannot be combined with --cluster"
-        )
+        raise click.UsageError("--embedded, --apply, --data and --write-kubeconfig cannot be combined with --cluster")
     command = [sys.executable, "-P", "-m", "opkit", "run", *context.meta[__name__]]
     page: _Page = contextlib.nullcontext()
     if options["page"] is None:

@@ -1,4 +1,4 @@
-"""Let the user inspect the embedded API server: write its kubeconfig, and list the objects that the operator created."""
+"""Write the embedded API server's kubeconfig, and list the objects that the operator created in it."""
 
 from __future__ import annotations
 
