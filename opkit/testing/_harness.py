@@ -8,7 +8,7 @@ import datetime
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import TracebackType
-from typing import Any, Self
+from typing import Any
 
 from opkit._apiserver.store import Store
 from opkit._core.config.settings import Settings
@@ -82,9 +82,6 @@ class Harness(Records, abc.ABC):
 
     def _on_loop_error(self, _loop: object, context: dict[str, Any]) -> None:
         self._task_errors.append(context.get("exception") or RuntimeError(str(context.get("message"))))
-
-    def __enter__(self) -> Self:
-        return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None

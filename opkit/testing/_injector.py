@@ -77,6 +77,9 @@ class FakeEventInjector(Harness, Observations):
         )
         self._loop = loop = self._new_loop(seed)
 
+    def __enter__(self) -> FakeEventInjector:
+        return self
+
     def _processes(self) -> Sequence[Process]:
         return [] if self._process is None else [self._process]
 

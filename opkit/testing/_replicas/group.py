@@ -410,6 +410,9 @@ class ReplicaGroup(Harness):
             lines = "\n  ".join(missing)
             raise AssertionError(f"not reconciled:\n  {lines}\n{self.timeline(_LAST)}")
 
+    def __enter__(self) -> ReplicaGroup:
+        return self
+
     def _processes(self) -> Sequence[Process]:
         return [replica.process for replica in self._replicas]
 

@@ -288,3 +288,17 @@ def test_the_embedded_server_is_a_fixture(session):
             with urllib.request.urlopen(request) as answer:
                 assert answer.status == 200
     """).assert_outcomes(passed=1)
+
+
+def test_requests_of_replicas_are_recorded_for_rbac(session, pytester):
+    """Leader election requests are omitted."""
+    test = """
+    def test_it(replicas):
+        group = replicas("handlers.py", n=2)
+        group.add("webapps", "shop")
+        group.settle()
+    """
+    session(test, "--opkit-rbac=used.json", apart=True).assert_outcomes(passed=1)
+    rules = json.loads((pytester.path / "used.json").read_text())["rules"]
+    used = {rule["resources"][0]: rule["verbs"] for rule in rules}
+    assert {"list", "watch"} <= set(used["webapps"]) and "leases" not in used
