@@ -170,14 +170,14 @@ async def _run(versions: Reloader, page: _Page) -> int:
 def _signals(running: asyncio.Task[int], versions: Reloader) -> Iterator[None]:
     loop = asyncio.get_running_loop()
 
-    def heed() -> None:
+    def on_signal() -> None:
         if not running.cancelling():
             running.cancel()
         else:
             versions.kill()
 
     for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, heed)
+        loop.add_signal_handler(number, on_signal)
     try:
         yield
     finally:

@@ -77,7 +77,7 @@ _FULL = "[%(asctime)s] %(name)-20.20s [%(levelname)-8.8s] %(message)s"
 _NOISY = ("aiohttp", "kopf", "urllib3", "kubernetes")
 
 # All of opkit's loggers. They are created up front to protect them from `logging.config`.
-_OURS = (
+_OPKIT_LOGGERS = (
     "opkit", "opkit.activities", "opkit.apiserver", "opkit.apiserver.server", "opkit.apiserver.state", "opkit.backlog",
     "opkit.cluster", "opkit.coordinator", "opkit.discovery", "opkit.doors", "opkit.events",
     "opkit.finalizers", "opkit.lease", "opkit.metrics", "opkit.objects", "opkit.operator", "opkit.polling",
@@ -147,19 +147,19 @@ def configure(
     root.setLevel(logging.DEBUG if debug or verbose else logging.WARNING if quiet else logging.INFO)
     for name in _NOISY:
         logging.getLogger(name).setLevel(logging.NOTSET if debug else logging.CRITICAL)
-    keep_switched_on()
+    protect_loggers()
     # asyncio's errors are the only report of failures in tasks that handlers never await.
     logging.getLogger("asyncio").setLevel(logging.NOTSET if debug else logging.ERROR)
 
 
-def keep_switched_on() -> None:
+def protect_loggers() -> None:
     """
     Prevent `logging.config` from disabling opkit's loggers.
 
     By default it disables all existing loggers, which users rarely intend. Levels, handlers and setting `disabled`
     directly still work.
     """
-    for name in _OURS:
+    for name in _OPKIT_LOGGERS:
         logger = logging.getLogger(name)
         if type(logger) is logging.Logger:
             logger.__class__ = _KeptLogger

@@ -22,11 +22,11 @@ from opkit._cli.failure import report_errors
 from opkit._cli.logs import LogFormat, configure, use_log_lock
 from opkit._cli.namespaces import namespace_list
 from opkit._cli.queue_options import QueueOptions, queue_options
-from opkit._cli.reload.worker import this_version
-from opkit._cli.signals import Signals, default_signals_in_forks, leave_behind, leave_to_others
+from opkit._cli.reload.worker import current_dev_child
+from opkit._cli.signals import Signals, default_signals_in_forks, exit_for_handover, exit_with_leftovers
 from opkit._cli.supervisor.membership import current_worker
 from opkit._core.config.settings import LeaderElectionMode, ReconcileStrategy, Settings
-from opkit._endpoints.status.local_socket import offered
+from opkit._endpoints.status.local_socket import serving_status
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._registry.loader import load
 from opkit._registry.loader.isolation import import_library
@@ -273,7 +273,7 @@ def run(
         raise click.UsageError("--kubeconfig and --context can't be combined with --embedded")
     if processes is not None and sys.platform == "win32":
         raise click.UsageError("--processes does not work on Windows")
-    member, version = current_worker(), this_version()
+    member, version = current_worker(), current_dev_child()
     # A child process uses its parent's server.
     reservation = _reserve_embedded() if embedded and member is None and version is None else None
     objects = _load_manifests(applied) if reservation else []
@@ -307,7 +307,7 @@ def run(
         observers=[summary] if summary else [],
         kubeconfig=kubeconfig,
         context=context,
-        give_up=leave_to_others,
+        give_up=exit_for_handover,
         whereabouts=member.pod_identity if member is not None else PodIdentity.here(port=endpoints.port("--trigger")),
     )
     if embedded and os.environ.get("KUBECONFIG") != kubeconfig:
@@ -331,19 +331,19 @@ def run(
         stack.enter_context(default_signals_in_forks())
         runner = stack.enter_context(asyncio.Runner(loop_factory=_loop_factory()))
         server = _embedded(reservation, objects, data, operator.plan, write_kubeconfig, idle) if reservation else None
-        shown = offered(operator) if link is None else _answering(link, operator)
+        shown = serving_status(operator) if link is None else _answering(link, operator)
         signals = Signals(operator, is_child=member is not None)
         status = 1
         try:
             status = runner.run(_run(operator, idle, signals, server=server, endpoints=opened(listeners), shown=shown))
         finally:
-            signals.bound_the_end(status)
+            signals.enforce_deadline(status)
         # Cancel tasks here, because closing the runner would wait for them without a timeout.
         unstoppable = runner.run(_cancel_tasks())
         if stuck := [f"{what} is still running in a thread" for what in operator.stuck()] + unstoppable:
             click.get_current_context().close()  # removes the embedded server's kubeconfig
             # The interpreter would wait forever for the threads, and the runner for the tasks.
-            leave_behind(stuck, status)
+            exit_with_leftovers(stuck, status)
     return status
 
 
@@ -390,7 +390,7 @@ async def _run(
 ) -> int:
     loop = asyncio.get_running_loop()
     async with contextlib.AsyncExitStack() as stack:
-        stack.enter_context(signals.heard(loop))
+        stack.enter_context(signals.handling(loop))
         # Importing kopf can take seconds, which the watchdog and the probes would report as a blocked loop.
         import_library("opkit._client.remote")
         # Start the watchdog first, since startup handlers can block the loop too.

@@ -34,7 +34,7 @@ class SignalThread:
     """Call `callback` from a separate thread for each handled signal, for the duration of a `with` block."""
 
     def __init__(self, callback: Callable[[int], None]) -> None:
-        self._hear = callback
+        self._handle = callback
         self._read, self._write = socket.socketpair()
         self._write.setblocking(False)
         self._before = _NO_DESCRIPTOR
@@ -42,7 +42,7 @@ class SignalThread:
         self._thread = threading.Thread(target=self._listen, name="opkit-signals", daemon=True)
 
     def __enter__(self) -> SignalThread:
-        self.regain()
+        self.reinstall()
         self._thread.start()
         return self
 
@@ -57,7 +57,7 @@ class SignalThread:
         self._write.close()
         self._read.close()
 
-    def regain(self) -> bool:
+    def reinstall(self) -> bool:
         """
         Install the wakeup descriptor, and return whether it had been replaced, so that signals may have been missed.
 
@@ -74,7 +74,7 @@ class SignalThread:
     def _listen(self) -> None:
         while numbers := self._read.recv(64):
             for number in numbers:
-                self._hear(number)
+                self._handle(number)
             if self._before != _NO_DESCRIPTOR:
                 # If the loop's descriptor is full or closed, the loop is already awake or has ended.
                 with contextlib.suppress(OSError):
@@ -170,7 +170,7 @@ class Signals:
         self._loop: asyncio.AbstractEventLoop | None = None
 
     @contextlib.contextmanager
-    def heard(self, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+    def handling(self, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
         """
         Handle signals during the block, even while the loop is blocked. Call this from the loop, in the main thread.
         """
@@ -187,17 +187,17 @@ class Signals:
     def _on_signal_in_thread(self, number: int) -> None:
         """Handle a signal in the signal thread, unless other code has installed its own handler."""
         if self._has_handler(number):
-            self._hear(number)
+            self._handle(number)
 
     def _interrupt(self, number: int, frame: FrameType | None) -> None:
         """Handle a signal in the main thread if the signal thread missed or skipped it."""
-        if self._thread is None or not self._has_handler(number) or self._thread.regain():
-            self._hear(number)
+        if self._thread is None or not self._has_handler(number) or self._thread.reinstall():
+            self._handle(number)
 
     def _has_handler(self, number: int) -> bool:
         return signal.getsignal(number) == self._interrupt
 
-    def _hear(self, number: int) -> None:
+    def _handle(self, number: int) -> None:
         if self._at is not None or self._operator.is_stopping:
             _exit(128 + number, logging.WARNING, "Stopped immediately by a second signal.")
         # Use the system clock, because the loop's time may not advance while it is blocked.
@@ -224,28 +224,28 @@ class Signals:
             f"The event loop is still blocked by {who}, so a graceful stop is impossible: exiting.",
         )
 
-    def bound_the_end(self, status: int) -> None:
+    def enforce_deadline(self, status: int) -> None:
         """After a signal, exit when the grace period ends, even if threads or processes are still running."""
         time_left = self.time_left()
         if time_left is not None:
-            last = threading.Timer(time_left, lambda: leave_behind(_left(), status))
+            last = threading.Timer(time_left, lambda: exit_with_leftovers(_leftovers(), status))
             # The timer itself must not keep the process alive.
             last.daemon = True
             last.start()
 
 
-def leave_behind(what: Sequence[str], status: int) -> None:
+def exit_with_leftovers(what: Sequence[str], status: int) -> None:
     """Log the work that cannot be stopped, and exit."""
     _exit(status, logging.WARNING, *(f"{one}; exiting without waiting for it." for one in what))
 
 
-def leave_to_others(what: Sequence[str]) -> None:
+def exit_for_handover(what: Sequence[str]) -> None:
     """Exit because work is still running that another replica is about to take over. Thread-safe."""
     suffix = "is still running, but another process may now take over its work: exiting."
     _exit(STUCK, logging.ERROR, *(f"{one} {suffix}" for one in what))
 
 
-def _left() -> list[str]:
+def _leftovers() -> list[str]:
     """Describe the threads and processes that keep the interpreter from exiting."""
     import multiprocessing
 

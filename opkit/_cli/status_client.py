@@ -133,7 +133,7 @@ def at_url(url: str, token_file: str | None) -> StatusClient:
 
 def _here(pid: int | None) -> StatusClient:
     """Return a client for the operator that this user runs on this machine."""
-    found = sockets.living() if hasattr(socket, "AF_UNIX") else []
+    found = sockets.live_sockets() if hasattr(socket, "AF_UNIX") else []
     if pid is not None:
         found = [path for path in found if sockets.pid_of(path) == pid]
     if not found:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from opkit._core.config.settings import LeaderElectionMode, Role
 from opkit._core.timing.clock import Clock, LoopClock
-from opkit._endpoints.server.lag import stats
+from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._leaderelection.state import ElectionState
 
@@ -146,7 +146,7 @@ def route_group(operator: Operator, path: str = "/healthz") -> RouteGroup:
     import aiohttp.web
 
     async def answer_health(request: aiohttp.web.Request) -> aiohttp.web.Response:
-        checks = check(operator, LoopClock(), stats.lag())
+        checks = check(operator, LoopClock(), meter.lag())
         ok = all(one.ok for one in checks)
         body: dict[str, Any] = {
             "ok": ok,

@@ -18,7 +18,7 @@ class NotSettled(OpkitError):
 
     def test_keeps_retrying(event_injector):
         op = event_injector("handlers.py")
-        op.fail("patch").always(status=500)
+        op.fail("patch").times(100, status=500)
         op.add("webapps", "shop", spec={"replicas": 2})
         with pytest.raises(NotSettled):
             op.settle(within=60)

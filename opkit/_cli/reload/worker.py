@@ -23,7 +23,7 @@ VARIABLE = "OPKIT_SUCCESSOR"
 """The environment variable with the descriptor of the socket to the parent."""
 
 
-class Successor:
+class DevChild:
     """Represent this process as a child of `opkit dev`."""
 
     def __init__(self, link: socket.socket) -> None:
@@ -46,10 +46,10 @@ class Successor:
 
 
 @functools.cache
-def this_version() -> Successor | None:
+def current_dev_child() -> DevChild | None:
     """Return the link to `opkit dev` if it started this process, otherwise `None`."""
     descriptor = os.environ.pop(VARIABLE, None)
     if descriptor is None:
         return None
     keep_private(int(descriptor))
-    return Successor(socket.socket(fileno=int(descriptor)))
+    return DevChild(socket.socket(fileno=int(descriptor)))

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from opkit._cli.child_process import ChildProcess
-from opkit._cli.supervisor.link import Progress, call
+from opkit._cli.supervisor.link import Progress, connect
 from opkit._cli.supervisor.membership import VARIABLE
 from opkit._cli.supervisor.worker import WorkerInfo
 
@@ -101,7 +101,7 @@ class Child:
             return None
         try:
             async with asyncio.timeout(_TIMEOUT):
-                return await _send_request(call(self._link), method, path, token)
+                return await _send_request(connect(self._link), method, path, token)
         except (OSError, ValueError):
             return None
 

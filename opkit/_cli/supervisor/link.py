@@ -22,7 +22,7 @@ class Progress(enum.Enum):
     """The caches are synced, and the child has joined the ring."""
 
 
-def call(link: socket.socket) -> socket.socket:
+def connect(link: socket.socket) -> socket.socket:
     """Open a connection to the child. Raises `OSError` if it cannot be passed."""
     ours, theirs = socket.socketpair()
     with theirs:
@@ -34,7 +34,7 @@ def call(link: socket.socket) -> socket.socket:
     return ours
 
 
-def called(link: socket.socket) -> socket.socket | None:
+def accept(link: socket.socket) -> socket.socket | None:
     """Wait for the next connection from the parent. Return `None` if the parent has exited."""
     try:
         message, descriptors, _, _ = socket.recv_fds(link, 1, 1)

@@ -6,7 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from opkit._cli.supervisor.supervisor import Supervisor
-from opkit._endpoints.status.local_socket import offered_by
+from opkit._endpoints.status.local_socket import serving_routes
 
 if TYPE_CHECKING:
     from opkit._cli.supervisor.endpoints import MergedRoutes
@@ -33,5 +33,5 @@ async def run(
 
         return shown(supervisor).state(Authenticator())
 
-    async with server, endpoints, offered_by(load):
+    async with server, endpoints, serving_routes(load):
         return await supervisor.run()

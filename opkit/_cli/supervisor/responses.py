@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING
 
 from opkit._cli.child_process import stop_orphan
-from opkit._cli.supervisor.link import Progress, called
+from opkit._cli.supervisor.link import Progress, accept
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.status.recent import Recent
 
@@ -55,7 +55,7 @@ def _listen(
     link: socket.socket, loop: asyncio.AbstractEventLoop, calls: asyncio.Queue[socket.socket], operator: Operator
 ) -> None:
     """Pass connections to the loop until the parent exits, then stop this process."""
-    while (connection := called(link)) is not None:
+    while (connection := accept(link)) is not None:
         try:
             loop.call_soon_threadsafe(calls.put_nowait, connection)
         except RuntimeError:  # the loop has ended

@@ -104,14 +104,14 @@ class Supervisor:
         """Handle SIGINT and SIGTERM during the block."""
         loop = asyncio.get_running_loop()
         for number in _SIGNALS:
-            loop.add_signal_handler(number, self._heed, number)
+            loop.add_signal_handler(number, self._on_signal, number)
         try:
             yield
         finally:
             for number in _SIGNALS:
                 loop.remove_signal_handler(number)
 
-    def _heed(self, number: signal.Signals) -> None:
+    def _on_signal(self, number: signal.Signals) -> None:
         if not self._stopping.is_set():
             logger.info("Stopping on %s: running handlers may finish; a second signal stops them.", number.name)
             self.stop()

@@ -21,7 +21,7 @@ from opkit._core.counters import ControllerCounters, Histogram
 from opkit._core.reconcile.triggers import Trigger
 from opkit._endpoints.metrics.families import ALL, Family
 from opkit._endpoints.server.certificates import reads
-from opkit._endpoints.server.lag import stats as lag_meter
+from opkit._endpoints.server.lag import meter as lag_meter
 from opkit._endpoints.status.controllers import ControllerSnapshot, snapshots
 
 if TYPE_CHECKING:

@@ -44,5 +44,5 @@ class LagMeter:
         return max(self._worst, self._clock.now() - self._due, 0.0) if self._clock is not None else 0.0
 
 
-stats = LagMeter()
+meter = LagMeter()
 """The meter of this process."""

@@ -18,7 +18,7 @@ import aiohttp.web
 
 from opkit._endpoints.server.address import ALL_INTERFACES, Address
 from opkit._endpoints.server.certificates import Certificates
-from opkit._endpoints.server.lag import stats
+from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.routes import Door, RouteGroup
 
 logger = logging.getLogger("opkit.doors")
@@ -89,7 +89,7 @@ async def opened(listeners: Sequence[Listener]) -> AsyncIterator[list[Address]]:
     Raises `Unavailable` if a port is in use, or `ValueError` if it is used by another of these listeners.
     """
     async with contextlib.AsyncExitStack() as stack:
-        await stack.enter_async_context(stats.running())
+        await stack.enter_async_context(meter.running())
         found: list[Address] = []
         for listener in listeners:
             try:

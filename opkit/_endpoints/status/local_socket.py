@@ -28,7 +28,7 @@ Load = Callable[[], "RouteGroup"]
 
 
 @contextlib.asynccontextmanager
-async def offered(operator: Operator) -> AsyncIterator[None]:
+async def serving_status(operator: Operator) -> AsyncIterator[None]:
     """Serve an operator's status API on the socket until the block ends."""
     recent = Recent(operator._internals.counters)
 
@@ -40,12 +40,12 @@ async def offered(operator: Operator) -> AsyncIterator[None]:
         # Only this user can connect, so no token is needed.
         return routes.route_group(State(operator, recent), Authenticator())
 
-    async with recent.running(), offered_by(load):
+    async with recent.running(), serving_routes(load):
         yield
 
 
 @contextlib.asynccontextmanager
-async def offered_by(load: Load) -> AsyncIterator[None]:
+async def serving_routes(load: Load) -> AsyncIterator[None]:
     """Serve the routes that `load` returns on the socket until the block ends."""
     async with contextlib.AsyncExitStack() as stack:
         try:

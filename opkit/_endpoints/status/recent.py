@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from opkit._core.counters import ControllerCounters, Counters
 from opkit._core.timing.clock import LoopClock
-from opkit._endpoints.server.lag import stats
+from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.shared_task import SharedTask
 
 INTERVAL = 10.0
@@ -24,14 +24,14 @@ _SHORTEST = 60.0
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Note:
+class _Snapshot:
     at: float
     errors: int
     took: tuple[int, ...]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Pace:
+class RecentRates:
     """Hold a controller's recent rates and durations. Durations are in seconds, or `None` if nothing ran."""
 
     runs_per_minute: float
@@ -52,12 +52,12 @@ class Recent:
         self.running = SharedTask(self._run, "counter snapshots")
         """A context manager that takes snapshots and measures the loop's lag during its block."""
         kept = int(WINDOW / INTERVAL) + 1
-        self._notes: dict[str, collections.deque[_Note]] = collections.defaultdict(
+        self._notes: dict[str, collections.deque[_Snapshot]] = collections.defaultdict(
             lambda: collections.deque(maxlen=kept)
         )
 
     async def _run(self) -> None:
-        async with stats.running():
+        async with meter.running():
             while True:
                 self.note(LoopClock().now())
                 await asyncio.sleep(INTERVAL)
@@ -67,19 +67,19 @@ class Recent:
         if self.began is None:
             self.began = now
         for name, one in self._counters.controllers.items():
-            self._notes[name].append(_Note(now, one.errors, tuple(one.took.counts)))
+            self._notes[name].append(_Snapshot(now, one.errors, tuple(one.took.counts)))
 
-    def pace(self, one: ControllerCounters, now: float) -> Pace:
+    def pace(self, one: ControllerCounters, now: float) -> RecentRates:
         """Return a controller's rates and durations since the oldest snapshot in the window."""
         began = self.began if self.began is not None else now
         notes = self._notes.get(one.name, ())
         before = next((note for note in notes if now - note.at <= WINDOW), None)
         if before is None or now - began <= WINDOW:
-            before = _Note(began, 0, (0,) * len(one.took.counts))
+            before = _Snapshot(began, 0, (0,) * len(one.took.counts))
         counts = one.took.counts
         took = [now - then for now, then in zip(counts, before.took, strict=True)]
         minutes = max(now - before.at, _SHORTEST) / 60
-        return Pace(
+        return RecentRates(
             runs_per_minute=sum(took) / minutes,
             failures_per_minute=(one.errors - before.errors) / minutes,
             p50=quantile(0.5, one.took.bounds, took),

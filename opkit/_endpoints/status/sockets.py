@@ -68,9 +68,9 @@ def _listen_in(folder: Path) -> tuple[socket.socket, Path]:
     return listener, path
 
 
-def living() -> list[Path]:
+def live_sockets() -> list[Path]:
     """Return the sockets that have a listener, and remove the stale ones."""
-    return [path for folder in folders() for path in _found_in(folder) if _is_living(path)]
+    return [path for folder in folders() for path in _found_in(folder) if _is_alive(path)]
 
 
 def _found_in(folder: Path) -> list[Path]:
@@ -80,7 +80,7 @@ def _found_in(folder: Path) -> list[Path]:
         return []
 
 
-def _is_living(path: Path) -> bool:
+def _is_alive(path: Path) -> bool:
     """Return whether a process listens on the socket, and remove it if none does."""
     try:
         connect(path).close()
@@ -98,7 +98,7 @@ def _clean_up(folder: Path) -> None:
         try:
             os.kill(pid_of(path), 0)
         except (OSError, ValueError):
-            _is_living(path)  # the process may be alive in another container
+            _is_alive(path)  # the process may be alive in another container
 
 
 def pid_of(path: Path) -> int:

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
 from opkit._core.timing.clock import LoopClock
-from opkit._endpoints.server.lag import stats
+from opkit._endpoints.server.lag import meter
 from opkit._endpoints.status.decisions import describe_decisions
 from opkit._endpoints.status.explain import explained
 from opkit._endpoints.status.failures import failures
@@ -80,7 +80,7 @@ class State:
         """The cached groups of failing objects."""
 
     async def _overview(self) -> dict[str, Any]:
-        found = await overview(self._operator, self._recent, stats.lag())
+        found = await overview(self._operator, self._recent, meter.lag())
         found["polls"] = self._operator.settings.page.shown_polls(found["polls"])
         return found
 

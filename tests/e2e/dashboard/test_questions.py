@@ -41,7 +41,7 @@ def test_what_is_running_longest(panel, expect):
 
 def test_which_stream_is_broken(panel, expect):
     """Above all others, with what helps."""
-    first = panel("Streams").locator("tbody tr").first
+    first = panel("Watches").locator("tbody tr").first
     expect(first).to_contain_text(BROKEN)
     expect(first).to_contain_text("grant list and watch")
 

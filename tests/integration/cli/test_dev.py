@@ -132,7 +132,7 @@ def test_a_day_at_work(develop):
     """Each change is a new version; one that can't be loaded changes nothing; objects and edits stay all the time."""
     project = develop({"handlers.py": HANDLERS, "words.py": "HELLO = 'Hello'", "sample.yaml": SAMPLE})
     kubeconfig = re.search(r"KUBECONFIG=(\S+)", project.said("KUBECONFIG="))[1]
-    page = re.search(r"page: (http://127\.0\.0\.1:\d+/)", project.said("page: http"))[1]
+    page = re.search(r"Web UI: (http://127\.0\.0\.1:\d+/)", project.said("Web UI: http"))[1]
     with contextlib.closing(Greeting(kubeconfig)) as greeting:
         greeting.says("Hello you")
         (project.folder / "words.py").write_text("HELLO = ")

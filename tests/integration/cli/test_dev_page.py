@@ -57,8 +57,8 @@ def test_it_is_opened_once_it_answers(monkeypatch):
                     listener.listen()
                 return looks[-1]
 
-            monkeypatch.setattr(dev, "_LOOK", 0.0)
-            monkeypatch.setattr(dev, "_answers", look)
+            monkeypatch.setattr(dev, "_POLL_INTERVAL", 0.0)
+            monkeypatch.setattr(dev, "_is_listening", look)
             monkeypatch.setattr("webbrowser.open", lambda url: loop.call_soon_threadsafe(opened.set_result, url))
             async with dev.opened(address, "http://there/"), asyncio.timeout(10):
                 assert await opened == "http://there/"

@@ -130,10 +130,10 @@ def test_a_signal_that_comes_with_the_fork_is_the_childs(tmp_path, number):
 
 LATE = """
 import contextlib, os
-from opkit._cli.signals import children_hear_their_own_signals
+from opkit._cli.signals import default_signals_in_forks
 
 running = contextlib.ExitStack()
-os.register_at_fork(before=lambda: running.enter_context(children_hear_their_own_signals()))
+os.register_at_fork(before=lambda: running.enter_context(default_signals_in_forks()))
 if (pid := os.fork()) == 0:
     os._exit(0)
 os.waitpid(pid, 0)

@@ -118,9 +118,9 @@ def test_the_owner_of_an_object(ring, apply, ask):
     found = json.loads(ask("ring", "--owner", "configmap", "home", "--json").stdout)
     assert found["slot"] in ring.members[f"ring-{found['owner']}"].slots
     assert ask("ring", "--owner", "cm", "home").stdout == (
-        f"{found['owner']} has configmaps default/home (slot {found['slot']}).\n"
+        f"configmaps default/home is assigned to {found['owner']} (shard {found['slot']}).\n"
     )
-    assert ask("one", "--owner", "cm", "home").stdout == "web-1 has configmaps default/home.\n"
+    assert ask("one", "--owner", "cm", "home").stdout == "configmaps default/home is assigned to web-1.\n"
 
 
 @pytest.mark.parametrize(

@@ -120,7 +120,7 @@ def test_every_logger_of_opkit_is_kept():
             if isinstance(node, ast.Call) and getattr(node.func, "attr", "") == "getLogger" and node.args:
                 name = node.args[0]
                 names.add(name.value if isinstance(name, ast.Constant) else module if name.id == "__name__" else None)
-    assert {name for name in names if name and name.startswith("opkit")} <= set(logs._OURS)
+    assert {name for name in names if name and name.startswith("opkit")} <= set(logs._OPKIT_LOGGERS)
 
 
 def test_what_is_off_on_purpose_stays_off(said):

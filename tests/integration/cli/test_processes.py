@@ -257,7 +257,7 @@ def test_credentials_that_are_refused_end_them_all(tmp_path, cluster):
     config.write_text(cluster.kubeconfig.read_text().replace(cluster.token, "nobody-knows-this"))
     with running(tmp_path, config) as group:
         assert group.process.wait(30) == 1
-        assert len(group.said("the API server refuses the credentials")) == 1
+        assert len(group.said("the API server rejected the credentials")) == 1
 
 
 @pytest.mark.parametrize(

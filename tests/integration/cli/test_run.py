@@ -126,7 +126,9 @@ def kubeconfig_for(folder, server, token="wrong"):
             "mysql:// is not a supported queue: use postgresql://",
             id="no-queue",
         ),
-        pytest.param(["handlers.py", "--queue", "redis://x", "--until-idle"], "it can't be combined", id="idle-queue"),
+        pytest.param(
+            ["handlers.py", "--queue", "redis://x", "--until-idle"], "--queue cannot be combined", id="idle-queue"
+        ),
         pytest.param(["handlers.py", "--no-such-flag"], "No such option", id="unknown-flag"),
     ],
 )
@@ -197,7 +199,7 @@ def test_wrong_credentials_are_told(folder, embedded_cluster):
     config = kubeconfig_for(folder, embedded_cluster.url)
     result = run(folder, "run", "handlers.py", "-q", kubeconfig=config)
     assert result.returncode == 1
-    assert "refuses the credentials" in result.stderr
+    assert "rejected the credentials" in result.stderr
     assert str(config) in result.stderr
     assert len(result.stderr.strip().splitlines()) == 1
 
@@ -524,7 +526,7 @@ def test_doors_are_open_until_the_last_run_has_ended(folder):
     with started(folder, *arguments) as process:
         assert f"Serving probes and triggers at 127.0.0.1:{port}." in wait_for(folder, "hello")
         assert ask("/live")[0] == 200
-        assert ask("/readyz") == (200, {"ready": True, "phase": "ready", "reason": "everything is listed"})
+        assert ask("/readyz") == (200, {"ready": True, "phase": "ready", "reason": "caches synced"})
         assert ask("/reconcile/widgets/default/w1")[0] == 405
         process.send_signal(signal.SIGTERM)
         wait_for(folder, "signal")

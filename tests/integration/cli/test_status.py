@@ -126,9 +126,9 @@ def test_troubles_are_named():
         "lags by 3 s",
         "pods.v1 has not been listed yet (3 failures in a row)",
         "webapps has had no event or bookmark for 3 min",
-        "jobs.v1 can't be watched: refused",
+        "Cannot watch jobs.v1: refused",
         "gone.example.com is not watched",
-        "The poll bills fails: no money",
+        "Poll bills is failing: no money",
     ):
         assert said in text
 
@@ -247,7 +247,7 @@ def test_nobody_to_ask_is_one_line(opkit_command):
     for command in (["status"], ["explain", "webapps", "a"], ["status", "--url", "http://127.0.0.1:1"]):
         result = opkit_command(*command)
         assert result.exit_code == 1 and len(result.stderr.splitlines()) == 1
-    assert "127.0.0.1:1 can't be reached: Connection refused" in result.stderr
+    assert "cannot connect to the operator at http://127.0.0.1:1: Connection refused" in result.stderr
 
 
 @pytest.mark.parametrize("url", ["http://[::1", "http://a b", f"http://{'a' * 70}", "http://:99999", "ftp://a"])

@@ -107,7 +107,7 @@ def test_what_can_not_be_listed_ends_it(run):
         cluster.call(lambda: cluster.faults.fail("list", "configmaps").times(1000, status=403))
         source = HANDLER.format(options="", body="pass")
         result = run(source, embedded=False, KUBECONFIG=str(cluster.kubeconfig))
-    assert result.returncode == 1 and "Failed: configmaps" in result.stdout and "can't be listed" in result.stdout
+    assert result.returncode == 1 and "Failed: cannot list configmaps" in result.stdout
 
 
 def test_timeout_is_for_until_idle(tmp_path):

@@ -11,7 +11,7 @@ import pytest
 from aiohttp import web
 
 from opkit._endpoints.server.address import Address
-from opkit._endpoints.server.lag import stats
+from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.listeners import Unavailable, arrange, opened
 from opkit._endpoints.server.routes import Door, RouteGroup
 from opkit.testing._ports import free_port
@@ -105,9 +105,9 @@ def test_a_face_has_company_while_it_is_open(make_door):
         async with opened(arrange([make_door("/a", meanwhile=meanwhile)])) as (address,):
             assert told == ["begin"]
             assert (await ask(address, "/a"))[0] == 200
-            assert stats.running.is_running
+            assert meter.running.is_running
         assert told == ["begin", "end"]
-        assert not stats.running.is_running
+        assert not meter.running.is_running
 
     asyncio.run(main())
 

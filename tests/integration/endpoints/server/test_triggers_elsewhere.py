@@ -1,6 +1,7 @@
 """Triggers for objects that another replica has: passed on once, to the one that has them."""
 
 import asyncio
+import types
 
 import aiohttp
 import pytest
@@ -16,7 +17,7 @@ class Replica:
     """An operator, as far as triggers are concerned."""
 
     is_ready = True
-    queue_client = None
+    _internals = types.SimpleNamespace(queue_client=None)
     settings = opkit.Settings()
 
     def __init__(self, has_it, owner=None):

@@ -12,7 +12,7 @@ import pytest
 
 import opkit
 from opkit._endpoints.status import sockets
-from opkit._endpoints.status.local_socket import offered
+from opkit._endpoints.status.local_socket import serving_status
 
 pytestmark = pytest.mark.usefixtures("places")
 
@@ -40,8 +40,8 @@ def test_it_answers_while_the_operator_runs(registry):
     """Also the second one who asks; and nothing is left of it at the end."""
 
     async def main():
-        async with offered(opkit.Operator(registry=registry)):
-            (path,) = await asyncio.to_thread(sockets.living)
+        async with serving_status(opkit.Operator(registry=registry)):
+            (path,) = await asyncio.to_thread(sockets.live_sockets)
             for _ in range(2):
                 found = await asyncio.to_thread(ask, path)
                 assert found["operator"]["phase"] == "starting"
@@ -54,13 +54,13 @@ def test_nobody_asks_and_no_server_is_loaded():
     """It costs a socket, and nothing else."""
     script = textwrap.dedent("""
         import asyncio, sys, opkit
-        from opkit._endpoints.status.local_socket import offered
+        from opkit._endpoints.status.local_socket import serving_status
 
         @opkit.reconcile("v1", "pods")
         def reconcile(): pass
 
         async def main():
-            async with offered(opkit.Operator()):
+            async with serving_status(opkit.Operator()):
                 await asyncio.sleep(0)
             print("aiohttp" in sys.modules)
 
@@ -76,7 +76,7 @@ def test_an_operator_goes_on_without_it(registry, monkeypatch, caplog):
     monkeypatch.setenv("TMPDIR", "/proc/nowhere")
 
     async def main():
-        async with offered(opkit.Operator(registry=registry)):
+        async with serving_status(opkit.Operator(registry=registry)):
             pass
 
     with caplog.at_level(logging.DEBUG, "opkit"):

@@ -38,7 +38,7 @@ class Client:
 
 
 @contextlib.asynccontextmanager
-async def served(face=route_group, **options):
+async def served(routes=route_group, **options):
     """A running operator for Secrets, with one of them, and a client for its state."""
     registry = opkit.Registry()
 
@@ -54,7 +54,7 @@ async def served(face=route_group, **options):
         meta = {"name": name, "labels": {"l": "s3cret"}, "annotations": {"a": "s3cret"}}
         store.create(secrets, {"metadata": meta, "data": {"k": SECRET}}, "shop")
     operator = opkit.Operator(registry=registry, cluster=SimulatedCluster(store))
-    shown = route_group(State(operator), Authenticator(**options))
+    shown = routes(State(operator), Authenticator(**options))
     async with opened(arrange([Door("--page", Address("127.0.0.1", 0), shown)])) as (address,):
         running = asyncio.create_task(operator.run())
         async with aiohttp.ClientSession() as session:
@@ -144,14 +144,14 @@ def test_a_browser_signs_in_once():
 @pytest.mark.rule("16.5")
 def test_a_stream_ends_with_its_token(monkeypatch):
     """Else whoever may not look any more would look on. A server that can't say so takes nothing from anybody."""
-    monkeypatch.setattr(module, "_AGAIN", 0.01)
+    monkeypatch.setattr(module, "_RECHECK_INTERVAL", 0.01)
     verdicts = [None, (500, "no answer"), None, (403, "not any more")]
 
     async def judge(token, now):
         return verdicts.pop(0) if len(verdicts) > 1 else verdicts[0]
 
     async def main():
-        async with served(judge=judge) as (client, _):
+        async with served(check_token=judge) as (client, _):
             headers = {"Authorization": "Bearer any"}
             async with client.session.get(f"http://{client.address}/api/v1/stream", headers=headers) as answer:
                 assert "controllers" in await event(answer)

@@ -27,7 +27,7 @@ def test_only_the_same_user_can_open_it():
         os.umask(before)
     with listener:
         assert stat.S_IMODE(path.parent.stat().st_mode) == 0o700
-        assert sockets.living() == [path]
+        assert sockets.live_sockets() == [path]
         assert sockets.pid_of(path) == os.getpid()
 
 
@@ -45,7 +45,7 @@ def test_what_a_killed_process_has_left_is_removed():
     listener, dead = sockets.listen()
     listener.close()
     assert dead.exists()
-    assert sockets.living() == [] and not dead.exists()
+    assert sockets.live_sockets() == [] and not dead.exists()
 
     listener, other = sockets.listen()
     listener.close()
@@ -63,7 +63,7 @@ def test_a_read_only_file_system_has_a_place_left(places, monkeypatch):
     monkeypatch.setattr(sockets, "_USUAL", ("/proc/nowhere", str(places)))
     listener, path = sockets.listen()
     with listener:
-        assert path.parent.parent == places and sockets.living() == [path]
+        assert path.parent.parent == places and sockets.live_sockets() == [path]
 
 
 def test_where_there_is_no_folder_it_says_so(monkeypatch):

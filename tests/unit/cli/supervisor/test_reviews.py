@@ -6,7 +6,7 @@ import types
 
 from opkit._cli.supervisor.child import Child
 from opkit._cli.supervisor.endpoints import MergedRoutes
-from opkit._cli.supervisor.link import called
+from opkit._cli.supervisor.link import accept
 from opkit._cli.supervisor.worker import WorkerInfo
 from opkit._endpoints.server.listeners import serving
 from opkit._endpoints.status.token_review import internal_route_group
@@ -39,7 +39,7 @@ def test_the_first_process_that_answers_gives_the_verdict():
 
                 async def answer(token):
                     asking = asyncio.create_task(judge(token, 0.0))
-                    connection = await asyncio.to_thread(called, theirs)
+                    connection = await asyncio.to_thread(accept, theirs)
                     await asyncio.get_running_loop().connect_accepted_socket(runner.server, connection)
                     return await asking
 
