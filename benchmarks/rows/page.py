@@ -14,12 +14,12 @@ from benchmarks.measures import Goal, Row
 from benchmarks.memory_cluster import MemoryCluster, operating
 from benchmarks.options import Options
 from opkit._cli import collect_rarely
-from opkit._endpoints.dashboard.routes import face
+from opkit._endpoints.dashboard.routes import route_group
 from opkit._endpoints.server.address import LOOPBACK, Address
 from opkit._endpoints.server.listeners import arrange, opened
-from opkit._endpoints.server.routes import Door
+from opkit._endpoints.server.routes import HttpEndpoint
 from opkit._endpoints.status.authentication import Authenticator
-from opkit._endpoints.status.state import State
+from opkit._endpoints.status.state import OperatorStatus
 from opkit.settings import Settings
 
 _SLOWEST = "the slowest request"
@@ -45,7 +45,7 @@ async def measure(options: Options) -> Row:
     async with operating(_registry(), cluster := MemoryCluster("widgets"), _settings()) as operator:
         for number in range(count):
             cluster.add("widgets", f"w{number}")
-        door = Door("--page", Address(LOOPBACK, 0), face(State(operator), Authenticator()))
+        door = HttpEndpoint("--page", Address(LOOPBACK, 0), route_group(OperatorStatus(operator), Authenticator()))
         async with opened(arrange([door])) as (address,), aiohttp.ClientSession(f"http://{address}/api/v1/") as session:
             await _settled(session, count)
             for _ in range(options.size(5, 9, options.rounds)):

@@ -78,9 +78,9 @@ class OperatorRoutes:
 
     def state(self, authenticator: Authenticator) -> RouteGroup:
         from opkit._endpoints.dashboard import routes
-        from opkit._endpoints.status.state import State
+        from opkit._endpoints.status.state import OperatorStatus
 
-        return routes.face(State(self._operator), authenticator)
+        return routes.route_group(OperatorStatus(self._operator), authenticator)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -108,10 +108,12 @@ class EndpointOptions:
         if not self.requested:
             return []
         from opkit._endpoints.server.listeners import arrange
-        from opkit._endpoints.server.routes import Door
+        from opkit._endpoints.server.routes import HttpEndpoint
 
         with _as_usage_error():
-            return arrange(Door(one.option, one.address, one.group(shown), one.certificates) for one in self.requested)
+            return arrange(
+                HttpEndpoint(one.option, one.address, one.group(shown), one.certificates) for one in self.requested
+            )
 
 
 def endpoint_options(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -17,12 +17,12 @@ from opkit._cli.supervisor import merging
 from opkit._cli.supervisor import metrics as series
 from opkit._cli.supervisor.child import Child, ChildResponse
 from opkit._endpoints import trigger_server
-from opkit._endpoints.dashboard.routes import face as dashboard_routes
+from opkit._endpoints.dashboard.routes import route_group as dashboard_routes
 from opkit._endpoints.server.certificates import reads
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status import token_review
 from opkit._endpoints.status.authentication import Authenticator, Rejection, TokenCheck
-from opkit._endpoints.status.explain import Unknown
+from opkit._endpoints.status.explain import UnknownObject
 from opkit._endpoints.status.objects import NUMBER, Query
 from opkit._endpoints.trigger_server import BUSY, TriggerResult
 
@@ -134,7 +134,7 @@ class MergedStatus:
         responses = await _request_all(self._children, _path("/api/v1/objects", resource, namespace or "-", name))
         if known := [json.loads(one.body) for one in responses.values() if one.status == 200]:
             return merging.explained(known)
-        raise Unknown(
+        raise UnknownObject(
             next(
                 (json.loads(one.body)["message"] for one in responses.values()),
                 "no process of the operator is responding",

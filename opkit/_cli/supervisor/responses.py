@@ -101,11 +101,11 @@ def _route_groups(operator: Operator, recent: Recent) -> Iterator[RouteGroup]:
     from opkit._endpoints.status import routes as state
     from opkit._endpoints.status import token_review
     from opkit._endpoints.status.authentication import Authenticator
-    from opkit._endpoints.status.state import State
+    from opkit._endpoints.status.state import OperatorStatus
 
     yield health.route_group(operator)
     yield trigger_server.internal_route_group(operator)
-    yield state.route_group(State(operator, recent), Authenticator())
+    yield state.route_group(OperatorStatus(operator, recent), Authenticator())
     yield token_review.internal_route_group(operator)
     with contextlib.suppress(ImportError):  # without prometheus-client, the parent serves no metrics
         yield importlib.import_module("opkit._endpoints.metrics.routes").route_group(operator)

@@ -41,7 +41,7 @@ _POLICY = (
 )
 
 
-def face(source: StatusSource, authenticator: Authenticator) -> RouteGroup:
+def route_group(source: StatusSource, authenticator: Authenticator) -> RouteGroup:
     """Return the routes of the web UI and the status API."""
 
     async def page(request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:

@@ -19,7 +19,7 @@ import aiohttp.web
 from opkit._endpoints.server.address import ALL_INTERFACES, Address
 from opkit._endpoints.server.certificates import Certificates
 from opkit._endpoints.server.lag import meter
-from opkit._endpoints.server.routes import Door, RouteGroup
+from opkit._endpoints.server.routes import HttpEndpoint, RouteGroup
 
 logger = logging.getLogger("opkit.doors")
 
@@ -32,7 +32,7 @@ class Listener:
     """Hold an address and the endpoints that share it."""
 
     address: Address
-    endpoints: tuple[Door, ...]
+    endpoints: tuple[HttpEndpoint, ...]
 
     @property
     def what(self) -> str:
@@ -51,9 +51,9 @@ class Unavailable(Exception):
     """Report a listener that cannot be opened, for example because its port is in use."""
 
 
-def arrange(endpoints: Iterable[Door]) -> list[Listener]:
+def arrange(endpoints: Iterable[HttpEndpoint]) -> list[Listener]:
     """Group the endpoints by address. Raises `ValueError` if their TLS settings or paths conflict."""
-    by_address: dict[object, list[Door]] = {}
+    by_address: dict[object, list[HttpEndpoint]] = {}
     for endpoint in endpoints:
         # Endpoints with port 0 never share a listener.
         place = endpoint.address if endpoint.address.port else id(endpoint)
@@ -69,7 +69,7 @@ def arrange(endpoints: Iterable[Door]) -> list[Listener]:
     return [Listener(together[0].address, tuple(together)) for together in by_address.values()]
 
 
-def _check_paths(together: Sequence[Door]) -> None:
+def _check_paths(together: Sequence[HttpEndpoint]) -> None:
     taken: dict[tuple[str, str], str] = {}
     for endpoint in together:
         for route in endpoint.group.routes:

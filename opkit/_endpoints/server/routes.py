@@ -27,7 +27,7 @@ class RouteGroup:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Door:
+class HttpEndpoint:
     """Pair a route group with the address that serves it."""
 
     option: str

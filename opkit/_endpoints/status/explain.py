@@ -26,7 +26,7 @@ _SLICE = 5000
 MISSING = "its CustomResourceDefinition or its namespace is missing"
 
 
-class Unknown(Exception):
+class UnknownObject(Exception):
     """Report an unknown object, with the possible reasons in the message."""
 
 
@@ -39,11 +39,11 @@ async def explained(operator: Operator, resource: str, namespace: str | None, na
     try:
         served = operator._internals.resource(resource)
     except TypeError as error:
-        raise Unknown(str(error)) from error
+        raise UnknownObject(str(error)) from error
     if served is None:
-        raise Unknown(_why_unserved(operator, resource))
+        raise UnknownObject(_why_unserved(operator, resource))
     if not served.controllers:
-        raise Unknown(f"{served.resource.kind_name} is a secondary resource; explain its owner instead")
+        raise UnknownObject(f"{served.resource.kind_name} is a secondary resource; explain its owner instead")
     if not served.resource.namespaced:
         namespace = None
     elif namespace is None:
@@ -51,7 +51,7 @@ async def explained(operator: Operator, resource: str, namespace: str | None, na
     clock = operator.clock
     raw, decisions = served.find(name, namespace), operator.explain(resource, name, namespace)
     if raw is None and not decisions:
-        raise Unknown(await _why_unknown(operator, served, namespace, name))
+        raise UnknownObject(await _why_unknown(operator, served, namespace, name))
     return {
         "resource": served.resource.kind_name,
         "namespace": namespace,
@@ -100,7 +100,7 @@ async def _only_namespace(served: ServedResource, name: str) -> str | None:
     """Return the namespace of the only object with this name, or `default` if there is none."""
     found = sorted(await _namespaces(served, name))
     if len(found) > 1:
-        raise Unknown(f"{name} is in several namespaces: choose one of {_few(found)}")
+        raise UnknownObject(f"{name} is in several namespaces: choose one of {_few(found)}")
     return found[0] if found else "default"
 
 

@@ -16,7 +16,7 @@ from typing import Any
 import aiohttp.web
 
 from opkit._endpoints.server.listeners import CLOSING
-from opkit._endpoints.status.explain import Unknown
+from opkit._endpoints.status.explain import UnknownObject
 from opkit._endpoints.status.state import StatusSource
 
 MOST = 20
@@ -84,7 +84,7 @@ class EventStreams:
         before: list[Any] = []
         while True:
             new, found = [], {}
-            with contextlib.suppress(Unknown):  # the object may be created later
+            with contextlib.suppress(UnknownObject):  # the object may be created later
                 found = await self._state.explain(resource, None if namespace == "-" else namespace, name)
                 new, before = appended(before, found["decisions"]), found["decisions"]
             yield ("decisions", {**found, "decisions": new}) if new else None

@@ -35,10 +35,10 @@ async def serving_status(operator: Operator) -> AsyncIterator[None]:
     def load() -> RouteGroup:
         from opkit._endpoints.status import routes
         from opkit._endpoints.status.authentication import Authenticator
-        from opkit._endpoints.status.state import State
+        from opkit._endpoints.status.state import OperatorStatus
 
         # Only this user can connect, so no token is needed.
-        return routes.route_group(State(operator, recent), Authenticator())
+        return routes.route_group(OperatorStatus(operator, recent), Authenticator())
 
     async with recent.running(), serving_routes(load):
         yield

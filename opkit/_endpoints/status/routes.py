@@ -22,7 +22,7 @@ import aiohttp.web
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.server.routes import RouteGroup
 from opkit._endpoints.status.authentication import Authenticator, Rejection
-from opkit._endpoints.status.explain import Unknown
+from opkit._endpoints.status.explain import UnknownObject
 from opkit._endpoints.status.feed import EventStreams
 from opkit._endpoints.status.objects import Query
 from opkit._endpoints.status.state import StatusSource
@@ -169,7 +169,7 @@ class _Api:
         resource, namespace, name = (request.match_info[part] for part in ("resource", "namespace", "name"))
         try:
             return _json(await self._state.explain(resource, None if namespace == "-" else namespace, name))
-        except Unknown as error:
+        except UnknownObject as error:
             return _json({"message": str(error)}, 404)
 
     async def stream(self, request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:

@@ -66,7 +66,7 @@ class _Shared:
             return self._last[1]
 
 
-class State:
+class OperatorStatus:
     """Provide the status of one operator. Call all methods in its event loop."""
 
     def __init__(self, operator: Operator, recent: Recent | None = None) -> None:

@@ -42,8 +42,8 @@ def test_what_waits_and_who_has_what(ask):
     rows = [" ".join(line.split()) for line in text.splitlines()]
     assert "webapps.example.com web 1 1 0" in rows
     assert "webapps.example.com audit 1 0 1" in rows
-    assert "webapps old audit with pod-1_0a 1 MODIFIED" in rows
-    assert "webapps default/lost web due for 1 min 1 MODIFIED; 1 worker did not come back" in rows
+    assert "webapps old audit claimed by pod-1_0a 1 MODIFIED" in rows
+    assert "webapps default/lost web due for 1 min 1 MODIFIED; 1 claim expired" in rows
     assert any(row.startswith("webapps default/later web in ") and row.endswith(" 3 RETRY") for row in rows)
 
 
@@ -52,9 +52,9 @@ def test_some_of_it(ask):
     (later,) = json.loads(ask("webapps", "later", "-n", "other,default", "--json"))["entries"]
     assert (later["uid"], later["attempt"], later["holder"]) == ("later", 3, None)
     assert 3500 < later["due_in"] <= 3600
-    assert "and more: see --limit" in ask("webapps.example.com", "--limit", "1")
+    assert "Use --limit to list more." in ask("webapps.example.com", "--limit", "1")
     assert json.loads(ask("deployments", "--json")) == {"controllers": [], "entries": []}
-    assert ask("deployments") == "Nothing waits, and no worker has anything.\n"
+    assert ask("deployments") == "The queue is empty.\n"
 
 
 def test_a_controller_that_is_gone_can_be_forgotten(ask):
@@ -84,4 +84,4 @@ def test_only_what_was_chosen_is_forgotten(ask):
 def test_a_queue_has_to_be_named():
     result = CliRunner().invoke(main, ["backlog"], env={"OPKIT_QUEUE": ""})
     assert result.exit_code == 2
-    assert "name the queue with --queue URL, or in OPKIT_QUEUE" in result.output
+    assert "pass --queue URL or set OPKIT_QUEUE" in result.output

@@ -19,7 +19,7 @@ def test_all_that_kopf_leaves(kube, things, monkeypatch):
     monkeypatch.setenv("KUBECONFIG", str(kube.kubeconfig))
     command = ["adopt-from-kopf", "things.kube.opkit.dev", "-n", things.namespace, "--yes"]
     result = click.testing.CliRunner().invoke(main, command)
-    assert (result.exit_code, result.stderr) == (0, "Removed from 1 of 2.\n"), result.output
+    assert (result.exit_code, result.stderr) == (0, "Removed kopf metadata from 1 of 2 objects.\n"), result.output
     found = things.get("one")
     assert found["metadata"]["finalizers"] == ["example.com/a"]
     assert found["metadata"]["annotations"] == {"example.com/mine": "1"}

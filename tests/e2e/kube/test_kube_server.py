@@ -73,7 +73,7 @@ def test_server_that_ends_at_once_is_reported(tmp_path):
     shutil.copy("/bin/false", tmp_path / "etcd")
     shutil.copy("/bin/false", tmp_path / "kube-apiserver")
     server = KubeServer(tmp_path)
-    with pytest.raises(KubeServerError, match="ended at once"):
+    with pytest.raises(KubeServerError, match="exited during startup"):
         server.start()
     assert not server.kubeconfig.exists()
     assert server.directory == Path()

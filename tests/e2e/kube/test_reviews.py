@@ -69,6 +69,6 @@ def test_the_server_decides_who_may_see_the_state(kube, api, namespace, caplog):
             await standby.cluster.close()
 
     denied, unknown = asyncio.run(main())
-    assert denied[0] == 403 and f"system:serviceaccount:{namespace}:stranger may not see this" in denied[1]
-    assert unknown == (401, "the token is wrong")
+    assert denied[0] == 403 and f"system:serviceaccount:{namespace}:stranger is not authorized" in denied[1]
+    assert unknown == (401, "invalid token")
     assert "tokenreviews" in caplog.text and "create" in caplog.text

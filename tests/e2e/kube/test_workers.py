@@ -34,4 +34,4 @@ def test_killed_workers_lose_nothing(kube, tmp_path):
     (controller,) = json.loads(found)["controllers"]
     assert controller["resource"] == "configmaps"
     assert controller["due"] + controller["scheduled"] + controller["held"] == 300, "the resync of each"
-    assert "RESYNC" in text and "and more: see --limit" in text
+    assert "RESYNC" in text and "Use --limit to list more." in text

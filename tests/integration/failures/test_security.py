@@ -27,7 +27,7 @@ from opkit._core.api.resource import Resource
 from opkit._endpoints import health
 from opkit._endpoints.server.address import Address, parse_address, parse_url
 from opkit._endpoints.server.listeners import arrange, opened
-from opkit._endpoints.server.routes import Door
+from opkit._endpoints.server.routes import HttpEndpoint
 from opkit._registry.loader import load
 from opkit.testing import FakeEventInjector
 from opkit.testing._kube import KubeServer
@@ -254,7 +254,7 @@ def test_a_door_listens_where_it_was_told_only(monkeypatch, host):
 
     async def main():
         face = health.route_group(opkit.Operator(registry=secrets_operator()))
-        async with opened(arrange([Door("--liveness", Address(host, 0), face)])):
+        async with opened(arrange([HttpEndpoint("--liveness", Address(host, 0), face)])):
             pass
 
     asyncio.run(main())

@@ -56,14 +56,14 @@ def test_what_a_real_one_leaves(side, adopt):
     finalizers, annotations = left(side)
     assert finalizers == ["example.com/a", FINALIZER] and len(annotations) > 1
     status, lines, summary = adopt("-n", f"kube-public,{side.namespace}")
-    assert (status, summary) == (0, ["Nothing is changed yet. To remove this from 1 of 1, add --yes."])
+    assert (status, summary) == (0, ["Dry run: add --yes to remove kopf metadata from 1 of 1 objects."])
     (line,) = lines
     assert line.startswith(f"webapps {side.namespace}/shop: the finalizer {FINALIZER}; the annotation")
     assert left(side) == (finalizers, annotations)
-    assert adopt("shop", "-n", side.namespace, "--yes") == (0, lines, ["Removed from 1 of 1."])
+    assert adopt("shop", "-n", side.namespace, "--yes") == (0, lines, ["Removed kopf metadata from 1 of 1 objects."])
     assert left(side) == (["example.com/a"], {"example.com/mine": "1"})
     assert side.seen()["status"] == {"shop": {"waits": True}}
-    assert adopt("-n", side.namespace) == (0, [], ["kopf has left nothing on 1 object."])
+    assert adopt("-n", side.namespace) == (0, [], ["No kopf metadata found on 1 object."])
 
 
 def test_notes_in_the_status(side, adopt):
@@ -94,7 +94,7 @@ def test_an_object_that_waits_for_kopf_is_gone(side, adopt):
     side.create("WebApp", "shop", finalizers=[FINALIZER])
     side.delete("shop")
     _, (line,), _ = adopt("-n", side.namespace)
-    assert line.endswith("It is being deleted, and will be gone without its cleanup.")
+    assert line.endswith("It is being deleted, and kopf's delete handlers will not run.")
     assert adopt("-n", side.namespace, "--yes")[0] == 0
     assert side.seen()["spec"] == {}
 
@@ -120,7 +120,10 @@ def test_a_refusal_is_told_and_the_others_go_on(side, adopt):
     side.cluster.faults.fail("patch", "webapps").once(status=403)
     status, lines, errors = adopt("-n", side.namespace, "--yes")
     assert (status, lines) == (1, [f"webapps {side.namespace}/b: the annotation {LAST}."])
-    assert errors[0].startswith(f"webapps {side.namespace}/a: ") and errors[1] == "Removed from 1 of 2."
+    assert (
+        errors[0].startswith(f"webapps {side.namespace}/a: ")
+        and errors[1] == "Removed kopf metadata from 1 of 2 objects."
+    )
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ from opkit._endpoints.metrics import routes
 from opkit._endpoints.metrics.families import ALL
 from opkit._endpoints.server.address import Address
 from opkit._endpoints.server.listeners import arrange, opened
-from opkit._endpoints.server.routes import Door
+from opkit._endpoints.server.routes import HttpEndpoint
 from opkit.observer import Observer
 
 
@@ -70,7 +70,7 @@ def scrape(operator, times=1, accept="*/*", path="/metrics"):
             return response.status, response.headers["Content-Type"], await response.text()
 
     async def main():
-        door = Door("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
+        door = HttpEndpoint("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
         async with opened(arrange([door])) as [address], aiohttp.ClientSession() as session:
             return await asyncio.gather(*(ask(session, address) for _ in range(times)))
 
@@ -154,7 +154,7 @@ def test_a_collector_that_fails_fails_the_scrape(operator, registered, caplog, e
     registered(Broken())
 
     async def main():
-        answers, door = [], Door("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
+        answers, door = [], HttpEndpoint("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
         async with opened(arrange([door])) as [address], aiohttp.ClientSession() as session:
             for _ in range(2):
                 async with session.get(f"http://{address}/metrics") as response:

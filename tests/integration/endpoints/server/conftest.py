@@ -4,7 +4,7 @@ import pytest
 from aiohttp import web
 
 from opkit._endpoints.server.address import Address
-from opkit._endpoints.server.routes import Door, RouteGroup
+from opkit._endpoints.server.routes import HttpEndpoint, RouteGroup
 
 
 def say(text):
@@ -20,6 +20,6 @@ def make_door():
 
     def make_door(path, name="it", option="--it", address=("127.0.0.1", 0), certificates=None, **options):
         face = RouteGroup(name, (web.get(path, say(name)),), **options)
-        return Door(option, Address(*address), face, certificates)
+        return HttpEndpoint(option, Address(*address), face, certificates)
 
     return make_door

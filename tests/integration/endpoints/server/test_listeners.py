@@ -13,7 +13,7 @@ from aiohttp import web
 from opkit._endpoints.server.address import Address
 from opkit._endpoints.server.lag import meter
 from opkit._endpoints.server.listeners import Unavailable, arrange, opened
-from opkit._endpoints.server.routes import Door, RouteGroup
+from opkit._endpoints.server.routes import HttpEndpoint, RouteGroup
 from opkit.testing._ports import free_port
 
 
@@ -158,7 +158,7 @@ def test_the_star_fails_if_one_family_has_the_port_in_use(make_door):
 
 
 def serving(handler):
-    return opened(arrange([Door("--it", Address("127.0.0.1", 0), RouteGroup("it", (web.get("/a", handler),)))]))
+    return opened(arrange([HttpEndpoint("--it", Address("127.0.0.1", 0), RouteGroup("it", (web.get("/a", handler),)))]))
 
 
 def errors(caplog):

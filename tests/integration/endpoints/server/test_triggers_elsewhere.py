@@ -10,7 +10,7 @@ import opkit
 from opkit._endpoints import trigger_server
 from opkit._endpoints.server.address import Address
 from opkit._endpoints.server.listeners import arrange, opened
-from opkit._endpoints.server.routes import Door
+from opkit._endpoints.server.routes import HttpEndpoint
 
 
 class Replica:
@@ -40,7 +40,10 @@ class Replica:
 
 async def ask(replicas, token="secret"):
     """Ask the first one; `owner` of each is put into place when the addresses are known."""
-    doors = [Door("--trigger", Address("127.0.0.1", 0), trigger_server.route_group(one, "secret")) for one in replicas]
+    doors = [
+        HttpEndpoint("--trigger", Address("127.0.0.1", 0), trigger_server.route_group(one, "secret"))
+        for one in replicas
+    ]
     async with opened(arrange(doors)) as addresses, aiohttp.ClientSession() as session:
         for replica in replicas:
             if replica.owner in replicas:

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from opkit._endpoints.dashboard.routes import document, face
+from opkit._endpoints.dashboard.routes import document, route_group
 from tests.integration.endpoints.status.test_routes import served
 
 LARGEST = 60_000
@@ -25,7 +25,7 @@ def test_only_its_own_scripts_run():
     """Each document has a nonce of its own."""
 
     async def main():
-        async with served(face) as (client, _):
+        async with served(route_group) as (client, _):
             nonces = set()
             for _ in range(2):
                 status, text, headers = await client.ask("/")
@@ -45,7 +45,7 @@ def test_it_needs_no_token():
     """It is where a token is typed. But another host gets nothing at all."""
 
     async def main():
-        async with served(face, token="secret") as (client, _):
+        async with served(route_group, token="secret") as (client, _):
             assert (await client.ask("/"))[0] == 200
             assert (await client.ask("/api/v1/overview"))[0] == 401
             assert (await client.ask("/", Host="evil.example"))[0] == 421

@@ -15,12 +15,12 @@ from opkit._apiserver.store import Store
 from opkit._endpoints.server import listeners
 from opkit._endpoints.server.address import Address
 from opkit._endpoints.server.listeners import arrange, opened
-from opkit._endpoints.server.routes import Door
+from opkit._endpoints.server.routes import HttpEndpoint
 from opkit._endpoints.status import feed
 from opkit._endpoints.status import routes as module
 from opkit._endpoints.status.authentication import Authenticator
 from opkit._endpoints.status.routes import PATHS, route_group
-from opkit._endpoints.status.state import State
+from opkit._endpoints.status.state import OperatorStatus
 
 SECRET = "c2VjcmV0LXRoYXQtbm9ib2R5LW1heS1zZWU="
 
@@ -54,8 +54,8 @@ async def served(routes=route_group, **options):
         meta = {"name": name, "labels": {"l": "s3cret"}, "annotations": {"a": "s3cret"}}
         store.create(secrets, {"metadata": meta, "data": {"k": SECRET}}, "shop")
     operator = opkit.Operator(registry=registry, cluster=SimulatedCluster(store))
-    shown = routes(State(operator), Authenticator(**options))
-    async with opened(arrange([Door("--page", Address("127.0.0.1", 0), shown)])) as (address,):
+    shown = routes(OperatorStatus(operator), Authenticator(**options))
+    async with opened(arrange([HttpEndpoint("--page", Address("127.0.0.1", 0), shown)])) as (address,):
         running = asyncio.create_task(operator.run())
         async with aiohttp.ClientSession() as session:
             async with asyncio.timeout(10):

@@ -3,7 +3,7 @@
 import pytest
 
 import opkit
-from opkit._endpoints.status.state import State
+from opkit._endpoints.status.state import OperatorStatus
 from opkit.testing import FakeEventInjector
 
 WIDGETS = ("example.com", "v1", "widgets")
@@ -28,7 +28,7 @@ class Seen:
     def __init__(self, op):
         self.op = op
         self.operator = op._process.operator
-        self.state = State(self.operator)
+        self.state = OperatorStatus(self.operator)
 
     def ask(self, method, *args):
         """Ask the state in the operator's loop."""

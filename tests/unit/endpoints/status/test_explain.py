@@ -3,7 +3,7 @@
 import pytest
 
 import opkit
-from opkit._endpoints.status.explain import Unknown
+from opkit._endpoints.status.explain import UnknownObject
 
 
 def test_decisions_have_times_of_day(seen):
@@ -61,7 +61,7 @@ def test_where_there_is_nothing_it_says_why_that_can_be(seen, registry):
     look.op.drain()
 
     def why(*place):
-        with pytest.raises(Unknown) as raised:
+        with pytest.raises(UnknownObject) as raised:
             look.ask("explain", *place)
         return str(raised.value)
 

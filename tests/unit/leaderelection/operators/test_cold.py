@@ -9,7 +9,7 @@ import pytest
 import opkit
 from opkit._apiserver.storage.shards import Sharding
 from opkit._endpoints.metrics.samples import read
-from opkit._endpoints.status.explain import Unknown, explained
+from opkit._endpoints.status.explain import UnknownObject, explained
 from opkit.testing._replicas.random_faults import disturb
 from tests.unit.leaderelection.operators.test_randomized import copy_of, operator
 from tests.unit.leaderelection.operators.test_ring import calls, is_whole, owners, parts, registry, scoped, touch, until
@@ -92,7 +92,7 @@ def test_any_replica_can_look_up_the_owner_of_an_object(ring):
         assert seeking.result().process == owner.operator.leadership().identity
         explaining = other.loop.create_task(explained(other.operator, "webapps", "default", one.name))
         replica_group.advance(1)
-        with pytest.raises(Unknown, match="another replica has it"):
+        with pytest.raises(UnknownObject, match="assigned to another replica"):
             explaining.result()
 
 

@@ -488,7 +488,7 @@ def test_process_with_a_stuck_handler_exits_before_failover(led):
     leader.cut()
     until(replica_group, lambda: process.has_ended)
     assert replica_group.leader is None
-    assert "leaves with the status 70, since this does not end: stubborn on default/shop" in replica_group.timeline()
+    assert "exits with status 70, because this cannot be stopped: stubborn on default/shop" in replica_group.timeline()
     assert until(replica_group, lambda: replica_group.leader) > 0.5
     assert replica_group.leader is not leader and leader.is_running and leader.process is not process
     for replica in replica_group:

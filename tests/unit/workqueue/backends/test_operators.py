@@ -338,10 +338,10 @@ def test_probes_and_metrics_report_the_queue(group, runs):
     assert group.metric("opkit_backlog_held", resource="secrets", controller="reconcile") == 0
     assert group.metric("opkit_backlog_unsent") == 0
     (reported,) = (one.detail for one in check(group.operator, group.operator.clock, 0.0) if one.name == "queue")
-    assert reported == "it answers"
+    assert reported == "reachable"
     worker = group.start("a").operator
     group.advance(1)
-    assert readiness(worker).reason == "it takes from the shared queue"
+    assert readiness(worker).reason == "processing the shared queue"
     group.watcher.is_cut = True
     group.advance(10)
     group.add("secrets", "more")

@@ -1,0 +1,33 @@
+"""Run the examples in the docstrings of the public API."""
+
+import inspect
+import re
+import runpy
+import textwrap
+
+import pytest
+
+import opkit
+from tests.support import ROOT
+
+PAGES = runpy.run_path(str(ROOT / "docs/reference/generate.py"))["pages"]()
+EXAMPLES = [
+    pytest.param(textwrap.dedent(code), id=section.partition("\n")[0].strip("`"))
+    for page in ("api.md", "settings.md")
+    for section in re.split(r"^#{2,3} ", PAGES[page], flags=re.MULTILINE)
+    for code in re.findall(r"```python\n(.*?) *```", section, re.DOTALL)
+]
+
+
+@pytest.mark.parametrize("source", EXAMPLES)
+def test_the_example_runs(source, request, monkeypatch):
+    monkeypatch.chdir(ROOT)
+    namespace = {"opkit": opkit, "__name__": __name__}
+    with opkit.Registry().as_default() as registry:
+        exec(compile(source, "<example>", "exec"), namespace)
+    if "@opkit.reconcile" in source:
+        registry.compile()
+    for name, test in namespace.items():
+        fixtures = inspect.signature(test).parameters if name.startswith("test_") else ()
+        if {"event_injector", "replicas"} & set(fixtures):
+            test(**{fixture: request.getfixturevalue(fixture) for fixture in fixtures})
