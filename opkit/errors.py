@@ -337,7 +337,7 @@ class AlreadyOwned(ApiError):
         try:
             await cluster.apply(manifest, owner=body)
         except opkit.AlreadyOwned as error:
-            raise opkit.PermanentError(error.message) from error
+            raise opkit.TemporaryError(f"name conflict: {error.message}", delay=300) from error
     ```
     """
 
@@ -424,10 +424,8 @@ class NotSynced(OpkitError, TemporaryError):
 
     ```python
     def reconcile(secondary, patch):
-        try:
-            patch.status["pods"] = len(secondary("pods"))
-        except opkit.NotSynced:
-            patch.status["pods"] = None
+        # Don't catch NotSynced: opkit calls the handler again once the Pods are listed.
+        patch.status["pods"] = len(secondary("pods"))
     ```
     """
 

@@ -144,7 +144,7 @@ def _members(cls: type) -> Iterator[str]:
         if name in fields or name in declared:
             yield f"- `{name}`" + (f": {fields[name]}" if name in fields else "")
         elif isinstance(member, property):
-            yield f"- `{name}`: {_line(member.__doc__)}".rstrip(": ")
+            yield f"- `{name}` (property): {_line(member.__doc__)}".rstrip(": ")
         elif inspect.isroutine(member):
             method = getattr(cls, name)
             text = _text(method).replace("\n", "\n  ").replace("\n  \n", "\n\n")

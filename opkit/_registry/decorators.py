@@ -203,7 +203,10 @@ def finalizer(
     ```python
     @opkit.finalizer("example.com", "v1", "webapps", name="example.com/remove-route")
     async def remove_route(name, cluster):
-        await cluster.delete("configmaps", f"route-{name}", namespace="gateway")
+        try:
+            await cluster.delete("configmaps", f"route-{name}", namespace="gateway")
+        except opkit.NotFound:
+            pass  # a finalizer can be called twice
     ```
     """
     return _declaring(FinalizerDeclaration, locals())

@@ -50,8 +50,8 @@ def add(*args: Any, **options: Any) -> Any:
 
     ```python
     @opkit.filter.add("example.com", "v1", "webapps")
-    def is_new(body):
-        return not body.status
+    def has_host(body):
+        return "host" in body.spec
     ```
     """
     return _filter(FilterKind.ADD, args, options)

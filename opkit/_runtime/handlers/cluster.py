@@ -185,7 +185,7 @@ class Cluster:
     @opkit.reconcile("example.com", "v1", "widgets", owns=["configmaps"])
     async def reconcile(name: str, body: opkit.Body, cluster: opkit.Cluster):
         config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"color": "blue"}}
-        await cluster.apply(config, owner=body)
+        await cluster.apply(config, owner=body, force=True)
     ```
     """
 

@@ -21,7 +21,8 @@ def blocks(path):
         yield pytest.param(match.group(1), id=f"{path.name}:{line}")
 
 
-BLOCKS = [block for path in DOCUMENTS for block in blocks(path)]
+# test_examples.py covers the generated pages.
+BLOCKS = [block for path in DOCUMENTS if path.name not in ("api.md", "settings.md") for block in blocks(path)]
 TESTS = [block for block in BLOCKS if re.search(r"^def test_", block.values[0], re.MULTILINE)]
 DECLARATIONS = [block for block in BLOCKS if "@opkit." in block.values[0]]
 

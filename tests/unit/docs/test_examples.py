@@ -21,11 +21,11 @@ EXAMPLES = [
 
 @pytest.mark.parametrize("source", EXAMPLES)
 def test_the_example_runs(source, request, monkeypatch):
-    monkeypatch.chdir(ROOT)
+    monkeypatch.chdir(ROOT / "samples/webapp")  # for "handlers.py"
     namespace = {"opkit": opkit, "__name__": __name__}
     with opkit.Registry().as_default() as registry:
         exec(compile(source, "<example>", "exec"), namespace)
-    if "@opkit.reconcile" in source:
+    if "@opkit.reconcile" in source and "registry=" not in source:
         registry.compile()
     for name, test in namespace.items():
         fixtures = inspect.signature(test).parameters if name.startswith("test_") else ()
