@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import re
-
 import click
 import yaml
 
+from opkit._core.api.names import DOMAIN, bounded
 from opkit._leaderelection.fence_policy import Fence
 
 # Valid names of Leases, namespaces and ServiceAccounts. Limited to 120 characters: the policy's name contains two.
-_NAME = re.compile(r"(?=.{1,120}\Z)[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
+_NAME = bounded(DOMAIN, 120)
 
 _LIMITS = """\
 # Fencing policy for {lease}: the API server rejects writes by the service account

@@ -7,7 +7,6 @@ Options that `opkit run` also has use the same names.
 from __future__ import annotations
 
 import functools
-import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -20,6 +19,7 @@ from opkit._cli.manifests.installation import Installation
 from opkit._cli.manifests.kinds import Kinds, kinds_in_files
 from opkit._cli.manifests.opkit_source import OpkitSource
 from opkit._cli.namespaces import namespace_list
+from opkit._core.api.names import DNS_LABEL, bounded
 from opkit._core.config.operator_name import lease_name
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._registry.loader import checked_plan, load
@@ -29,7 +29,7 @@ from opkit._registry.plan.resource_names import singular_of
 
 _MODES = [LeaderElectionMode.NONE.value, LeaderElectionMode.SINGLE.value, LeaderElectionMode.SCOPED.value]
 
-_NAME = re.compile(r"(?=.{1,63}\Z)[a-z0-9]([-a-z0-9]*[a-z0-9])?")
+_NAME = bounded(DNS_LABEL, 63)
 
 
 def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import hmac
-import math
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -18,6 +17,7 @@ import aiohttp.web
 
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import Role
+from opkit._core.timing.backoff import TokenBucket
 from opkit._core.timing.clock import LoopClock
 from opkit._endpoints.server.routes import RouteGroup
 from opkit.errors import ApiError, BacklogError, NotFound
@@ -36,23 +36,6 @@ _FORWARDED = "X-Opkit-Forwarded"
 _STORING = 4.0
 
 _FORWARD_TIMEOUT = aiohttp.ClientTimeout(total=5)
-
-
-class Bucket:
-    """Limit the request rate with a token bucket."""
-
-    def __init__(self) -> None:
-        self._left = _BURST
-        self._at = -math.inf
-
-    def take(self, now: float) -> float:
-        """Take a token and return 0, or return the seconds until one is available."""
-        self._left = min(_BURST, self._left + (now - self._at) * _RATE)
-        self._at = now
-        if self._left < 1:
-            return (1 - self._left) / _RATE
-        self._left -= 1
-        return 0.0
 
 
 class TriggerResult(NamedTuple):
@@ -115,13 +98,14 @@ class _Server:
             raise ValueError("the token for triggers is empty")
         self._submit = submit
         self._token = token.encode()
-        self._bucket = Bucket()
+        self._bucket = TokenBucket(_BURST, 1 / _RATE)
 
     async def answer(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
         if not _is_allowed(request, self._token):
             return _response(TriggerResult(401, "a bearer token is needed"))
         # Check this after the token, so that unauthenticated clients cannot use up the limit.
-        if (wait := self._bucket.take(LoopClock().now())) > 0:
+        if not self._bucket.try_take(now := LoopClock().now()):
+            wait = self._bucket.wait(now)
             return _response(TriggerResult(429, "too many triggers"), int(wait) + 1)
         result = await self._submit(*_place(request))
         if result.address is not None and _FORWARDED not in request.headers:

@@ -6,11 +6,12 @@ import dataclasses
 import keyword
 import re
 
+from opkit._core.api.names import DNS_LABEL, DOMAIN, bounded
 from opkit._registry.declarations.arguments import ARGUMENTS
 from opkit._registry.plan.resource_names import group_of, plural_of
 
 _KIND = re.compile(r"[A-Z][A-Za-z0-9]{0,62}")
-_GROUP = re.compile(r"(?=.{1,253}\Z)[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)+")
+_GROUP = bounded(rf"{DNS_LABEL}\.{DOMAIN}", 253)
 
 # API groups reserved for Kubernetes.
 _RESERVED = (".k8s.io", ".kubernetes.io")

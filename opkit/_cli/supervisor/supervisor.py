@@ -20,6 +20,7 @@ from collections.abc import Iterator
 from opkit._cli.supervisor.child import Child
 from opkit._cli.supervisor.link import Progress
 from opkit._cli.supervisor.worker import WorkerInfo
+from opkit._core.timing.backoff import exponential
 from opkit._leaderelection.pod_identity import PodIdentity
 
 logger = logging.getLogger("opkit.run")
@@ -35,13 +36,12 @@ class RestartBackoff:
     """Compute the exponential delay before a process is restarted."""
 
     def __init__(self) -> None:
-        self._next = _FIRST_DELAY
+        self._restarts = 0
 
     def after(self, lasted: float) -> float:
         """Return the seconds to wait after a process that ran for `lasted` seconds."""
-        delay = _FIRST_DELAY if lasted > _LONG else self._next
-        self._next = min(2 * delay, _MAX_DELAY)
-        return delay
+        self._restarts = 1 if lasted > _LONG else self._restarts + 1
+        return exponential(_FIRST_DELAY, self._restarts - 1, _MAX_DELAY)
 
 
 class Supervisor:

@@ -7,11 +7,17 @@ from collections.abc import Iterable
 
 # These patterns are strings because error messages quote them.
 DNS_LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+DNS_1035_LABEL = "[a-z]([-a-z0-9]*[a-z0-9])?"
 DOMAIN = rf"{DNS_LABEL}(\.{DNS_LABEL})*"
 KEY = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
 _ENDS = "and must start and end with an alphanumeric character"
 
 Problems = list[str]
+
+
+def bounded(pattern: str, length: int) -> re.Pattern[str]:
+    """Compile a name pattern for `fullmatch`, with a maximum length."""
+    return re.compile(rf"(?=.{{1,{length}}}\Z){pattern}")
 
 
 def dns_label_problems(name: str) -> Problems:
@@ -28,7 +34,7 @@ def dns1035_label_problems(name: str) -> Problems:
         "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic"
         " character, and end with an alphanumeric character"
     )
-    return _problems(name, 63, "[a-z]([-a-z0-9]*[a-z0-9])?", start, "my-name", "abc-123")
+    return _problems(name, 63, DNS_1035_LABEL, start, "my-name", "abc-123")
 
 
 def kind_problem(kind: str) -> str:

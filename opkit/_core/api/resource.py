@@ -8,6 +8,7 @@ import re
 import urllib.parse
 from collections.abc import Iterable, Iterator
 
+from opkit._core.api.names import DNS_1035_LABEL, DOMAIN, bounded
 from opkit._core.safe_text import safe_repr
 
 _WATCHED = frozenset({"list", "watch"})
@@ -16,8 +17,8 @@ _VERSION = re.compile(r"v\d+(?:(?:alpha|beta)\d+)?")
 
 # The syntax of the parts of a resource name. Only kinds may have capitals.
 _NAME = re.compile(r"(?=.{1,63}\Z)[A-Za-z]([-A-Za-z0-9]*[A-Za-z0-9])?")
-_VERSION_LABEL = re.compile(r"(?=.{1,63}\Z)[a-z]([-a-z0-9]*[a-z0-9])?")
-_GROUP = re.compile(r"(?=.{1,253}\Z)[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*")
+_VERSION_LABEL = bounded(DNS_1035_LABEL, 63)
+_GROUP = bounded(DOMAIN, 253)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

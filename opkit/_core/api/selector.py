@@ -14,8 +14,10 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
-_NAME = re.compile(r"[A-Za-z0-9](?:[-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?")
-_DOMAIN = re.compile(r"(?=.{1,253}$)[a-z0-9](?:[-a-z0-9]*[a-z0-9])?(?:\.[a-z0-9](?:[-a-z0-9]*[a-z0-9])?)*")
+from opkit._core.api.names import DOMAIN, KEY, bounded
+
+_NAME = bounded(KEY, 63)
+_DOMAIN = bounded(DOMAIN, 253)
 _TOKEN = re.compile(r"(==|!=|[=!<>(),])|([^\s=!<>(),]+)")
 _INTEGER = re.compile(r"[+-]?[0-9]{1,63}")
 

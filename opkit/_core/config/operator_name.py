@@ -5,13 +5,14 @@ from __future__ import annotations
 import hashlib
 import re
 
-_SUBDOMAIN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"
-_QUALIFIED_NAME = rf"((?=.{{1,253}}/){_SUBDOMAIN}/)?(?=.{{1,63}}$)([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
+from opkit._core.api.names import DOMAIN, KEY
+
+_QUALIFIED_NAME = rf"((?=.{{1,253}}/){DOMAIN}/)?(?=.{{1,63}}$){KEY}"
 
 
 def lease_name(operator: str) -> str:
     """Return the default name of an operator's Lease. It must never change: replicas of two releases share it."""
-    if len(operator) <= 253 and re.fullmatch(_SUBDOMAIN, operator):
+    if len(operator) <= 253 and re.fullmatch(DOMAIN, operator):
         return operator
     # The hash keeps operators with similar names from competing for one Lease.
     return f"{_dns_label(operator)}-{hashlib.sha256(operator.encode()).hexdigest()[:8]}"

@@ -11,6 +11,8 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
+from opkit._core.api.names import DOMAIN, KEY
+
 T = TypeVar("T", bound=type)
 
 JsonSchema = dict[str, Any]
@@ -195,9 +197,7 @@ def conditions() -> Marker:
     )
 
 
-_CONDITION_TYPE = (
-    r"^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
-)
+_CONDITION_TYPE = f"^({DOMAIN}/)?({KEY})$"
 _CONDITION_REASON = "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
 
 

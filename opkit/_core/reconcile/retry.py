@@ -5,6 +5,8 @@ from __future__ import annotations
 import dataclasses
 import math
 
+from opkit._core.timing.backoff import exponential
+
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Retry:
@@ -53,10 +55,7 @@ class Retry:
 
         `spread`, between 0 and 1, selects the point in the jitter range; 0.5 means no jitter.
         """
-        try:
-            delay = min(self.initial * math.pow(self.factor, max(failures, 1) - 1), self.maximum)
-        except OverflowError:
-            delay = self.maximum if self.initial else 0.0
+        delay = exponential(self.initial, max(failures, 1) - 1, self.maximum, self.factor)
         return delay * (1 + self.jitter * (2 * spread - 1))
 
     def exhausted(self, failures: int) -> bool:

@@ -1,7 +1,8 @@
-"""Compute the delays before watches and discovery are retried. Nothing here sleeps or reads a clock."""
+"""Compute exponential backoffs and rate limits. Nothing here sleeps or reads a clock."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 
 LONGEST_BACKOFF = 32.0
@@ -13,10 +14,17 @@ HEALTHY = 30.0
 TOO_SHORT = 1.0
 
 
+def exponential(initial: float, steps: int, maximum: float, factor: float = 2.0) -> float:
+    """Return `initial * factor ** steps`, but at most `maximum`."""
+    try:
+        return min(initial * math.pow(factor, steps), maximum)
+    except OverflowError:
+        return maximum if initial else 0.0
+
+
 def backoff(failures: int, base: float, spread: float) -> float:
     """Return the delay after consecutive failures. It doubles up to 32 seconds; `spread` (0 to 1) is the jitter."""
-    longest = min(LONGEST_BACKOFF, base * 2 ** min(max(failures, 1) - 1, 16))
-    return float(longest * (0.5 + 0.5 * spread))
+    return exponential(base, max(failures, 1) - 1, LONGEST_BACKOFF) * (0.5 + 0.5 * spread)
 
 
 class Backoff:
@@ -59,3 +67,35 @@ class RateLimit:
         self._interval = self._shortest if was_quiet else min(2 * self._interval, self._longest)
         self._last = now
         return True
+
+
+class TokenBucket:
+    """Allow a burst of `size` actions, and then one every `interval` seconds."""
+
+    __slots__ = ("_at", "_interval", "_size", "_tokens")
+
+    def __init__(self, size: float, interval: float) -> None:
+        self._size = self._tokens = size
+        self._interval = interval
+        self._at = -math.inf
+
+    def wait(self, now: float) -> float:
+        """Return the seconds until a token is available."""
+        self._refill(now)
+        return max(0.0, 1.0 - self._tokens) * self._interval
+
+    def take(self, now: float) -> None:
+        """Take a token, or the fraction that is left."""
+        self._refill(now)
+        self._tokens = max(0.0, self._tokens - 1.0)
+
+    def try_take(self, now: float) -> bool:
+        """Take a token if one is available, and return whether it was."""
+        if self.wait(now):
+            return False
+        self.take(now)
+        return True
+
+    def _refill(self, now: float) -> None:
+        self._tokens = min(self._size, self._tokens + (now - self._at) / self._interval)
+        self._at = now

@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
+from opkit._core.api.names import DNS_LABEL, DOMAIN
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import Settings
 from opkit._registry.declarations.declarations import (
@@ -76,8 +77,8 @@ def _candidates(plan: ResourcePlan, controller: ControllerPlan) -> Iterator[str]
     yield f"{plan.resource}/{controller.name}"
 
 
-_RESOURCE = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(/[a-z]+)?")
-_GROUP = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*")
+_RESOURCE = re.compile(f"{DNS_LABEL}(/[a-z]+)?")
+_GROUP = re.compile(DOMAIN)
 _VERB = re.compile(r"[a-z]+")
 
 _READING = "get, list or watch"

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import functools
-import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from opkit._core.api.names import DOMAIN, KEY, bounded
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.api.selector import FieldSelector, LabelSelector
 from opkit._core.config.settings import ReconcileStrategy
@@ -16,9 +16,8 @@ from opkit._registry.declarations.declarations import FROM_SETTINGS, FromSetting
 from opkit._registry.plan.resources import named
 from opkit._registry.predicates.expressions import Filter, FilterKind, FunctionFilter, function_name
 
-_LABEL = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
-_DOMAIN = re.compile(rf"(?=.{{1,253}}\Z){_LABEL}(\.{_LABEL})*")
-_FINALIZER = re.compile(r"(?=.{1,63}\Z)[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?")
+_DOMAIN = bounded(DOMAIN, 253)
+_FINALIZER = bounded(KEY, 63)
 
 
 def text(value: Any, what: str) -> str:

@@ -27,8 +27,10 @@ from collections.abc import Callable, Hashable, Mapping
 from typing import Any, Generic, TypeVar
 
 from opkit._core.api.body import Raw, identity, metadata
+from opkit._core.api.names import DOMAIN
 from opkit._core.api.resource import Resource
 from opkit._core.config.operator_name import reporting_component
+from opkit._core.timing.backoff import TokenBucket
 from opkit._core.timing.clock import Clock
 from opkit._runtime.writer.writer import Writer
 from opkit.errors import AlreadyExists, ApiError, Forbidden, NotFound, is_not_leading
@@ -37,8 +39,7 @@ _TYPES = ("Normal", "Warning")
 _LONGEST_WORD = 128  # the API server's limits, in bytes
 _LONGEST_MESSAGE = 1024
 
-_WORD = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
-_NAME = re.compile(rf"{_WORD}(\.{_WORD})*")
+_NAME = re.compile(DOMAIN)
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
@@ -178,12 +179,6 @@ class Series:
     key: tuple[str, ...] = ()
 
 
-@dataclasses.dataclass(slots=True)
-class _Bucket:
-    tokens: float
-    since: float
-
-
 class SeriesIndex:
     """Assign events to series, combining similar ones and limiting the rate of new ones."""
 
@@ -194,7 +189,7 @@ class SeriesIndex:
         self._unwritten: dict[tuple[str, ...], Series] = {}
         self._written: _Recent[tuple[str, ...], Series] = _Recent()
         self._messages: _Recent[tuple[str, str, str], dict[str, float]] = _Recent()
-        self._buckets: _Recent[tuple[str, str], _Bucket] = _Recent()
+        self._buckets: _Recent[tuple[str, str], TokenBucket] = _Recent()
 
     def enter(self, event: EventOccurrence, now: float, wall: datetime.datetime) -> Series | None:
         """
@@ -243,13 +238,9 @@ class SeriesIndex:
     def _take_token(self, event: EventOccurrence, now: float) -> bool:
         """Take a token from the object's bucket, and return whether one was available."""
         key = (event.uid, event.type)
-        bucket = self._buckets.pop(key, None) or _Bucket(_BURST, now)
+        bucket = self._buckets.pop(key, None) or TokenBucket(_BURST, _REFILL)
         self._buckets.note(key, bucket)
-        bucket.tokens, bucket.since = min(_BURST, bucket.tokens + (now - bucket.since) / _REFILL), now
-        if bucket.tokens < 1:
-            return False
-        bucket.tokens -= 1
-        return True
+        return bucket.try_take(now)
 
 
 class _Recent(collections.OrderedDict[K, V], Generic[K, V]):

@@ -21,6 +21,7 @@ from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference
 from opkit._core.reconcile.triggers import Trigger
+from opkit._core.timing.backoff import TokenBucket, exponential
 from opkit._registry.plan.parts import Poll
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.cluster import BlockingCluster, Cluster
@@ -92,34 +93,6 @@ def is_same(one: Any, other: Any) -> bool:
         return False
 
 
-class Allowance:
-    """Limit the extra polls that runs cause, with a token bucket that gains a token each `every` seconds."""
-
-    __slots__ = ("_at", "_every", "_left")
-
-    def __init__(self, every: float, now: float) -> None:
-        self._every = every
-        self._left = _EXTRA
-        self._at = now
-
-    def wait(self, now: float) -> float:
-        """Return the seconds until the next extra poll may start."""
-        self._refill(now)
-        return 0.0 if self._left >= 1.0 else (1.0 - self._left) * self._every
-
-    def take(self, now: float) -> None:
-        """Take a token for a poll that starts now."""
-        self._refill(now)
-        self._left = max(0.0, self._left - 1.0)
-
-    def _refill(self, now: float) -> None:
-        self._left = min(_EXTRA, self._left + (now - self._at) / self._every)
-        self._at = now
-
-
-_EXTRA = 10.0
-
-
 logger = logging.getLogger("opkit.polling")
 
 # The maximum backoff of a failing poll in seconds, unless its interval is longer.
@@ -130,6 +103,8 @@ _LONGEST_FETCH = 60.0
 
 # One extra poll is allowed per this fraction of the interval.
 _EXTRA_SHARE = 0.1
+# The number of extra polls that may follow runs in a burst.
+_EXTRA_BURST = 10
 
 # Maximum seconds that a poll of all objects waits for active runs.
 _CALM = 1.0
@@ -145,7 +120,7 @@ class _Schedule:
     """Hold the poll schedule of one object, or of all objects together."""
 
     due: float
-    allowance: Allowance
+    allowance: TokenBucket
     failures: int = 0
     error: str | None = None
     is_running: bool = False
@@ -223,7 +198,9 @@ class Poller:
         now = self._runtime.clock.now()
         schedule = self._schedules.get(key)
         if schedule is None:
-            schedule = self._schedules[key] = _Schedule(now, Allowance(self._poll.interval * _EXTRA_SHARE, now))
+            schedule = self._schedules[key] = _Schedule(
+                now, TokenBucket(_EXTRA_BURST, self._poll.interval * _EXTRA_SHARE)
+            )
         elif schedule.is_running:
             schedule.is_wanted = True
             return
@@ -297,8 +274,7 @@ class Poller:
 
     def _pause(self, schedule: _Schedule) -> float:
         interval = self._poll.interval
-        longest = max(interval, _LONGEST_PAUSE)
-        return min(longest, interval * 2.0 ** min(schedule.failures, 20))  # the cap avoids an overflow
+        return exponential(interval, schedule.failures, max(interval, _LONGEST_PAUSE))
 
     def _fail(self, key: str, schedule: _Schedule, raw: Raw | None, error: BaseException) -> None:
         schedule.failures += 1

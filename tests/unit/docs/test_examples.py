@@ -17,11 +17,23 @@ EXAMPLES = [
     for section in re.split(r"^#{2,3} ", PAGES[page], flags=re.MULTILINE)
     for code in re.findall(r"```python\n(.*?) *```", section, re.DOTALL)
 ]
+HANDLERS = """
+import opkit
+
+@opkit.reconcile("example.com", "v1", "webapps")
+async def reconcile(webapp, spec, cluster, patch):
+    pod = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
+    body = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": webapp.name}}
+    body["spec"] = {"replicas": spec["replicas"], "selector": {"matchLabels": {"a": "b"}}, "template": pod}
+    await cluster.apply(body, owner=webapp, force=True)
+    patch.status["replicas"] = spec["replicas"]
+"""
 
 
 @pytest.mark.parametrize("source", EXAMPLES)
-def test_the_example_runs(source, request, monkeypatch):
-    monkeypatch.chdir(ROOT / "samples/webapp")  # for "handlers.py"
+def test_the_example_runs(source, request, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "handlers.py").write_text(HANDLERS)
     namespace = {"opkit": opkit, "__name__": __name__}
     with opkit.Registry().as_default() as registry:
         exec(compile(source, "<example>", "exec"), namespace)

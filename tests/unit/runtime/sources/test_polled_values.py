@@ -2,7 +2,8 @@
 
 import pytest
 
-from opkit._runtime.sources.polling import Allowance, PolledValues
+from opkit._core.timing.backoff import TokenBucket
+from opkit._runtime.sources.polling import PolledValues
 
 
 def at(seconds, number=0):
@@ -99,7 +100,7 @@ def test_incomparable_value_counts_as_changed():
 
 @pytest.mark.rule("12.5")
 def test_extra_polls_are_rate_limited_after_a_burst_of_ten():
-    allowance = Allowance(6.0, 0.0)
+    allowance = TokenBucket(10, 6.0)
     for _ in range(10):
         assert allowance.wait(0.0) == 0.0
         allowance.take(0.0)
@@ -110,7 +111,7 @@ def test_extra_polls_are_rate_limited_after_a_burst_of_ten():
 
 
 def test_allowance_stays_between_zero_and_the_burst():
-    allowance = Allowance(6.0, 0.0)
+    allowance = TokenBucket(10, 6.0)
     for _ in range(15):
         allowance.take(0.0)
     assert allowance.wait(0.0) == pytest.approx(6.0)

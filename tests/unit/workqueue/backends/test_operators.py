@@ -285,7 +285,7 @@ def test_one_process_can_watch_and_work(registry, runs):
         group.advance(10)
         assert sorted(runs.names) == sorted(2 * names), "all of them at the start"
         group.advance(100)
-        assert len(runs.names) == 11 or runs.names.count("s001") == 2
+        assert sorted(runs.names) == sorted(2 * names), "the startup run replaced the delayed trigger"
 
 
 @pytest.mark.rule("19.7")
