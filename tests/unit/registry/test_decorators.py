@@ -1,4 +1,4 @@
-"""Decorators: they keep what they were given, return the function, and raise for nothing."""
+"""Test that decorators record their arguments, return the function and never raise."""
 
 import inspect
 
@@ -30,7 +30,7 @@ FORMS = [
 
 
 def handler(body):
-    """Stands for an author's function."""
+    """Stand in for a user's handler."""
 
 
 def problems(registry):
@@ -45,7 +45,6 @@ def _error(registry):
 
 @pytest.mark.parametrize("decorator, words, form", FORMS)
 def test_returns_the_function_unchanged(decorator, words, form):
-    """A decorated function is still that very function, and one declaration was made."""
     registry = opkit.Registry()
     assert decorator(*words, registry=registry)(handler) is handler
     (declaration,) = registry.declarations
@@ -54,7 +53,6 @@ def test_returns_the_function_unchanged(decorator, words, form):
 
 @pytest.mark.parametrize("decorator, words, form", FORMS)
 def test_uses_the_process_wide_registry(decorator, words, form):
-    """Without `registry=`, the declaration goes to the process-wide registry."""
     with opkit.Registry().as_default() as registry:
         decorator(*words)(handler)
         assert default_registry() is registry
@@ -63,16 +61,14 @@ def test_uses_the_process_wide_registry(decorator, words, form):
 
 
 @pytest.mark.parametrize("decorator, words, form", FORMS)
-def test_without_a_call_is_a_problem(decorator, words, form):
-    """`@opkit.reconcile` without parentheses leaves the function usable, and is told at compile time."""
+def test_missing_parentheses_are_reported_at_compile_time(decorator, words, form):
     with opkit.Registry().as_default() as registry:
         assert decorator(handler) is handler
     (problem,) = problems(registry)
     assert f"@opkit.{decorator.__name__} needs parentheses" in problem
 
 
-def test_place_is_the_decorators_line():
-    """The place of a declaration is the line of its decorator, also in a stack of them."""
+def test_declaration_records_the_line_of_its_decorator():
     registry = opkit.Registry()
     finalizer = "@opkit.finalizer(\n    'a',\n    registry=r,\n)\n"
     source = f"\n\n@opkit.reconcile('a', registry=r)\n{finalizer}def f(body): ...\n"
@@ -92,39 +88,34 @@ def test_place_is_the_decorators_line():
         pytest.param({"xyz": 1}, "the options are: controller, label_selector", id="unheard-of"),
     ],
 )
-def test_unknown_option_is_a_problem(options, message):
-    """An option that does not exist is told at compile time, with what is probably meant."""
+def test_unknown_option_is_reported_with_a_suggestion(options, message):
     registry = opkit.Registry()
     opkit.reconcile("webapps", registry=registry, **options)(handler)
     (problem,) = problems(registry)
     assert f"@opkit.reconcile has no option {next(iter(options))!r}" in problem and message in problem
 
 
-def test_unknown_option_leaves_the_declaration_in_place():
-    """What else is declared for the resource is not told to lack a handler."""
+def test_unknown_option_causes_no_follow_up_errors():
     registry = opkit.Registry()
     opkit.reconcile("example.com", "v1", "webapps", registry=registry, nope=1)(handler)
     opkit.finalizer("webapps", registry=registry)(handler)
     assert len(problems(registry)) == 1
 
 
-def test_words_where_none_belong_are_a_problem():
-    """Activities belong to no resource."""
+def test_lifecycle_decorator_rejects_a_resource():
     registry = opkit.Registry()
     opkit.startup("webapps", registry=registry)(handler)
     assert any("takes only keyword arguments" in problem for problem in problems(registry))
 
 
-def test_a_wrong_registry_is_a_problem_of_the_default_one():
-    """Even a wrong `registry=` does not raise in the middle of an import."""
+def test_invalid_registry_is_reported_by_the_default_registry():
     with opkit.Registry().as_default() as registry:
         opkit.reconcile("webapps", registry="mine")(handler)
     assert problems(registry) == ["registry= must be an opkit.Registry(), not 'mine'"]
 
 
 @pytest.mark.parametrize("given", [42, None, "f", [], classmethod(handler)], ids=lambda given: type(given).__name__)
-def test_decorating_no_function_is_a_problem(given):
-    """What is not callable is told at compile time."""
+def test_decorating_a_non_function_is_reported(given):
     registry = opkit.Registry()
     assert opkit.reconcile("webapps", registry=registry)(given) is given
     assert any("is not a function" in problem for problem in problems(registry))
@@ -138,8 +129,7 @@ def test_decorating_no_function_is_a_problem(given):
         pytest.param({"resync": 5}, 5, id="given"),
     ],
 )
-def test_resync_none_is_not_the_default(resync, value):
-    """`resync=None` turns it off; leaving it out takes it from the settings."""
+def test_resync_none_differs_from_omitted_resync(resync, value):
     registry = opkit.Registry()
     opkit.reconcile("webapps", registry=registry, **resync)(handler)
     (declaration,) = registry.declarations
@@ -147,7 +137,6 @@ def test_resync_none_is_not_the_default(resync, value):
 
 
 @pytest.mark.parametrize("decorator, words, form", FORMS)
-def test_signature_is_kept_for_editors(decorator, words, form):
-    """`help()` and editors show the decorator's own name, options and text."""
+def test_decorator_keeps_its_signature_and_docstring(decorator, words, form):
     assert "registry" in inspect.signature(decorator).parameters
     assert inspect.getdoc(decorator)

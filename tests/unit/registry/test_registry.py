@@ -1,4 +1,4 @@
-"""The registry: declarations in their order, and the process-wide one."""
+"""Test the order of declarations and the process-wide default registry."""
 
 import pytest
 
@@ -7,19 +7,17 @@ from opkit._registry.registry import default_registry
 
 
 def handler(body):
-    """Stands for an author's function."""
+    """Stand in for a user's handler."""
 
 
-def test_keeps_the_order():
-    """Declarations come out in the order in which they were made."""
+def test_declarations_keep_their_order():
     registry = opkit.Registry()
     for name in ("a", "b", "c"):
         opkit.reconcile(name, registry=registry)(handler)
     assert [one.resource for one in registry.declarations] == [("a",), ("b",), ("c",)]
 
 
-def test_compiling_changes_nothing():
-    """A registry can be compiled again, also after more was declared."""
+def test_registry_can_be_compiled_again_after_more_declarations():
     registry = opkit.Registry()
     opkit.reconcile("a", registry=registry)(handler)
     assert len(registry.compile().resources) == 1
@@ -27,16 +25,14 @@ def test_compiling_changes_nothing():
     assert len(registry.compile().resources) == 2
 
 
-def test_default_comes_back_after_an_error():
-    """A block that fails leaves the process-wide registry as it was."""
+def test_default_registry_is_restored_after_an_exception():
     before = default_registry()
     with pytest.raises(ValueError), opkit.Registry().as_default():
         raise ValueError
     assert default_registry() is before
 
 
-def test_shows_how_many():
-    """In a debugger, a registry says how much is in it."""
+def test_repr_shows_the_number_of_declarations():
     registry = opkit.Registry()
     opkit.reconcile("a", registry=registry)(handler)
     assert repr(registry) == "<Registry of 1 declarations>"

@@ -1,4 +1,4 @@
-"""Annotations that ask for a client, as classes and as text, with and without the library at hand."""
+"""Test client annotations, given as classes or strings, with and without the library imported."""
 
 import typing
 from typing import Annotated, Any, Optional
@@ -11,7 +11,7 @@ from opkit._registry.declarations.signature import HandlerRole, read_signature
 
 
 def annotated(annotation, **names):
-    """A handler with one parameter, `api`, of this annotation, in a module with these names."""
+    """Return a handler whose parameter `api` has this annotation, in a module with these globals."""
     namespace = dict(names)
     exec("def f(logger, api): ...", namespace)
     namespace["f"].__annotations__["api"] = annotation
@@ -31,14 +31,13 @@ def annotated(annotation, **names):
         pytest.param("ApiClient", {}, "kubernetes", id="for-type-checkers-only-bare"),
         pytest.param("pykube.HTTPClient", {}, "pykube", id="for-type-checkers-only-pykube"),
         pytest.param("HTTPClient | None", {}, "pykube", id="text-of-a-union"),
-        pytest.param(Optional[pykube.HTTPClient], {}, "pykube", id="optional"),  # noqa: UP045 - what authors write
+        pytest.param(Optional[pykube.HTTPClient], {}, "pykube", id="optional"),  # noqa: UP045 - users write this form
         pytest.param(pykube.HTTPClient | None, {}, "pykube", id="union"),
         pytest.param(Annotated[pykube.HTTPClient, "x"], {}, "pykube", id="annotated"),
         pytest.param(typing.ForwardRef("pykube.HTTPClient"), {}, "pykube", id="forward-reference"),
     ],
 )
-def test_annotation_asks_for_a_client(annotation, names, library):
-    """However it is written, the annotation gives the parameter that library's client, whatever its name."""
+def test_client_annotation_injects_that_librarys_client(annotation, names, library):
     signature = read_signature(annotated(annotation, **names), HandlerRole.RECONCILE)
     assert (signature.clients, signature.object_argument, signature.problems) == (
         (("api", library),),
@@ -58,8 +57,7 @@ def test_annotation_asks_for_a_client(annotation, names, library):
         pytest.param("ApiClient", {"ApiClient": dict}, id="another-class-of-that-name"),
     ],
 )
-def test_other_annotations_mean_nothing(annotation, names):
-    """Any other annotation leaves the parameter to receive the object."""
+def test_parameter_with_another_annotation_receives_the_object(annotation, names):
     signature = read_signature(annotated(annotation, **names), HandlerRole.RECONCILE)
     assert (signature.clients, signature.object_argument, signature.problems) == ((), "api", ())
 
@@ -72,14 +70,12 @@ def test_other_annotations_mean_nothing(annotation, names):
         pytest.param(pykube.Pod, "pykube.HTTPClient", id="pykube"),
     ],
 )
-def test_other_parts_of_a_library_are_a_problem(annotation, message):
-    """Nothing but the client can be injected: the problem names it."""
+def test_other_classes_of_a_client_library_are_rejected(annotation, message):
     (problem,) = read_signature(annotated(annotation), HandlerRole.RECONCILE).problems
     assert f"the available client is {message}" in problem
 
 
 @pytest.mark.parametrize("role", [HandlerRole.ACTIVITY, HandlerRole.SECONDARY])
-def test_no_clients_without_a_run(role):
-    """What is called without a run of a handler can't be given a client."""
+def test_activities_and_mappers_cannot_take_a_client(role):
     (problem,) = read_signature(annotated("ApiClient"), role).problems
     assert "asks for a kubernetes client" in problem

@@ -1,4 +1,4 @@
-"""Signatures: what a function asks for, and what is wrong with it."""
+"""Test how handler and filter signatures are read and validated."""
 
 import functools
 
@@ -13,7 +13,7 @@ OPERATOR = {"logger", "memo", "settings"}
 
 
 def asking(*names):
-    """A function with parameters of these names."""
+    """Return a function with these parameters."""
     namespace = {}
     exec(f"def f({', '.join(names)}): ...", namespace)
     return namespace["f"]
@@ -51,20 +51,17 @@ class AsyncCallable:
         (HandlerRole.ACTIVITY, OPERATOR),
     ],
 )
-def test_known_names_are_passed(role, known):
-    """All names known in a role may be asked for, and no others are known."""
+def test_every_argument_known_for_a_role_is_accepted(role, known):
     signature = read_signature(asking(*sorted(known)), role)
     assert (signature.arguments, signature.object_argument, signature.problems) == (known, None, ())
 
 
-def test_only_what_is_asked_for_is_passed():
-    """A handler gets nothing that its signature does not name."""
+def test_only_declared_arguments_are_passed():
     signature = read_signature(asking("spec"), HandlerRole.RECONCILE)
     assert signature.arguments == {"spec"} and not signature.takes_all
 
 
-def test_kwargs_takes_everything():
-    """`**_` gets all that the runtime knows."""
+def test_kwargs_receives_all_arguments():
     assert read_signature(asking("spec", "**_"), HandlerRole.RECONCILE).takes_all
 
 
@@ -78,43 +75,37 @@ def test_kwargs_takes_everything():
         pytest.param(["spec", "dry_run=False"], None, id="none"),
     ],
 )
-def test_one_other_parameter_receives_the_object(names, receiver):
-    """One parameter of another name, without a default, receives the object."""
+def test_one_unknown_parameter_receives_the_object(names, receiver):
     signature = read_signature(asking(*names), HandlerRole.RECONCILE)
     assert (signature.object_argument, signature.problems) == (receiver, ())
 
 
-def test_two_other_parameters_are_a_problem():
-    """Only one parameter may receive the object; the problem names both, and the names that are known."""
+def test_two_unknown_parameters_are_rejected():
     (problem,) = read_signature(asking("webapp", "thing"), HandlerRole.RECONCILE).problems
     assert "'webapp' and 'thing'" in problem and "attempt body cluster" in problem
 
 
 @pytest.mark.parametrize("name", ["old", "new", "diff", "type"])
 @pytest.mark.parametrize("role", [HandlerRole.RECONCILE, HandlerRole.FINALIZER, HandlerRole.DELETE])
-def test_edge_triggered_names_are_refused(role, name):
-    """What has changed is not passed to handlers, not even with a default; the problem explains why."""
+def test_edge_triggered_arguments_are_rejected(role, name):
     for parameter in (name, f"{name}=None"):
         (problem,) = read_signature(asking("body", parameter), role).problems
         assert f"asks for {name!r}" in problem and "level-triggered" in problem
 
 
 @pytest.mark.parametrize("role", [HandlerRole.RECONCILE, HandlerRole.FINALIZER])
-def test_reason_is_for_delete_handlers(role):
-    """Only a delete handler is told why an object is gone."""
+def test_only_delete_handlers_can_take_reason(role):
     (problem,) = read_signature(asking("reason"), role).problems
     assert "only delete handlers have" in problem
 
 
 @pytest.mark.parametrize("role", [HandlerRole.ACTIVITY, HandlerRole.POLL])
-def test_no_object_where_there_is_none(role):
-    """What belongs to no object can't ask for one."""
+def test_activities_and_polls_cannot_take_an_object(role):
     (problem,) = read_signature(asking("settings", "webapp"), role).problems
     assert "asks for 'webapp', which is not available here" in problem
 
 
-def test_positional_only_parameters_are_a_problem():
-    """Arguments are passed by name."""
+def test_positional_only_parameters_are_rejected():
     (problem,) = read_signature(asking("body", "/"), HandlerRole.RECONCILE).problems
     assert "positional-only" in problem
 
@@ -132,14 +123,13 @@ def test_positional_only_parameters_are_a_problem():
         pytest.param(Callable(), id="object"),
     ],
 )
-def test_other_callables_work_as_functions_do(function):
-    """Methods, partials, wrapped functions and callable objects are read by what is left to pass."""
+def test_methods_partials_and_callable_objects_are_supported(function):
     signature = read_signature(function, HandlerRole.RECONCILE)
     assert (signature.object_argument, signature.arguments, signature.problems) == ("webapp", {"spec"}, ())
 
 
-def test_unbound_method_is_a_problem():
-    """A function that takes `self` would get the object as `self`: the problem says what to decorate."""
+def test_unbound_method_is_rejected():
+    """It would receive the object as `self`."""
     (problem,) = read_signature(Service.method, HandlerRole.RECONCILE).problems
     assert "takes 'self'" in problem and "instance.method" in problem
 
@@ -157,8 +147,7 @@ async def _async_generator(body):
     [(_generator, "a generator"), (_async_generator, "a generator"), (Service, "a class")],
     ids=["generator", "async-generator", "class"],
 )
-def test_what_does_not_run_when_called_is_a_problem(function, form):
-    """Calling a generator runs nothing: it is no handler."""
+def test_generators_and_classes_are_rejected(function, form):
     assert any(f"is {form}" in problem for problem in read_signature(function, HandlerRole.RECONCILE).problems)
 
 
@@ -177,19 +166,16 @@ async def _coroutine(body): ...
         pytest.param(asking("body"), False, id="def"),
     ],
 )
-def test_async_is_seen_through_wrappers(function, expected):
-    """Whether a call gives a coroutine is told for all forms of functions."""
+def test_async_is_detected_through_wrappers(function, expected):
     assert is_async(function) is expected
 
 
 def test_mapper_must_be_synchronous():
-    """The mapper of secondary objects is called for each event."""
     (problem,) = read_signature(_coroutine, HandlerRole.SECONDARY).problems
     assert "must be synchronous" in problem
 
 
-def test_source_is_where_the_function_is_written():
-    """The source of a wrapped function is the inner one's; what has no code has none."""
+def test_source_location_is_that_of_the_wrapped_function():
     first = Service.method.__code__.co_firstlineno
     assert source_of(functools.partial(Service().method)) == (__file__, first)
     assert source_of(len) is None
@@ -212,8 +198,7 @@ def filter_problem(kind, function):
         ("generic", functools.partial(asking("key", "body"), "x")),
     ],
 )
-def test_filters_that_can_be_called_have_no_problem(kind, function):
-    """A filter takes the positional arguments of its kind."""
+def test_valid_filter_signatures_are_accepted(kind, function):
     assert filter_problem(kind, function) == []
 
 
@@ -230,7 +215,6 @@ def test_filters_that_can_be_called_have_no_problem(kind, function):
         ("generic", _generator, "is a generator"),
     ],
 )
-def test_filters_that_can_not_be_called_are_a_problem(kind, function, message):
-    """A wrong number of arguments, or no synchronous function: a problem that says how filters are called."""
+def test_invalid_filter_signatures_are_rejected(kind, function, message):
     (problem,) = filter_problem(kind, function)
     assert message in problem

@@ -66,18 +66,18 @@ def check_lifecycle(op, seen):
     assert op.list("webs") == []
 
 
-def test_with_the_in_memory_queue(event_injector, registry, seen):
+def test_handlers_run_with_the_in_memory_queue(event_injector, registry, seen):
     check_lifecycle(event_injector(registry), seen)
 
 
 @pytest.mark.parametrize("role", ["watch", "all"])
-def test_with_a_shared_queue_and_a_worker(registry, seen, role):
+def test_handlers_run_with_a_shared_queue_and_a_worker(registry, seen, role):
     with Group(registry, role=role) as group:
         group.start("worker")
         check_lifecycle(group, seen)
 
 
-def test_a_worker_does_not_list_secondary_resources_for_it(registry, seen):
+def test_worker_does_not_list_secondary_resources_for_unused_kwargs(registry, seen):
     with Group(registry) as group:
         group.start("worker")
         group.advance(10)

@@ -1,4 +1,4 @@
-"""The compiler: what becomes a plan, and every problem at once."""
+"""Test how declarations compile into a plan, and how registration errors are reported."""
 
 import datetime
 
@@ -19,7 +19,7 @@ def registry():
 
 @pytest.fixture
 def web(registry):
-    """A resource with one controller, named `web`."""
+    """Declare a resource with one controller, named `web`."""
 
     @opkit.reconcile(*WEB)
     def web(webapp): ...
@@ -28,15 +28,15 @@ def web(registry):
 
 
 def cleanup(body):
-    """Stands for an author's function."""
+    """Stand in for a user's handler."""
 
 
 def fetch(settings):
-    """Stands for an author's poll."""
+    """Stand in for a user's poll function."""
 
 
 def problems(registry, settings=None):
-    """The messages of all problems."""
+    """Return the messages of all registration problems."""
     with pytest.raises(RegistrationError) as caught:
         registry.compile(settings)
     return [problem.message for problem in caught.value.problems]
@@ -53,19 +53,16 @@ def only_controller(registry):
 
 
 def test_controller_is_named_after_its_function(registry, web):
-    """Without `controller=`, the function's name is the controller's."""
     assert only_controller(registry).name == "web"
 
 
-def test_handler_knows_its_function_and_its_place(registry, web):
-    """A handler in the plan names the function, its file and its line."""
+def test_handler_records_its_function_file_and_line(registry, web):
     handler = only_controller(registry).reconcile
     assert (handler.function, handler.name, handler.object_argument) == (web, "web", "webapp")
     assert (handler.file, handler.line) == (__file__, web.__code__.co_firstlineno)
 
 
-def test_options_reach_the_plan(registry):
-    """Every option of `@opkit.reconcile` is in the plan, checked and in one form."""
+def test_options_are_normalized_into_the_plan(registry):
     retry = opkit.Retry(attempts=3)
 
     @opkit.reconcile(
@@ -92,8 +89,7 @@ def test_options_reach_the_plan(registry):
     assert controller.reconcile.is_async
 
 
-def test_what_is_not_given_comes_from_the_settings(registry, web):
-    """Options that are not given say so in the plan."""
+def test_omitted_options_default_to_the_settings(registry, web):
     controller = only_controller(registry)
     assert (controller.strategy, controller.retry) == (None, None)
     assert (controller.timeout, controller.resync) == (FROM_SETTINGS, FROM_SETTINGS)
@@ -101,15 +97,13 @@ def test_what_is_not_given_comes_from_the_settings(registry, web):
 
 
 @pytest.mark.parametrize("value", ["", {}, None], ids=repr)
-def test_empty_selectors_are_none(registry, value):
-    """A selector that selects everything is none."""
+def test_empty_selectors_become_none(registry, value):
     opkit.reconcile(*WEB, label_selector=value, field_selector=value)(cleanup)
     controller = only_controller(registry)
     assert (controller.label_selector, controller.field_selector) == (None, None)
 
 
-def test_filters_compose_in_their_order(registry):
-    """Declared filters come first, in the order of the module, then those in the options."""
+def test_declared_filters_precede_filters_from_options(registry):
 
     @opkit.filter.update(*WEB)
     def first(new, old): ...
@@ -129,16 +123,14 @@ def test_filters_compose_in_their_order(registry):
     assert (a.filters.add, a.filters.delete) == (None, None)
 
 
-def test_generic_filter_in_a_specific_option(registry):
-    """A generic filter, or a plain function, serves in any option."""
+def test_generic_filter_is_accepted_in_any_filter_option(registry):
     paused = opkit.filter.generic(lambda body: False)
     opkit.reconcile(*WEB, on_update=~paused, on_delete=paused, on_add=lambda body: True)(cleanup)
     filters = only_controller(registry).filters
     assert filters.update.accepts({}, {}) and not filters.delete.accepts({}, False) and filters.add.accepts({})
 
 
-def test_filter_value_under_a_declaring_decorator(registry, web):
-    """A composed filter can be declared for a resource."""
+def test_composed_filter_can_be_declared_for_a_resource(registry, web):
     paused = opkit.filter.generic(lambda body: False)
     expression = opkit.filter.update(lambda new, old: True) & ~paused
     assert opkit.filter.update(*WEB)(expression) is expression
@@ -153,8 +145,7 @@ def test_filter_value_under_a_declaring_decorator(registry, web):
         pytest.param(("webapps",), "example.com/drop-dns-record", id="bare-with-the-group-known-from-elsewhere"),
     ],
 )
-def test_finalizer_default_name(registry, web, words, name):
-    """A finalizer is named by the group and the function's name, with dashes."""
+def test_default_finalizer_name_is_group_and_function_name(registry, web, words, name):
 
     @opkit.finalizer(*words)
     def drop_dns_record(body): ...
@@ -165,20 +156,17 @@ def test_finalizer_default_name(registry, web, words, name):
 
 @pytest.mark.rule("8.5")
 def test_finalizers_run_by_order_then_position(registry, web):
-    """`order` first, then the position in the module."""
     for name, order in (("x/a", 0), ("x/b", 1), ("x/c", -1), ("x/d", 0)):
         opkit.finalizer(*WEB, name=name, order=order)(cleanup)
     assert [one.name for one in only_resource(registry).finalizers] == ["x/c", "x/a", "x/d", "x/b"]
 
 
 def test_delete_handler_belongs_to_the_only_controller(registry, web):
-    """A delete handler without `controller=` belongs to the resource's only controller."""
     opkit.delete("webapps")(cleanup)
     assert only_controller(registry).delete.function is cleanup
 
 
 def test_delete_handler_belongs_to_the_named_controller(registry, web):
-    """With several controllers, it belongs to the named one."""
     opkit.reconcile(*WEB, controller="other")(cleanup)
     opkit.delete(*WEB, controller="other")(cleanup)
     first, second = only_resource(registry).controllers
@@ -186,7 +174,6 @@ def test_delete_handler_belongs_to_the_named_controller(registry, web):
 
 
 def test_secondaries_and_polls_belong_to_their_resource(registry, web):
-    """What is secondary to a resource, or polled for it, stands with it."""
     opkit.secondary("v1", "secrets", of="webapps", on_add=lambda body: True)(cleanup)
     opkit.poll(of=WEB, interval=30)(fetch)
     opkit.poll(of=WEB, interval=datetime.timedelta(seconds=5), each=True)(cleanup)
@@ -197,8 +184,7 @@ def test_secondaries_and_polls_belong_to_their_resource(registry, web):
     assert [(poll.interval, poll.each) for poll in resource.polls] == [(30, False), (5, True)]
 
 
-def test_activities(registry, web):
-    """Startup, shutdown, login and probes are in the plan."""
+def test_lifecycle_handlers_and_probes_are_in_the_plan(registry, web):
     for decorator in (opkit.startup, opkit.shutdown, opkit.login):
         decorator()(lambda **_: None)
     opkit.probe(id="db")(lambda **_: None)
@@ -211,16 +197,15 @@ def test_activities(registry, web):
     assert [name for name, _ in plan.probes] == ["db", "queue"]
 
 
-def test_one_resource_named_in_several_ways_is_one(registry, web):
-    """A bare name joins what says more about it; the plan holds the most that was said."""
+def test_bare_and_qualified_names_merge_into_one_resource(registry, web):
     opkit.reconcile("webapps", controller="other")(cleanup)
     resource = only_resource(registry)
     assert str(resource.resource) == "webapps.v1.example.com"
     assert {controller.resource for controller in resource.controllers} == {resource.resource}
 
 
-def test_module_global_is_looked_up_when_called(registry):
-    """A module's global function is resolved at each call, so that a test can patch it in its module."""
+def test_module_level_handler_is_looked_up_at_each_call(registry):
+    """This lets a test patch the handler in its module."""
     namespace = {"opkit": opkit, "__name__": "handlers"}
     exec("@opkit.reconcile('webapps')\ndef web(body): return 'original'", namespace)
     handler = only_controller(registry).reconcile
@@ -229,8 +214,8 @@ def test_module_global_is_looked_up_when_called(registry):
     assert handler.resolve() is patched
 
 
-def test_overwritten_global_is_called_all_the_same(registry):
-    """Two functions of one name, as kopf users write them: each resource keeps its own."""
+def test_shadowed_handler_is_still_called(registry):
+    """Operators written for kopf often reuse one function name for several resources."""
     namespace = {"opkit": opkit, "__name__": "handlers"}
     source = "@opkit.reconcile('{0}')\ndef web(body): return '{0}'\n"
     exec(source.format("apples") + source.format("pears"), namespace)
@@ -274,8 +259,7 @@ BAD_OPTIONS = [
 
 @pytest.mark.rule("3.3")
 @pytest.mark.parametrize("options, message", BAD_OPTIONS)
-def test_bad_option(registry, options, message):
-    """A bad option is one problem that says what is expected."""
+def test_invalid_option_is_rejected(registry, options, message):
     opkit.reconcile(*WEB, **options)(cleanup)
     (problem,) = problems(registry)
     assert message in problem
@@ -291,8 +275,7 @@ def test_bad_option(registry, options, message):
         pytest.param(("example.com/v1",), id="one-word-with-slash"),
     ],
 )
-def test_bad_resource(registry, words):
-    """A resource that can't be read is a problem."""
+def test_invalid_resource_is_rejected(registry, words):
     opkit.reconcile(*words)(cleanup)
     assert len(problems(registry)) == 1
 
@@ -314,16 +297,14 @@ def test_bad_resource(registry, words):
         pytest.param(7, id="number"),
     ],
 )
-def test_bad_finalizer_name(registry, web, name):
-    """A finalizer is named domain/name, with at most 63 characters after the slash."""
+def test_invalid_finalizer_name_is_rejected(registry, web, name):
     opkit.finalizer(*WEB, name=name)(cleanup)
     (problem,) = problems(registry)
     assert "is not a valid finalizer name: use domain/name" in problem
 
 
 @pytest.mark.rule("8.1")
-def test_longest_finalizer_name(registry, web):
-    """63 characters after the slash are allowed."""
+def test_finalizer_name_may_have_63_characters_after_the_slash(registry, web):
     opkit.finalizer(*WEB, name="example.com/" + "x" * 63)(cleanup)
     assert only_resource(registry).finalizers
 
@@ -338,7 +319,6 @@ def test_longest_finalizer_name(registry, web):
     ],
 )
 def test_finalizer_needs_a_name_without_a_group(registry, words, where):
-    """Without a group there is no default name."""
     opkit.reconcile(*words)(lambda body: None)
     opkit.finalizer(*words)(cleanup)
     (problem,) = problems(registry)
@@ -346,8 +326,7 @@ def test_finalizer_needs_a_name_without_a_group(registry, words, where):
 
 
 @pytest.mark.rule("8.1")
-def test_finalizer_name_twice(registry, web):
-    """One finalizer name twice on one resource is a problem that names the first place."""
+def test_duplicate_finalizer_name_is_rejected(registry, web):
     opkit.finalizer(*WEB, name="example.com/a")(cleanup)
     opkit.finalizer("webapps", name="example.com/a")(cleanup)
     (problem,) = problems(registry)
@@ -366,16 +345,14 @@ def test_finalizer_name_twice(registry, web):
     ],
     ids=["delete", "finalizer", "filter", "secondary", "poll"],
 )
-def test_nothing_without_a_reconcile_handler(registry, web, declare, noun):
-    """What belongs to a resource without a reconcile handler is a problem that says which there are."""
+def test_declaration_without_a_reconcile_handler_is_rejected(registry, web, declare, noun):
     declare()
     (problem,) = problems(registry)
     assert problem.startswith(f"a {noun} for pods, which has no reconcile handler")
     assert "webapps.v1.example.com" in problem
 
 
-def test_strays_are_checked_all_the_same(registry, web):
-    """What else is wrong with them is told at once, not after the first repair."""
+def test_declaration_without_a_reconcile_handler_is_still_fully_validated(registry, web):
     opkit.finalizer("pods", name="bad")(lambda old: None)
     assert len(problems(registry)) == 3
 
@@ -388,16 +365,14 @@ def test_strays_are_checked_all_the_same(registry, web):
     ],
     ids=["delete", "filter"],
 )
-def test_controller_that_does_not_exist(registry, web, declare):
-    """`controller=` must name a controller of that resource."""
+def test_unknown_controller_name_is_rejected(registry, web, declare):
     declare()
     (problem,) = problems(registry)
     assert "has no controller 'nope'; the controllers are: web" in problem
 
 
 @pytest.mark.rule("3.9")
-def test_delete_handler_must_say_whose_it_is(registry, web):
-    """With several controllers, a delete handler names one."""
+def test_delete_handler_must_name_one_of_several_controllers(registry, web):
     opkit.reconcile(*WEB, controller="other")(cleanup)
     opkit.delete(*WEB)(cleanup)
     (problem,) = problems(registry)
@@ -405,8 +380,7 @@ def test_delete_handler_must_say_whose_it_is(registry, web):
 
 
 @pytest.mark.rule("3.9")
-def test_second_delete_handler(registry, web):
-    """A controller has one delete handler."""
+def test_second_delete_handler_is_rejected(registry, web):
     opkit.delete(*WEB)(cleanup)
     opkit.delete(*WEB, controller="web")(cleanup)
     (problem,) = problems(registry)
@@ -414,32 +388,28 @@ def test_second_delete_handler(registry, web):
 
 
 @pytest.mark.rule("3.9")
-def test_two_controllers_of_one_name(registry, web):
-    """Controllers of one resource have different names."""
+def test_duplicate_controller_name_is_rejected(registry, web):
     opkit.reconcile("webapps", controller="web")(cleanup)
     (problem,) = problems(registry)
     assert "already has a controller 'web'" in problem
 
 
 @pytest.mark.rule("3.9")
-def test_same_handler_over_the_same_objects(registry):
-    """One handler twice with one resource and equal selectors is a problem, however they are written."""
+def test_same_handler_with_equivalent_selectors_is_rejected(registry):
     opkit.reconcile(*WEB, controller="a", label_selector="a=1,b=2")(cleanup)
     opkit.reconcile(*WEB, controller="b", label_selector={"b": "2", "a": "1"})(cleanup)
     (problem,) = problems(registry)
     assert "is already registered for webapps.v1.example.com with the same selectors" in problem
 
 
-def test_same_handler_with_other_selectors(registry):
-    """One handler may serve two controllers with different selectors."""
+def test_same_handler_with_different_selectors_is_accepted(registry):
     opkit.reconcile(*WEB, controller="a", label_selector="a=1")(cleanup)
     opkit.reconcile(*WEB, controller="b", label_selector="a=2")(cleanup)
     assert len(only_resource(registry).controllers) == 2
 
 
 @pytest.mark.rule("4.8")
-def test_own_queue_serves_one_controller(registry, web):
-    """With a queue of the author's own, a second controller of a resource is a problem."""
+def test_custom_queue_serves_only_one_controller(registry, web):
     opkit.reconcile(*WEB, controller="other")(cleanup)
     settings = opkit.Settings()
     assert len(registry.compile(settings).resources[0].controllers) == 2
@@ -463,8 +433,7 @@ async def _async_filter(*args):
     ],
     ids=["declared", "option", "composed", "when"],
 )
-def test_async_filter(registry, web, declare):
-    """A coroutine function is no filter, wherever it stands."""
+def test_async_filter_is_rejected(registry, web, declare):
     declare()
     (problem,) = problems(registry)
     assert "_async_filter is async; filters must be synchronous" in problem
@@ -479,38 +448,33 @@ def test_async_filter(registry, web, declare):
         pytest.param({"of": "webapps", "interval": 5, "each": "yes"}, "each must be True or False", id="each"),
     ],
 )
-def test_bad_poll(registry, web, options, message):
-    """A poll names its resource and its interval."""
+def test_invalid_poll_options_are_rejected(registry, web, options, message):
     opkit.poll(**options)(fetch)
     (problem,) = problems(registry)
     assert message in problem
 
 
-def test_probe_twice(registry, web):
-    """Probes have different names."""
+def test_duplicate_probe_id_is_rejected(registry, web):
     opkit.probe(id="x")(lambda: 1)
     opkit.probe(id="x")(lambda: 2)
     assert problems(registry) == ["there already is a probe 'x'; name this one with id="]
 
 
 @pytest.mark.parametrize("order", [1.5, "1", True], ids=repr)
-def test_bad_order(registry, web, order):
-    """`order` is an integer."""
+def test_finalizer_order_must_be_an_integer(registry, web, order):
     opkit.finalizer(*WEB, order=order)(cleanup)
     (problem,) = problems(registry)
     assert problem.startswith("order must be an integer")
 
 
 @pytest.mark.parametrize("declare", [lambda: None, lambda: opkit.startup()(lambda: None)], ids=["empty", "startup"])
-def test_no_handlers(registry, declare):
-    """Without a reconcile handler there is nothing to do: that is a problem too."""
+def test_registry_without_a_reconcile_handler_is_rejected(registry, declare):
     declare()
     (problem,) = problems(registry)
     assert problem.startswith("no handlers")
 
 
-def test_ambiguous_resource(registry):
-    """A bare name that may be one of two resources must say which."""
+def test_ambiguous_resource_name_is_rejected(registry):
     opkit.reconcile("one.example.com", "v1", "webapps")(cleanup)
     opkit.reconcile("two.example.com", "v1", "webapps")(cleanup)
     opkit.delete("webapps")(cleanup)
@@ -519,8 +483,7 @@ def test_ambiguous_resource(registry):
 
 
 @pytest.mark.rule("10.1")
-def test_eight_mistakes_are_eight_problems(registry):
-    """All problems are told at once, each with its file and line, in the order of the file."""
+def test_all_problems_are_reported_at_once_in_source_order(registry):
     source = """
 @opkit.reconcile("example.com", "v1", "webapps", timeout=-1)
 def one(webapp, spec): ...

@@ -1,4 +1,4 @@
-"""Typed classes in a plan: their definitions, and what is wrong with classes and annotations."""
+"""Test CRD generation from typed classes, and the validation of classes and annotations."""
 
 import dataclasses
 from typing import Annotated, ClassVar, Generic, TypeVar
@@ -32,7 +32,7 @@ def registry():
 
 
 def declared(*words, of=Spec, **options):
-    """A typed class that was declared with these options, and a handler for it."""
+    """Declare a typed class with these options and a handler for it, and return the class."""
 
     @opkit.resource(*words or V1, **options)
     class WebApp(opkit.Object):
@@ -60,8 +60,7 @@ def version_of(registry):
     return version
 
 
-def test_a_definition(registry):
-    """All that a server wants, and the schema of the class."""
+def test_typed_class_generates_a_complete_crd(registry):
     declared()
     (body,) = registry.compile().definitions
     schema = body["spec"]["versions"][0].pop("schema")["openAPIV3Schema"]
@@ -80,8 +79,7 @@ def test_a_definition(registry):
     assert (schema["description"], schema["required"]) == ("A web application.", ["spec"])
 
 
-def test_what_the_decorator_adds(registry):
-    """Names, columns with the age at their end, scaling, selectable fields, and what kubectl warns of."""
+def test_decorator_options_appear_in_the_crd(registry):
     declared(
         "example.com/v1",
         "webapps",
@@ -118,8 +116,7 @@ def test_what_the_decorator_adds(registry):
     assert version["selectableFields"] == [{"jsonPath": ".spec.image"}]
 
 
-def test_paths_into_lists_and_free_fields(registry):
-    """What a path picks there nobody can tell before."""
+def test_column_paths_into_lists_and_free_form_fields_cause_no_warning(registry):
     paths = ['.status.conditions[?(@.type=="Ready")].status', ".metadata.labels.app", ".spec.free.any.thing"]
 
     class Free(BaseModel):
@@ -137,8 +134,8 @@ def test_paths_into_lists_and_free_fields(registry):
     assert registry.compile().notes == ()
 
 
-def test_paths_that_lead_nowhere(registry):
-    """The API server takes them, and shows nothing."""
+def test_paths_to_missing_fields_cause_a_warning(registry):
+    """The API server accepts such paths and shows nothing for them."""
     declared(columns=[opkit.column("X", ".spec.nothing")], scale=opkit.scale(".spec.size", ".status.ready"))
     assert registry.compile().notes == tuple(
         f"WebApp: {path} shows nothing, since there is no such field" for path in (".spec.nothing", ".spec.size")
@@ -146,7 +143,7 @@ def test_paths_that_lead_nowhere(registry):
 
 
 class Named(opkit.Object):
-    """A class that others inherit from, and that is no resource itself."""
+    """Provide inherited fields without being a resource."""
 
     kinds: ClassVar[list[str]] = []
     status: Status | None = None
@@ -159,8 +156,7 @@ class Generic_(Named, Generic[S]):
     spec: S
 
 
-def test_what_a_class_inherits(registry):
-    """Fields of the classes above it are its own, with the types that it gives to generic ones."""
+def test_inherited_and_generic_fields_are_in_the_schema(registry):
 
     @opkit.resource(*V1)
     class WebApp(Generic_[Spec]): ...
@@ -171,8 +167,8 @@ def test_what_a_class_inherits(registry):
     assert list(properties["spec"]["properties"]) == ["image", "replicas"]
 
 
-def test_a_status_that_has_required_fields(registry):
-    """No object has one when it is made, so none is asked for it."""
+def test_status_is_never_required(registry):
+    """A new object has no status."""
 
     class Phase(BaseModel):
         phase: str
@@ -185,13 +181,12 @@ def test_a_status_that_has_required_fields(registry):
     assert "required" not in version_of(registry)["schema"]["openAPIV3Schema"]
 
 
-def test_an_age_of_the_authors_own(registry):
+def test_user_defined_age_column_replaces_the_default(registry):
     declared(columns=[opkit.column("Born", ".metadata.creationTimestamp", type="date")])
     assert [column["name"] for column in version_of(registry)["additionalPrinterColumns"]] == ["Born"]
 
 
-def test_a_spec_without_required_fields(registry):
-    """It may be left out."""
+def test_spec_without_required_fields_is_optional(registry):
     declared(of=Status)
     assert "required" not in version_of(registry)["schema"]["openAPIV3Schema"]
 
@@ -206,15 +201,13 @@ class WordsSpec(typing_extensions.TypedDict):
 
 
 @pytest.mark.parametrize("spec", [PlainSpec, WordsSpec])
-def test_other_ways_to_say_fields(registry, spec):
-    """A dataclass and a TypedDict do as well as a model."""
+def test_dataclass_and_typed_dict_can_be_the_spec(registry, spec):
     declared(of=spec)
     schema = version_of(registry)["schema"]["openAPIV3Schema"]["properties"]["spec"]
     assert schema["properties"] == {"image": {"type": "string"}} and schema["required"] == ["image"]
 
 
-def test_versions_are_one_definition(registry):
-    """With a class for each; a class may build upon the one of another version."""
+def test_classes_for_several_versions_form_one_crd(registry):
     old = declared("example.com", "v1alpha1", "webapps", storage=False)
 
     @opkit.resource("example.com", "v1", "webapps", kind="WebApp")
@@ -227,15 +220,13 @@ def test_versions_are_one_definition(registry):
     assert (list(first["properties"]), list(second["properties"])) == (["image", "replicas"], ["ready", "selector"])
 
 
-def test_a_class_counts_where_it_is_named(registry):
-    """Also in another registry than that of the handlers."""
+def test_referenced_class_from_another_registry_generates_its_crd(registry):
     cls = declared(registry=opkit.Registry())
     opkit.reconcile("pods", owns=[cls])(lambda: None)
     assert [body["metadata"]["name"] for body in registry.compile().definitions] == ["webapps.example.com"]
 
 
-def test_notes_for_the_author(registry):
-    """What the definition says otherwise than the class is in the plan, for people and for programs."""
+def test_schema_warnings_are_in_the_plan(registry):
 
     class Port(BaseModel):
         name: str
@@ -276,13 +267,12 @@ def test_notes_for_the_author(registry):
         (lambda: opkit.resource(type("WebApp", (opkit.Object,), {})), "@opkit.resource needs parentheses"),
     ],
 )
-def test_what_is_wrong_with_a_class(registry, declare, problem):
-    """All of it is told where the class stands, without a cluster."""
+def test_invalid_resource_class_is_rejected(registry, declare, problem):
     declare()
     assert [text for text in problems(registry) if text.startswith(problem)]
 
 
-def test_a_field_that_every_object_has(registry):
+def test_reserved_field_names_are_rejected(registry):
     @opkit.resource(*V1)
     class WebApp(opkit.Object):
         metadata: dict
@@ -295,8 +285,7 @@ def test_a_field_that_every_object_has(registry):
     ]
 
 
-def test_what_the_server_would_refuse(registry):
-    """The rest is found by the rules of the simulated server."""
+def test_crd_that_the_api_server_would_reject_is_reported(registry):
     declared(columns=[opkit.column("Image", "spec.image")])
     with pytest.raises(RegistrationError) as caught:
         checked_plan(registry)
@@ -306,8 +295,7 @@ def test_what_the_server_would_refuse(registry):
     assert "additionalPrinterColumns[0].JSONPath: Invalid value" in problem.message
 
 
-def test_without_pydantic(registry, monkeypatch):
-    """One line says what to install."""
+def test_missing_pydantic_error_says_what_to_install(registry, monkeypatch):
     declared()
     monkeypatch.setattr(crds, "has_models", lambda: False)
     assert problems(registry) == [
@@ -316,7 +304,7 @@ def test_without_pydantic(registry, monkeypatch):
 
 
 def handler(annotation, name="spec", **others):
-    """A function with one annotated parameter."""
+    """Return a function with one annotated parameter."""
 
     async def reconcile(**_): ...
 
@@ -340,26 +328,26 @@ def handler(annotation, name="spec", **others):
         ("spec", "Nowhere", "'spec' annotated with Nowhere, which is not defined at runtime"),
     ],
 )
-def test_annotations_that_fit_nothing(registry, name, annotation, problem):
+def test_mismatched_annotations_are_rejected(registry, name, annotation, problem):
     opkit.reconcile(declared(), controller="other")(handler(annotation, name))
     assert [text for text in problems(registry) if f"reconcile() has the parameter {problem}" in text]
 
 
-def test_a_model_with_a_name_that_is_nowhere(registry):
-    """As of a type that is only imported for type checkers: told for a class, and for a handler without one."""
+def test_model_with_an_undefined_forward_reference_is_rejected(registry):
+    """This happens when a type is imported only for type checkers."""
 
     Lacking = create_model("Lacking", a=("Nowhere | None", None))
     opkit.reconcile(declared(of=Lacking), controller="other")(handler(Lacking))
     opkit.reconcile("pods")(handler(Lacking))
     found = problems(registry)
-    told = "one of its annotations uses a name that is not defined at runtime"
-    assert found == [f"WebApp.spec: {told}", *[f"reconcile() is annotated with Lacking: {told}"] * 2]
+    reason = "one of its annotations uses a name that is not defined at runtime"
+    assert found == [f"WebApp.spec: {reason}", *[f"reconcile() is annotated with Lacking: {reason}"] * 2]
 
 
 @pytest.mark.rule("18.4")
 @pytest.mark.parametrize("decorate", [opkit.finalizer, opkit.delete])
-def test_cleanups_need_no_types_to_run(registry, decorate):
-    """Such a function is also called for objects that do not fit, and has to say that it knows."""
+def test_cleanup_handlers_need_optional_model_annotations(registry, decorate):
+    """They are also called for objects that fail validation."""
     options = {"controller": "web"} if decorate is opkit.delete else {}
     decorate(declared(), **options)(handler(Spec))
     (problem,) = problems(registry)
@@ -369,19 +357,18 @@ def test_cleanups_need_no_types_to_run(registry, decorate):
     )
 
 
-def test_a_class_for_other_objects(registry):
+def test_class_of_another_resource_is_rejected(registry):
     opkit.reconcile("pods")(handler(declared(), "pod"))
     assert "reconcile() is annotated with WebApp, which is the class of another resource" in problems(registry)
 
 
-def test_a_handler_for_what_can_not_misfit(registry):
+def test_on_invalid_without_typed_parameters_is_rejected(registry):
     opkit.reconcile(*V1, on_invalid=lambda errors: None)(handler(dict))
     assert problems(registry) == ["on_invalid handles validation failures, but reconcile() has no typed parameters"]
 
 
 @pytest.mark.rule("18.2")
-def test_plain_dicts_stay(registry):
-    """An annotation that says no more than a dict asks for one."""
+def test_dict_annotations_are_not_treated_as_models(registry):
     for number, annotation in enumerate((dict, dict[str, int], "dict[str, Any]", "Mapping")):
         opkit.reconcile(*V1, controller=f"c{number}")(handler(annotation))
     assert all(one.reconcile.typed == () for one in registry.compile().resources[0].controllers)

@@ -1,4 +1,4 @@
-"""How controllers are called in metrics, where no resource stands beside them."""
+"""Test the controller names in metrics, which have no separate resource label."""
 
 import pytest
 
@@ -6,14 +6,14 @@ import opkit
 
 
 def names(*controllers):
-    """Those of controllers that are given as (resource, function's name, controller=)."""
+    """Return the metrics names of controllers given as (resource, function name, controller=)."""
     registry = opkit.Registry()
     for number, (resource, function, controller) in enumerate(controllers):
 
         def reconcile(): ...
 
         reconcile.__name__ = reconcile.__qualname__ = function
-        # Otherwise two of one name over the same objects would be one too many.
+        # Different selectors allow two functions with the same name on one resource.
         options = {"controller": controller} if controller else {}
         opkit.reconcile(*resource, registry=registry, label_selector=f"n={number}", **options)(reconcile)
     return [one.metrics_name for resource in registry.compile().resources for one in resource.controllers]
@@ -43,13 +43,11 @@ SHOPS, OTHERS, PODS = ("example.com", "v1", "shops"), ("other.io", "v1", "shops"
         "a name that is a resource",
     ],
 )
-def test_no_two_controllers_have_one_name(controllers, expected):
-    """The shortest one that means only this controller."""
+def test_each_controller_gets_the_shortest_unique_name(controllers, expected):
     assert names(*controllers) == expected
 
 
-def test_check_shows_it():
-    """As it stands in a query."""
+def test_printed_plan_shows_the_metrics_label():
     registry = opkit.Registry()
 
     @opkit.reconcile(*SHOPS, registry=registry)

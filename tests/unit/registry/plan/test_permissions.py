@@ -1,4 +1,4 @@
-"""What `@opkit.rbac` declares, and what it refuses: at its own line, with all other problems."""
+"""Test the permissions that `@opkit.rbac` declares, and its validation errors."""
 
 import inspect
 
@@ -18,8 +18,7 @@ def registry():
     return registry
 
 
-def test_a_permission_is_part_of_the_plan(registry):
-    """Called, or above a handler, which stays as it is; said twice, it is there once."""
+def test_permissions_are_deduplicated_into_the_plan(registry):
     opkit.rbac("secrets", verbs=["list", "get"], names=["b", "a"], namespace="vault", registry=registry)
     assert opkit.rbac("pods/eviction", verbs=("create",), registry=registry)(handler) is handler
     opkit.rbac("pods/eviction", verbs={"create"}, registry=registry)
@@ -53,7 +52,7 @@ def test_a_permission_is_part_of_the_plan(registry):
         (("secrets",), {"verbs": ["get"], "name": "a"}, "@opkit.rbac has no option 'name'; did you mean 'names'?"),
     ],
 )
-def test_a_mistake_is_a_problem_at_its_line(registry, words, options, message):
+def test_invalid_permission_is_reported_at_its_line(registry, words, options, message):
     line = inspect.currentframe().f_lineno + 1
     opkit.rbac(*words, **options, registry=registry)
     with pytest.raises(opkit.RegistrationError) as caught:

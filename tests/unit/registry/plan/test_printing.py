@@ -1,4 +1,4 @@
-"""The plan as text and as data."""
+"""Test the text and JSON forms of the plan."""
 
 import dataclasses
 import json
@@ -58,8 +58,7 @@ def plan():
     return registry.compile()
 
 
-def test_text(plan):
-    """All that a person wants to know, in the order in which it matters."""
+def test_plan_prints_as_text(plan):
     expected = """
         resource webapps.v1.example.com
           controller web
@@ -94,8 +93,7 @@ def test_text(plan):
     assert str(plan) == textwrap.dedent(expected).strip()
 
 
-def test_data(plan):
-    """The same as plain data, which JSON can hold."""
+def test_plan_serializes_to_json(plan):
     data = json.loads(json.dumps(plan.as_dict()))
     (resource,) = data["resources"]
     web, dns = resource["controllers"]
@@ -117,8 +115,7 @@ def test_data(plan):
     assert data["probes"][0]["id"] == "alive" and data["startup"][0]["handler"] == "start"
 
 
-def test_an_option_is_printed_without_being_named(plan):
-    """Whoever adds one to the decorator has nothing to do here."""
+def test_new_option_is_printed_without_changes_to_the_printer(plan):
 
     @dataclasses.dataclass(frozen=True, eq=False, slots=True)
     class Newer(ControllerPlan):
@@ -132,8 +129,7 @@ def test_an_option_is_printed_without_being_named(plan):
     assert [one["priority"] for one in newer.as_dict()["resources"][0]["controllers"]] == [0, 7]
 
 
-def test_watches_are_counted_once(plan):
-    """Controllers with equal selectors share a watch, and so do resources that several of them own."""
+def test_shared_watches_are_listed_once(plan):
     watches = [(one["resource"], one["label_selector"]) for one in plan.as_dict()["watches"]]
     assert watches == [
         ("webapps.v1.example.com", None),
@@ -143,8 +139,7 @@ def test_watches_are_counted_once(plan):
     ]
 
 
-def test_paths_are_short_below_the_current_folder(tmp_path, monkeypatch):
-    """A file below the current folder is shown relative to it, any other as it is."""
+def test_paths_below_the_working_directory_are_relative(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert short_path(str(tmp_path / "a" / "b.py")) == os.path.join("a", "b.py")
     assert short_path(f"{tmp_path}-other/b.py") == f"{tmp_path}-other/b.py"

@@ -1,4 +1,4 @@
-"""Words for an object: which names of parameters mean it, and what is said of all others."""
+"""Test which parameter names receive the object, and which cause a warning."""
 
 import pytest
 
@@ -8,7 +8,7 @@ WEB = ("example.com", "v1", "webapps")
 
 
 def plan_of(resource, name, declare=opkit.reconcile):
-    """Compile one handler with a parameter of this name; the registry's plan."""
+    """Return the plan of one handler with a parameter of this name."""
     registry = opkit.Registry()
     scope = {}
     exec(f"async def handle({name}): ...\ndef plain({name}): ...", scope)
@@ -65,8 +65,7 @@ def problems(resource, name, **options):
         (("cronjobs.batch",), "cronjob"),
     ],
 )
-def test_the_resources_own_words_mean_the_object(resource, name, caplog):
-    """Plural, singular, kind and kubectl's other names, with underscores or without."""
+def test_resource_names_receive_the_object_without_a_warning(resource, name, caplog):
     (found,) = plan_of(resource, f"body, {name}").resources
     assert not caplog.messages
     assert found.controllers[0].reconcile.object_argument == name
@@ -89,8 +88,8 @@ def test_the_resources_own_words_mean_the_object(resource, name, caplog):
         ("api", "'cluster'"),
     ],
 )
-def test_a_name_that_looks_like_a_mistake_gets_advice(name, said, caplog):
-    """It is a problem next to another name for the object. Alone it receives the object, with a warning."""
+def test_likely_misspelled_parameter_gets_a_suggestion(name, said, caplog):
+    """It is an error beside another object parameter; alone, it receives the object with a warning."""
     (message,) = problems(WEB, f"webapp, {name}")
     assert f"'{name}'" in message and said in message and "\n" not in message
     assert plan_of(WEB, name).resources[0].controllers[0].reconcile.object_argument == name
@@ -116,21 +115,18 @@ def test_the_object_parameter_may_have_any_name(name, caplog):
     ],
     ids=["finalizer", "delete", "secondary", "poll"],
 )
-def test_every_decorator_with_objects(declare, right, wrong):
-    """One parameter of any name receives the object, and a second one is a problem."""
+def test_every_decorator_allows_one_object_parameter(declare, right, wrong):
     plan_of(WEB, right, declare=declare)
     plan_of(WEB, "obj", declare=declare)
     (message,) = problems(WEB, f"{wrong}, {right}", declare=declare)
     assert f"asks for {wrong!r}" in message
 
 
-def test_names_are_not_judged_by_a_resource_that_can_not_be_read():
-    """One mistake is told once."""
+def test_invalid_resource_causes_no_extra_parameter_error():
     (message,) = problems(("example.com", "webapps", "v1"), "x")
     assert "swapped" in message
 
 
-def test_parameters_with_defaults_are_the_authors():
-    """They are left to their defaults, whatever their names."""
+def test_parameters_with_defaults_never_receive_the_object():
     (found,) = plan_of(WEB, "pathc=None, started=1").resources
     assert found.controllers[0].reconcile.object_argument is None

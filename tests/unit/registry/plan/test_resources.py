@@ -1,4 +1,4 @@
-"""Which names mean the same resource."""
+"""Test which names refer to the same resource."""
 
 import itertools
 
@@ -8,7 +8,7 @@ from opkit._registry.plan.resources import distinct, named
 
 
 def names(*words):
-    """What is left of these names, printed, in every order in which they may come."""
+    """Return the deduplicated names for every ordering of the input."""
     orders = itertools.permutations(words)
     return {tuple(sorted(str(one) for one in distinct(named(word) for word in order))) for order in orders}
 
@@ -45,12 +45,10 @@ def names(*words):
         ),
     ],
 )
-def test_distinct_resources_whatever_the_order(words, expected):
-    """Names that mean one resource become one, in whatever order they come."""
+def test_names_of_one_resource_merge_in_any_order(words, expected):
     assert names(*words) == {tuple(expected)}
 
 
-def test_keeps_the_order_of_first_mention():
-    """Resources stay in the order in which the author named them."""
+def test_resources_keep_the_order_of_first_mention():
     words = ["zebras", ("example.com", "v1", "apes"), "bears", ("example.com", "v1", "zebras")]
     assert [one.name for one in distinct(named(word) for word in words)] == ["zebras", "apes", "bears"]

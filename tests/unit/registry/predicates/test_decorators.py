@@ -1,4 +1,4 @@
-"""The four decorators of `opkit.filter`, bare and with a resource."""
+"""Test the four decorators of `opkit.filter`, with and without a resource."""
 
 import pytest
 
@@ -9,8 +9,7 @@ DECORATORS = [opkit.filter.add, opkit.filter.update, opkit.filter.delete, opkit.
 
 
 @pytest.mark.parametrize("decorator", DECORATORS, ids=lambda one: one.__name__)
-def test_bare_makes_a_filter_of_its_kind(decorator):
-    """Without arguments, the function becomes a filter value that prints by its name."""
+def test_bare_decorator_returns_a_filter_of_its_kind(decorator):
 
     @decorator
     def is_new(*args):
@@ -20,8 +19,7 @@ def test_bare_makes_a_filter_of_its_kind(decorator):
     assert (is_new.kind, str(is_new)) == (FilterKind(decorator.__name__), "is_new")
 
 
-def test_bare_makes_a_filter_that_can_be_called():
-    """A test of the author's can call what was decorated."""
+def test_decorated_filter_can_be_called():
 
     @opkit.filter.update
     def changed(new, old):
@@ -30,15 +28,13 @@ def test_bare_makes_a_filter_that_can_be_called():
     assert changed(1, 2) is True and changed(1, 1) is False
 
 
-def test_bare_leaves_a_filter_as_it_is():
-    """Decorating twice does no harm."""
+def test_bare_decorator_returns_an_existing_filter_unchanged():
     once = opkit.filter.generic(lambda body: True)
     assert opkit.filter.update(once) is once
 
 
 @pytest.mark.parametrize("decorator", DECORATORS, ids=lambda one: one.__name__)
-def test_with_a_resource_declares_and_returns_the_function(decorator):
-    """With a resource, the function is declared and stays a plain function."""
+def test_decorator_with_a_resource_registers_and_returns_the_function(decorator):
     registry = opkit.Registry()
 
     def function(*args):
@@ -54,16 +50,14 @@ def test_with_a_resource_declares_and_returns_the_function(decorator):
     )
 
 
-def test_declaration_knows_its_line():
-    """The place of a declared filter is the line of its decorator."""
+def test_declaration_records_its_file():
     registry = opkit.Registry()
     opkit.filter.add("webapps", registry=registry)(lambda body: True)
     (declaration,) = registry.declarations
     assert declaration.place.file == __file__
 
 
-def test_parentheses_without_a_resource_are_a_problem():
-    """`@opkit.filter.update()` would declare nothing: it is told at compile time."""
+def test_parentheses_without_a_resource_are_rejected():
     registry = opkit.Registry()
     opkit.filter.update(registry=registry)(lambda new, old: True)
     with pytest.raises(opkit.RegistrationError, match="name the resource"):

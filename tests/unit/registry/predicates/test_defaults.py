@@ -1,4 +1,4 @@
-"""The default filters: which updates are worth a run."""
+"""Test which updates the default filters accept."""
 
 import pytest
 
@@ -61,8 +61,7 @@ DELETED = {"deletionTimestamp": "2020-01-01T00:00:00Z", "finalizers": ["a/b"]}
         ),
     ],
 )
-def test_by_generation(new, old, accepted):
-    """By generation: the spec, and the deletion; neither labels nor status."""
+def test_by_generation_accepts_only_generation_and_deletion_changes(new, old, accepted):
     assert by_generation(new, old) is accepted
 
 
@@ -76,14 +75,12 @@ def test_by_generation(new, old, accepted):
         pytest.param(["x/y", OURS], [OURS], False, id="foreign-one-comes"),
     ],
 )
-def test_by_generation_our_finalizer_missing(new, old, accepted):
-    """By generation: an update is accepted while a finalizer of this operator is missing in either body."""
+def test_by_generation_accepts_updates_while_our_finalizer_is_missing(new, old, accepted):
     result = by_generation(body(generation=1, finalizers=new), body(generation=1, finalizers=old), [OURS])
     assert result is accepted
 
 
-def test_by_generation_every_one_of_our_finalizers_counts():
-    """One of several missing is enough."""
+def test_by_generation_accepts_updates_if_any_of_our_finalizers_is_missing():
     new = old = body(generation=1, finalizers=[OURS])
     assert by_generation(new, old, [OURS, "example.com/other"])
 
@@ -98,6 +95,5 @@ def test_by_generation_every_one_of_our_finalizers_counts():
         pytest.param(body(None), body(None), True, id="unknown-may-have-changed"),
     ],
 )
-def test_by_resource_version(new, old, accepted):
-    """By resource version: every update with another version, whatever it changed."""
+def test_by_resource_version_accepts_any_other_version(new, old, accepted):
     assert by_version(new, old) is accepted

@@ -1,4 +1,4 @@
-"""Filters as values: calling, composing, printing, and telling which part decided."""
+"""Test calling, composing and printing filters, and finding the part that decided."""
 
 import asyncio
 import functools
@@ -12,7 +12,7 @@ KINDS = [FilterKind.ADD, FilterKind.UPDATE, FilterKind.DELETE, FilterKind.GENERI
 
 
 def constant(kind: str, name: str, value: object) -> Filter:
-    """A filter of that name which always says the same."""
+    """Return a named filter that always returns `value`."""
 
     def function(*args):
         return value
@@ -51,14 +51,12 @@ def broken(name="broken", error=None):
     ],
     ids=repr,
 )
-def test_truth_means_accept(value, accepted):
-    """Whatever is true accepts, whatever is not refuses, and the answer is a bool."""
+def test_result_is_converted_to_a_bool(value, accepted):
     assert constant("generic", "f", value).accepts({}) is accepted
 
 
 @pytest.mark.rule("2.4")
 def test_update_filter_gets_new_then_old():
-    """An update filter is called with the new body first."""
     seen = []
     opkit.filter.update(lambda new, old: seen.append((new, old))).accepts("new", "old")
     assert seen == [("new", "old")]
@@ -74,8 +72,7 @@ def test_update_filter_gets_new_then_old():
         pytest.param(lambda body, *, strict=False: [body, strict], [1, False], id="keyword-only-is-not-passed"),
     ],
 )
-def test_delete_filter_gets_what_its_signature_takes(function, expected):
-    """A delete filter is told of an unknown final state only if it has a parameter for it."""
+def test_delete_filter_gets_final_state_unknown_only_if_it_takes_it(function, expected):
     seen = []
     recording = functools.wraps(function)(lambda *args: seen.append(function(*args)))
     FunctionFilter(FilterKind.DELETE, recording).accepts(1, 2)
@@ -83,23 +80,21 @@ def test_delete_filter_gets_what_its_signature_takes(function, expected):
 
 
 @pytest.mark.rule("2.4")
-def test_generic_part_of_an_update_sees_the_new_body():
-    """In an expression of updates, a generic filter is called with the new body alone."""
+def test_generic_part_of_an_update_filter_gets_the_new_body():
     seen = []
     part = opkit.filter.generic(lambda body: seen.append(body) or True)
     (opkit.filter.update(lambda new, old: True) & part).accepts("new", "old")
     assert seen == ["new"]
 
 
-def test_errors_come_through_accepts():
-    """`accepts` is the raw call: what a function raises is raised."""
+def test_accepts_propagates_exceptions():
     with pytest.raises(ValueError, match="boom"):
         (yes() & broken()).accepts({})
 
 
 @pytest.mark.rule("2.12")
-def test_coroutine_result_is_an_error_and_not_truth():
-    """A function that quietly returns a coroutine does not accept everything."""
+def test_returned_coroutine_is_an_error():
+    """A coroutine is truthy, so it would accept every event."""
 
     async def answer():
         return False
@@ -113,8 +108,7 @@ def test_coroutine_result_is_an_error_and_not_truth():
 @pytest.mark.rule("2.12")
 @pytest.mark.parametrize("operator", ["&", "|"])
 @pytest.mark.parametrize("kind", KINDS)
-def test_generic_composes_with_any_kind_and_takes_it(kind, operator):
-    """A generic filter composes with any kind, from either side, into that kind."""
+def test_generic_filter_composes_with_any_kind_into_that_kind(kind, operator):
     one, other = constant(kind, "one", True), yes("other")
     results = [one & other, other & one] if operator == "&" else [one | other, other | one]
     assert {result.kind for result in results} == {kind}
@@ -122,8 +116,7 @@ def test_generic_composes_with_any_kind_and_takes_it(kind, operator):
 
 @pytest.mark.parametrize("left", KINDS[:3])
 @pytest.mark.parametrize("right", KINDS[:3])
-def test_two_specific_kinds_do_not_compose(left, right):
-    """Two different specific kinds look at different events: composing them is a TypeError."""
+def test_different_specific_kinds_cannot_be_composed(left, right):
     one, other = constant(left, "one", True), constant(right, "other", True)
     if left == right:
         assert (one | other).kind == left
@@ -134,8 +127,7 @@ def test_two_specific_kinds_do_not_compose(left, right):
         _ = one | other
 
 
-def test_composing_with_a_plain_function_says_what_to_do():
-    """A plain function in an expression is a TypeError that tells how to make a filter of it."""
+def test_composing_with_a_plain_function_suggests_the_decorator():
     with pytest.raises(TypeError, match=r"opkit\.filter\.update\(function\)"):
         _ = opkit.filter.update(lambda new, old: True) & (lambda new, old: True)
 
@@ -149,8 +141,8 @@ def test_composing_with_a_plain_function_says_what_to_do():
         pytest.param(lambda: not yes(), id="not"),
     ],
 )
-def test_boolean_words_are_refused(misuse):
-    """`a and b` would quietly be `b`: it is a TypeError instead."""
+def test_boolean_operators_raise_type_error(misuse):
+    """Otherwise `a and b` would silently evaluate to `b`."""
     with pytest.raises(TypeError, match="filters compose with `&`"):
         misuse()
 
@@ -169,13 +161,11 @@ def test_boolean_words_are_refused(misuse):
         pytest.param(lambda a, b, c: ~~a, "a", id="double-not"),
     ],
 )
-def test_prints_as_the_expression_it_is(expression, text):
-    """A filter prints as it would be written, with no more parentheses than it needs."""
+def test_expression_prints_with_minimal_parentheses(expression, text):
     assert str(expression(yes("a"), yes("b"), yes("c"))) == text
 
 
-def test_printed_names():
-    """Functions print by name, lambdas by their place, partials by what is inside, objects by their class."""
+def test_each_kind_of_callable_has_a_printed_name():
 
     class Threshold:
         def __call__(self, body):
@@ -208,7 +198,6 @@ def test_printed_names():
     ],
 )
 def test_decision_names_the_part_that_decided(expression, accepted, by):
-    """`decide` agrees with `accepts`, and names the smallest part that explains it."""
     decision = expression.decide({})
     assert (decision.accepted, str(decision.by), decision.error) == (accepted, by, None)
     assert expression.accepts({}) is accepted
@@ -224,32 +213,27 @@ def test_decision_names_the_part_that_decided(expression, accepted, by):
     ],
 )
 def test_a_part_that_raises_accepts_the_event(expression):
-    """A raising function accepts, also under a negation, and is named together with its error."""
     decision = expression.decide({})
     assert (decision.accepted, str(decision.by), str(decision.error)) == (True, "f", "boom")
 
 
-def test_a_part_that_is_not_asked_can_not_raise():
-    """Parts are asked from left to right until the matter is settled."""
+def test_evaluation_short_circuits():
     assert not (no() & broken()).decide({}).accepted
     assert (yes() | broken()).decide({}).error is None
 
 
 @pytest.mark.rule("2.11")
 @pytest.mark.parametrize("error", [SystemExit(1), asyncio.CancelledError(), GeneratorExit()], ids=repr)
-def test_nothing_a_filter_raises_gets_out_of_a_decision(error):
-    """Even what would end a task or a process is only the function's own error."""
+def test_decide_catches_base_exceptions(error):
     assert broken(error=error).decide({}).error is error
 
 
-def test_keyboard_interrupt_gets_out():
-    """The one exception: it comes from a person, not from the filter."""
+def test_decide_propagates_keyboard_interrupt():
     with pytest.raises(KeyboardInterrupt):
         broken(error=KeyboardInterrupt()).decide({})
 
 
 def test_parts_are_the_functions_from_left_to_right():
-    """All functions of an expression can be looked at."""
     expression = yes("a") & ~(yes("b") | yes("c")) & yes("d")
     assert [part.name for part in expression.parts()] == ["a", "b", "c", "d"]
 
