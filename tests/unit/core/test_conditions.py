@@ -1,4 +1,4 @@
-"""The conditions of an object, as handlers read and change them: by the rules that all of Kubernetes has for them."""
+"""Test that `Conditions` follows the Kubernetes API conventions."""
 
 import datetime
 import itertools
@@ -28,8 +28,8 @@ def conditions_of(*stored, generation=1, **status):
 @pytest.mark.parametrize(
     "status, reason, message, generation", [*itertools.product((True, False), ("Up", "Down"), ("all", ""), (1, 2))]
 )
-def test_the_time_moves_only_when_the_status_does(status, reason, message, generation):
-    """As with SetStatusCondition of Kubernetes' own library, which gives the same for each of these."""
+def test_transition_time_changes_only_with_the_status(status, reason, message, generation):
+    """The results match apimachinery's SetStatusCondition."""
     conditions = conditions_of(READY, generation=generation)
     changed = conditions.set("Ready", status, reason, message)
     assert changed is ((status, reason, message, generation) != (True, "Up", "all", 1))
@@ -38,8 +38,7 @@ def test_the_time_moves_only_when_the_status_does(status, reason, message, gener
     )
 
 
-def test_a_new_one_comes_last():
-    """With all of its fields, and the time at which it was set."""
+def test_new_condition_is_appended_with_all_fields():
     conditions = conditions_of(READY)
     assert conditions.set("Synced", None, "Waiting")
     assert [one.type for one in conditions] == ["Ready", "Synced"]
@@ -47,8 +46,7 @@ def test_a_new_one_comes_last():
 
 
 @pytest.mark.rule("17.8")
-def test_what_nobody_here_knows_stays():
-    """Conditions of others, and fields that only others have."""
+def test_other_conditions_and_unknown_fields_are_kept():
     foreign = {"type": "Other", "since": 1}
     conditions = conditions_of({**READY, "severity": "Info"}, foreign)
     conditions.set("Ready", False, "Down", "none")
@@ -65,8 +63,7 @@ def test_what_nobody_here_knows_stays():
     ]
 
 
-def test_changes_are_applied_to_what_is_there_by_then():
-    """Set to what it was when the handler saw it, it is a change if somebody else has changed it since."""
+def test_changes_are_applied_to_the_latest_conditions():
     conditions = conditions_of(READY)
     assert not conditions.set("Ready", True, "Up", "all")
     assert are_changed(conditions)
@@ -74,8 +71,7 @@ def test_changes_are_applied_to_what_is_there_by_then():
     assert applied(conditions, [READY]) == [READY]
 
 
-def test_one_that_is_removed_is_gone():
-    """Whether there was one is told; a type that is set again is there again, since when it was."""
+def test_removed_condition_can_be_set_again():
     conditions = conditions_of(READY)
     assert (conditions.remove("Old"), conditions.remove("Ready"), conditions.remove("Ready")) == (False, True, False)
     assert [*conditions] == [] and conditions.get("Ready") is None and not conditions.is_true("Ready")
@@ -83,8 +79,7 @@ def test_one_that_is_removed_is_gone():
     assert applied(conditions, [READY]) == [READY]
 
 
-def test_of_several_with_one_type_one_is_left():
-    """Lists without keys can hold them, and nobody could tell which one is true."""
+def test_duplicate_types_collapse_into_one():
     double = [READY, {"type": "Other"}, {**READY, "status": "False"}]
     conditions = conditions_of(*double)
     assert conditions.set("Ready", True, "Up", "all")
@@ -92,8 +87,7 @@ def test_of_several_with_one_type_one_is_left():
     assert conditions.remove("Ready") and conditions.get("Ready") is None
 
 
-def test_what_is_written_has_all_fields_that_schemas_require():
-    """Also where the condition was there without them; by itself that is no reason to write."""
+def test_missing_required_fields_are_filled_in_but_cause_no_write():
     conditions = conditions_of({"type": "Ready", "status": "True", "reason": "Up", "observedGeneration": 1})
     assert not conditions.set("Ready", True, "Up")
     assert conditions.set("Ready", True, "AllUp")
@@ -101,23 +95,22 @@ def test_what_is_written_has_all_fields_that_schemas_require():
     assert applied(conditions, [{"type": "Ready", "status": "True"}])[0]["message"] == ""
 
 
-def test_what_the_server_leaves_out_is_no_change():
-    """Conditions of Deployments have no generation, however often it is sent, and no empty message."""
+def test_fields_that_the_server_drops_are_not_a_change():
+    """Deployment conditions keep neither observedGeneration nor an empty message."""
     kept = {"type": "Ready", "status": "True", "reason": "Up", "lastTransitionTime": BEFORE}
     conditions = conditions_of(kept, generation=2)
     assert not conditions.set("Ready", True, "Up")
     assert applied(conditions, [kept]) == [kept]
 
 
-def test_a_message_can_be_sent_as_it_reads():
-    """Halves of characters, as in the names of files, come back from the server as something else."""
+def test_lone_surrogates_in_a_message_are_replaced():
+    """The API server would return them altered."""
     conditions = conditions_of()
     conditions.set("Ready", False, "NoFile", "there is no caf\udce9")
     assert conditions.get("Ready").message == "there is no caf?"
 
 
-def test_the_last_word_counts():
-    """Set twice, a condition is what it was set to last: back to what it was is no change of it."""
+def test_reverting_a_change_keeps_the_transition_time():
     conditions = conditions_of(READY)
     conditions.set("Ready", False, "Down")
     assert conditions.set("Ready", True, "Up", "all")
@@ -127,22 +120,20 @@ def test_the_last_word_counts():
 @pytest.mark.parametrize(
     "status, is_true", [(True, True), ("True", True), (False, False), (None, False), ("Unknown", False)]
 )
-def test_a_status_is_a_truth_value_or_its_word(status, is_true):
+def test_status_can_be_a_bool_or_a_string(status, is_true):
     conditions = conditions_of()
     conditions.set("Ready", status, "Because")
     assert conditions.is_true("Ready") is is_true
 
 
-def test_kinds_without_a_generation_have_none_in_their_conditions():
-    """ConfigMaps, for example."""
+def test_observed_generation_is_omitted_if_the_object_has_no_generation():
     conditions = conditions_of(generation=None)
     conditions.set("Ready", True, "Up")
     assert "observedGeneration" not in applied(conditions, [])[0]
 
 
 @pytest.mark.parametrize("stored", ["text", [1], [{"status": "True"}], {"type": "Ready"}, None], ids=repr)
-def test_what_is_no_list_of_conditions_reads_as_none(stored):
-    """Somebody has written it, and a handler can't do anything about it."""
+def test_malformed_conditions_read_as_empty(stored):
     assert [*opkit.Conditions({"status": {"conditions": stored}}, datetime.datetime.now)] == []
     assert [*opkit.Conditions({"status": None}, datetime.datetime.now)] == []
 
@@ -150,13 +141,12 @@ def test_what_is_no_list_of_conditions_reads_as_none(stored):
 @pytest.mark.parametrize(
     "type", ["Ready", "a", "example.com/Ready", "x.y-z.io/A.b_c-d", "R" * 316], ids=lambda type: type[:20]
 )
-def test_names_that_kubernetes_takes(type):
-    """With the domain of their owner, or without."""
+def test_valid_condition_types_are_accepted(type):
     assert conditions_of().set(type, True, "Up_to,a:b_", "m" * 32768)
 
 
 @pytest.mark.parametrize(
-    "type, status, reason, message, told",
+    "type, status, reason, message, field",
     [
         ("", True, "Up", "", "type"),
         ("Not ready", True, "Up", "", "type"),
@@ -175,7 +165,6 @@ def test_names_that_kubernetes_takes(type):
         ("Ready", True, "Up", None, "message"),
     ],
 )
-def test_what_kubernetes_refuses_is_an_error_of_the_handler(type, status, reason, message, told):
-    """In the line that sets it, rather than in the answer to the patch."""
-    with pytest.raises(ValueError, match=f"^the {told} of "):
+def test_invalid_condition_raises_value_error_when_it_is_set(type, status, reason, message, field):
+    with pytest.raises(ValueError, match=f"^the {field} of "):
         conditions_of().set(type, status, reason, message)

@@ -1,12 +1,11 @@
-"""Meters: plain numbers, however they are added up."""
+"""Test the histogram used for metrics."""
 
 import random
 
 from opkit._core.counters import QUEUE_BOUNDS, RUN_BOUNDS, Histogram
 
 
-def test_many_values_at_once_count_as_one_by_one():
-    """Those that lie on a bound too, and those above all of them."""
+def test_observe_all_equals_observing_each_value():
     chance = random.Random(1)
     for bounds in QUEUE_BOUNDS, RUN_BOUNDS:
         values = [*bounds, 0.0, 1e6, *(chance.expovariate(1) for _ in range(500))]

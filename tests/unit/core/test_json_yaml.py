@@ -1,4 +1,4 @@
-"""YAML as kubectl reads it. The right values were taken from `kubectl annotate --local -o json`."""
+"""Test that YAML is read as kubectl reads it. Expected values come from `kubectl annotate --local -o json`."""
 
 import pytest
 import yaml
@@ -61,8 +61,7 @@ def read(text):
         ("\ta", "a"),
     ],
 )
-def test_scalars_mean_what_they_mean_to_kubectl(text, value):
-    """Words, numbers and dates are read as kubectl reads them, type and all."""
+def test_scalars_are_parsed_like_kubectl(text, value):
     found = read(f"spec:\n  v: {text}\n")["spec"]["v"]
     assert (found, type(found)) == (value, type(value))
 
@@ -70,8 +69,7 @@ def test_scalars_mean_what_they_mean_to_kubectl(text, value):
 @pytest.mark.parametrize(
     ("key", "text"), [("1", "1"), ("1.5", "1.5"), ("1e3", "1000"), ("true", "true"), ("y", "true"), ("2001-01-01",) * 2]
 )
-def test_keys_are_texts(key, text):
-    """A key that is no text becomes one."""
+def test_keys_are_converted_to_strings(key, text):
     assert read(f"{key}: a\n") == {text: "a"}
 
 
@@ -87,20 +85,17 @@ def test_keys_are_texts(key, text):
         pytest.param('{\n\t"v": 1.0\n}', 1, id="json-with-tabs"),
     ],
 )
-def test_structures(text, value):
-    """Anchors, merges and what other editors leave in a file are read as by kubectl."""
+def test_anchors_merge_keys_and_editor_artifacts_are_parsed_like_kubectl(text, value):
     assert read(text)["v"] == value
 
 
-def test_what_aliases_stand_for_is_not_shared():
-    """Whoever changes one place changes no other one."""
+def test_aliased_values_are_copied():
     found = read("a: &x {k: 1}\nb: *x\n")
     found["a"]["k"] = 2
     assert found["b"] == {"k": 1}
 
 
-def test_documents():
-    """Empty ones are none; JSON objects may follow one another."""
+def test_multiple_yaml_and_json_documents_are_read():
     assert [one for one in json_yaml.load_all("---\n---\na: 1\n---\n# c\n---\nb: 2\n") if one] == [{"a": 1}, {"b": 2}]
     assert json_yaml.load_all('{"a": 1}\n{"b": 2}') == [{"a": 1}, {"b": 2}]
     assert [one for one in json_yaml.load_all("---\n") if one] == []
@@ -126,22 +121,20 @@ def test_documents():
         ("a: 1\n\tb: 2\n", "", 2),
     ],
 )
-def test_what_is_refused_names_its_line(text, problem, line):
-    """What kubectl refuses is refused, and besides what would be lost or guessed, each at its line."""
+def test_error_names_the_line(text, problem, line):
+    """Besides what kubectl rejects, opkit rejects input that would lose data or be ambiguous."""
     with pytest.raises(yaml.MarkedYAMLError) as caught:
         json_yaml.load_all(text)
     assert problem in str(caught.value) and caught.value.problem_mark.line + 1 == line
 
 
-def test_a_few_lines_can_not_fill_the_memory():
-    """Aliases of aliases of aliases are refused in time."""
+def test_alias_expansion_is_limited():
     lines = ["a0: &a0 [x, x, x, x, x, x, x, x, x]"]
     lines += [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 12)]
     with pytest.raises(limits.LimitError, match="too much"):
         json_yaml.load_all("\n".join(lines))
 
 
-def test_what_is_sent_has_no_aliases():
-    """A request body is refused that has one, as before it could be looked at."""
+def test_aliases_in_a_request_body_are_rejected():
     with pytest.raises(yaml.YAMLError, match="aliases"):
         json_yaml.load("a: &x 1\nb: *x\n")

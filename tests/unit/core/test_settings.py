@@ -1,4 +1,4 @@
-"""Settings: words for enumerations, and values that no operator can work with."""
+"""Test the defaults and validation of settings."""
 
 import dataclasses
 import math
@@ -15,8 +15,7 @@ from opkit.settings import LeaderElectionSettings
 PACKAGE = Path(opkit.__file__).parent
 
 
-def test_a_word_stands_for_its_value():
-    """Enumerated settings may be given as text."""
+def test_enum_setting_accepts_a_string():
     settings = opkit.Settings()
     settings.reconcile.strategy = "by-resource-version"
     settings.finalizers.on_leave = "keep"
@@ -24,14 +23,12 @@ def test_a_word_stands_for_its_value():
     assert settings.finalizers.on_leave == "keep"
 
 
-def test_an_unknown_word_is_told_with_those_that_there_are():
-    """The message names all words."""
+def test_unknown_enum_value_error_lists_the_valid_values():
     with pytest.raises(ValueError, match="one of wait, discard, requeue-after-delay, not 'later'"):
         opkit.Settings().parallel.conflict = "later"
 
 
-def test_an_unknown_setting_is_told_with_those_that_there_are():
-    """A misspelt setting is no new one."""
+def test_unknown_setting_error_lists_the_valid_settings():
     with pytest.raises(AttributeError, match="there is no setting 'limits' here; the settings are: conflict, limit"):
         opkit.Settings().parallel.limits = 3
 
@@ -51,8 +48,7 @@ def test_an_unknown_setting_is_told_with_those_that_there_are():
     ],
     ids=lambda value: str(value),
 )
-def test_what_cant_be_served_is_refused(event_injector, group, name, value):
-    """It ends the start in one line, rather than in an operator that does nothing."""
+def test_invalid_value_fails_at_startup(event_injector, group, name, value):
     registry = opkit.Registry()
     opkit.reconcile("example.com", "v1", "webs", registry=registry)(lambda web: None)
     settings = opkit.Settings()
@@ -63,8 +59,8 @@ def test_what_cant_be_served_is_refused(event_injector, group, name, value):
 
 
 @pytest.mark.parametrize(("mode", "scope"), [("single", None), ("scoped", mock.Mock(spec=["run", "owns", "until"]))])
-def test_only_who_shares_by_shards_can_keep_less(mode, scope):
-    """A standby that knows nothing could not take over, and nobody can list what only an author's function tells."""
+def test_disabling_warm_requires_the_built_in_sharding(mode, scope):
+    """A standby needs a cache to take over, and a custom scope can't be turned into a list request."""
     settings = opkit.Settings(name="shop")
     election = settings.leader_election
     election.mode, election.scope = mode, scope
@@ -86,24 +82,21 @@ def test_only_who_shares_by_shards_can_keep_less(mode, scope):
         (None, "name", 5, "the setting 'name' must be a string, not 5"),
     ],
 )
-def test_a_value_of_another_type_is_refused_where_it_is_set(group, name, value, said):
-    """As those from the environment are, which are all texts."""
+def test_wrong_type_is_rejected_on_assignment(group, name, value, said):
     settings = opkit.Settings()
     with pytest.raises(TypeError) as raised:
         setattr(settings if group is None else getattr(settings, group), name, value)
     assert str(raised.value) == said
 
 
-def test_a_whole_number_is_a_number():
-    """Nobody writes 5.0 for seconds."""
+def test_integer_is_accepted_for_a_float_setting():
     settings = opkit.Settings()
     settings.shutdown.grace = 5
     settings.reconcile.resync = None
     assert (settings.shutdown.grace, settings.reconcile.resync) == (5, None)
 
 
-def test_settings_of_an_authors_own_may_be_of_any_type():
-    """Only plain types can be told by a look at the value."""
+def test_settings_subclass_may_have_fields_of_any_type():
 
     @dataclasses.dataclass
     class Own(opkit.Settings):
@@ -116,7 +109,6 @@ def test_settings_of_an_authors_own_may_be_of_any_type():
 
 
 def test_frozen_settings_say_where_to_change_them():
-    """After the start nothing changes any more."""
     settings = opkit.Settings()
     settings.freeze()
     with pytest.raises(AttributeError, match="set 'limit' in a startup handler"):
@@ -124,8 +116,7 @@ def test_frozen_settings_say_where_to_change_them():
 
 
 @pytest.mark.rule("5.1")
-def test_defaults():
-    """What holds for an operator that sets nothing."""
+def test_default_values():
     settings = opkit.Settings()
     assert settings.reconcile.strategy == opkit.ReconcileStrategy.BY_GENERATION
     assert settings.watch.strategy == opkit.WatchStrategy.PER_CONTROLLER
@@ -150,7 +141,6 @@ def groups(settings):
     ),
 )
 def test_each_setting_is_read_somewhere(name):
-    """A setting that nobody reads would be a promise that is not kept."""
     sources = [path.read_text() for path in PACKAGE.rglob("*.py") if path.name not in ("settings.py", "retry.py")]
     if name in {field.name for field in dataclasses.fields(opkit.Retry)}:
         sources.append((PACKAGE / "_core/reconcile/retry.py").read_text())

@@ -1,4 +1,4 @@
-"""Who has which part of the objects, and how little of it moves."""
+"""Test the assignment of objects to shards, and of shards to members."""
 
 import collections
 import json
@@ -34,26 +34,26 @@ def sizes(map):
     return sorted(len(member.slots) for member in map.members.values())
 
 
-# Slots.
+# Hashing.
 
 
 @pytest.mark.parametrize(
     ("text", "fnv"),
     [("", 0xCBF29CE484222325), ("a", 0xAF63DC4C8601EC8C), ("foobar", 0x85944171F73967E8)],
 )
-def test_a_slot_is_the_first_bits_of_what_servers_shard_by(text, fnv):
+def test_shard_is_the_top_bits_of_the_fnv_hash_that_the_api_server_uses(text, fnv):
     assert slot_of(text, 1024) == fnv >> 54
     assert slot_of(text, 16) == fnv >> 60
 
 
-def test_uids_spread_over_the_slots():
+def test_uids_spread_evenly_over_the_shards():
     counts = collections.Counter(slot_of(str(uuid.UUID(int=seed * 0x9E3779B97F4A7C15)), 16) for seed in range(4_000))
     assert min(counts.values()) > 190
 
 
-def test_names_that_differ_only_at_their_ends_spread_too():
+def test_names_with_a_common_prefix_spread_evenly():
     names = [f"ns-{number}" for number in range(100)]
-    assert len({slot_of(name, 2) for name in names}) == 1  # why there is another way for them
+    assert len({slot_of(name, 2) for name in names}) == 1  # why names need another hash
     counts = collections.Counter(slot_of_text(name, 4) for name in names)
     assert len(counts) == 4
     assert min(counts.values()) > 12
@@ -63,7 +63,7 @@ def test_names_that_differ_only_at_their_ends_spread_too():
 
 
 @given(st.lists(st.lists(st.integers(0, 9), min_size=1, max_size=8, unique=True), min_size=1, max_size=6))
-def test_whoever_comes_and_goes_every_slot_has_one_owner_and_nobody_has_two_more_than_others(rings):
+def test_every_shard_has_one_owner_and_sizes_differ_by_at_most_one(rings):
     map = None
     for names in rings:
         known = map.members if map is not None else {}
@@ -74,7 +74,7 @@ def test_whoever_comes_and_goes_every_slot_has_one_owner_and_nobody_has_two_more
 
 
 @pytest.mark.parametrize("number", [1, 2, 3, 10])
-def test_a_join_moves_no_more_than_the_newcomers_part(number):
+def test_join_moves_only_the_shards_of_the_new_member(number):
     before = ring([f"m{place}" for place in range(number)])
     after = balanced({**before.members, "new": ShardMember("new_1", frozenset({WEB}))}, before.layout)
     for name, member in before.members.items():
@@ -82,7 +82,7 @@ def test_a_join_moves_no_more_than_the_newcomers_part(number):
     assert len(after.members["new"].slots) <= 128 / (number + 1) + 1
 
 
-def test_who_is_about_to_leave_gets_nothing_and_the_others_keep_what_they_have():
+def test_leaving_member_loses_its_shards_and_the_others_keep_theirs():
     before = ring("abc")
     after = balanced(before.members, before.layout, leaving={"b"})
     assert after.members["b"].slots == frozenset()
@@ -90,7 +90,7 @@ def test_who_is_about_to_leave_gets_nothing_and_the_others_keep_what_they_have()
     assert after.members["c"].slots >= before.members["c"].slots
 
 
-def test_if_all_leave_all_keep_their_parts():
+def test_members_keep_their_shards_if_all_are_leaving():
     before = ring("ab")
     assert balanced(before.members, before.layout, leaving="ab") == before
 
@@ -98,7 +98,7 @@ def test_if_all_leave_all_keep_their_parts():
 # Members that serve different resources.
 
 
-def test_a_slot_whose_owner_does_not_serve_a_resource_goes_to_one_who_does():
+def test_shard_goes_to_a_member_that_serves_the_resource():
     members = {
         "old": ShardMember("old_1", frozenset({WEB})),
         "new": ShardMember("new_1", frozenset({WEB, DB})),
@@ -113,10 +113,10 @@ def test_a_slot_whose_owner_does_not_serve_a_resource_goes_to_one_who_does():
     assert map.owner(0, "unknown.example.com") is None
 
 
-# As text.
+# Serialization.
 
 
-def test_slots_are_written_in_few_words():
+def test_shards_are_serialized_as_ranges():
     assert ranges({0, 1, 2, 5, 7, 8}) == "0-2,5,7-8"
     assert parse_ranges("0-2,5,7-8") == {0, 1, 2, 5, 7, 8}
     assert ranges(()) == ""
@@ -124,7 +124,7 @@ def test_slots_are_written_in_few_words():
 
 
 @pytest.mark.parametrize("text", ["9999", "0-99999999999", "x", "1--2"])
-def test_ranges_that_nobody_has_written_are_refused(text):
+def test_invalid_ranges_are_rejected(text):
     with pytest.raises(ValueError):
         parse_ranges(text)
 
@@ -150,16 +150,16 @@ TWICE = {name: {"process": name, "slots": "0-15", "serves": []} for name in "ab"
         edited(slots="many"),
     ],
 )
-def test_a_map_that_was_edited_is_not_used(text):
+def test_corrupt_shard_map_is_rejected(text):
     with pytest.raises(InvalidShardMap):
         read(text)
 
 
-def test_a_map_of_another_version_is_told_from_a_broken_one():
+def test_unknown_format_is_distinguished_from_corruption():
     with pytest.raises(UnknownFormat):
         read(edited(format=2))
 
 
-def test_a_map_survives_its_text():
+def test_shard_map_round_trips():
     map = ShardMap(ShardLayout("namespace", 16), ring("ab", slots=16).members, epoch=7)
     assert read(written(map)) == map

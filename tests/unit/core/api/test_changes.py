@@ -1,4 +1,4 @@
-"""Discovery in virtual time: definitions that change, answers that are none, and how often a server is asked."""
+"""Test discovery in virtual time: CRD changes, failed responses and request rates."""
 
 import asyncio
 import dataclasses
@@ -24,7 +24,7 @@ OTHER = ResourceSelector.parse("other.com", "v1", "others")
 
 
 class Server:
-    """A server whose answers are what the test says; what it was asked is written down with the time."""
+    """Return scripted responses and record the time of each request."""
 
     def __init__(self, loop):
         self.loop = loop
@@ -115,13 +115,13 @@ class Server:
         raise ApiError("too old", status=410)
 
     def change(self, **found):
-        """A definition changes, and with it what is discovered."""
+        """Change a CRD and the discovery results."""
         self.found.update(found)
         self.changes.put_nowait([("MODIFIED", {"metadata": {"name": "webs.example.com", "resourceVersion": "2"}})])
 
 
 class Scenario:
-    """A discovery at work in virtual time; `topologies` are those that it gave."""
+    """Run discovery in virtual time and collect the topologies that it yields."""
 
     def __init__(self, loop):
         self.loop = loop
@@ -132,7 +132,7 @@ class Scenario:
     def follow(self, *selectors, clusterwide=True, patterns=frozenset()):
         async def run():
             pause = 0.5
-            while True:  # as those who use it do
+            while True:  # retry as the real callers do
                 try:
                     async for topology in self.discovery.topology(frozenset(selectors), patterns, clusterwide):
                         self.topologies.append(topology)
@@ -164,16 +164,14 @@ def scenario():
 
 
 @pytest.mark.rule("14.3")
-def test_who_names_no_version_moves_and_who_names_one_stays(scenario):
-    """A new preferred version is for those who left it open; the old one is served for as long as it is there."""
+def test_only_selectors_without_a_version_follow_the_preferred_version(scenario):
     one = scenario.follow(FLOATING, NAMED)
     one.server.change(**{"example.com": [OLD, V2]})
     one.go(1)
     assert one.last == {"webs.example.com": "webs.v2.example.com", "webs.v1.example.com": "webs.v1.example.com"}
 
 
-def test_a_version_that_cannot_be_watched_is_not_moved_to(scenario):
-    """Whatever is preferred; and what loses its verbs in one version goes on in another."""
+def test_version_without_the_watch_verb_is_not_selected(scenario):
     one = scenario.follow(FLOATING)
     one.server.change(**{"example.com": [OLD, dataclasses.replace(V2, verbs=frozenset({"create"}))]})
     one.go(1)
@@ -186,8 +184,7 @@ def test_a_version_that_cannot_be_watched_is_not_moved_to(scenario):
     assert one.last == {"webs.example.com": "webs.v2.example.com"}, "there is no other; nothing is deleted for that"
 
 
-def test_what_discovery_shows_late_is_seen(scenario):
-    """A definition is changed before discovery knows: it is looked at again, also when no other event comes."""
+def test_change_is_found_when_discovery_lags_behind_the_crd_event(scenario):
     one = scenario.follow(FLOATING)
     one.server.change()
     one.go(1.2)
@@ -196,8 +193,7 @@ def test_what_discovery_shows_late_is_seen(scenario):
     assert one.last == {"webs.example.com": "webs.v2.example.com"}
 
 
-def test_a_change_between_two_watches_is_seen(scenario):
-    """The list at the beginning of a watch differs from what the last one knew."""
+def test_crd_change_between_two_watches_is_found_by_the_relist(scenario):
     one = scenario.follow(FLOATING)
     one.go(60)
     one.server.found["example.com"] = [OLD, V2]
@@ -223,8 +219,7 @@ def test_a_change_between_two_watches_is_seen(scenario):
         ("preferred", False),
     ],
 )
-def test_whatever_changes_about_a_resource_is_told(scenario, field, value):
-    """Two topologies are equal only if everything is served in the same way."""
+def test_any_change_to_a_resource_yields_a_new_topology(scenario, field, value):
     one = scenario.follow(FLOATING)
     before = len(one.topologies)
     changed = dataclasses.replace(V1, **{field: value})
@@ -236,8 +231,7 @@ def test_whatever_changes_about_a_resource_is_told(scenario, field, value):
 
 
 @pytest.mark.parametrize("name", ["wb", "Web", "web"])
-def test_a_name_that_is_taken_away_takes_nothing_away(scenario, name):
-    """The kind was found by it once, and is known since."""
+def test_resource_stays_selected_when_its_alias_is_removed(scenario, name):
     one = scenario.follow(ResourceSelector.parse("example.com", name))
     changed = dataclasses.replace(V2, shortcuts=frozenset(), kind="Site", singular="site")
     one.server.change(**{"example.com": [changed]})
@@ -245,8 +239,7 @@ def test_a_name_that_is_taken_away_takes_nothing_away(scenario, name):
     assert [resource.shape for resource in one.topologies[-1].resources] == [changed.shape]
 
 
-def test_a_namesake_does_not_take_over(scenario):
-    """A kind of the same name elsewhere is another kind: a bare name goes on to mean the one that it meant."""
+def test_bare_name_does_not_switch_to_a_new_resource_in_another_group(scenario):
     bare = ResourceSelector.parse("webs")
     one = scenario.follow(bare)
     for group in ("", "a.com"):
@@ -273,8 +266,7 @@ def partly(resources, *failed):
     ],
 )
 @pytest.mark.parametrize("selector", [FLOATING, NAMED, ResourceSelector.parse("webs")], ids=str)
-def test_what_cannot_be_discovered_stays_as_it_is(scenario, answers, selector):
-    """Nothing of it counts as gone, and the others come and go as ever."""
+def test_discovery_failure_keeps_the_known_resources(scenario, answers, selector):
     one = scenario.follow(selector, OTHER)
     before = one.last
     one.server.definitions["webs.example.com"] = one.server.definition("v1beta1")
@@ -287,8 +279,7 @@ def test_what_cannot_be_discovered_stays_as_it_is(scenario, answers, selector):
     assert served["others"].subresources == {"status"} and served["webs"] == V1
 
 
-def test_what_could_not_be_discovered_is_served_when_it_can(scenario):
-    """It is looked for again without anybody telling."""
+def test_failed_group_is_retried_until_it_is_discovered(scenario):
     one = scenario
     one.server.found["example.com"] = ApiError("down", status=503)
     one.follow(FLOATING, OTHER)
@@ -298,8 +289,7 @@ def test_what_could_not_be_discovered_is_served_when_it_can(scenario):
     assert "webs.example.com" in one.last
 
 
-def test_who_names_no_version_waits_for_the_next_one(scenario):
-    """The old version is withdrawn before discovery shows the new one: that is no end."""
+def test_selector_without_a_version_survives_a_gap_between_versions(scenario):
     one = scenario.follow(FLOATING)
     one.server.definitions["webs.example.com"] = one.server.definition("v2")
     one.server.change(**{"example.com": []})
@@ -311,8 +301,8 @@ def test_who_names_no_version_waits_for_the_next_one(scenario):
 
 
 @pytest.mark.rule("14.7")
-def test_without_rights_on_definitions_a_switch_is_found(scenario):
-    """By looking from time to time, at least every 30 s, for as long as it lasts."""
+def test_version_change_is_polled_for_without_permission_on_crds(scenario):
+    """The poll interval is at most 30 s."""
     one = scenario
     one.server.watching["customresourcedefinitions"] = one.server.refuses
     one.server.definitions = {"webs.example.com": Forbidden("no")}
@@ -324,8 +314,7 @@ def test_without_rights_on_definitions_a_switch_is_found(scenario):
 
 
 @pytest.mark.rule("14.7")
-def test_a_path_that_is_not_known_leads_to_a_look_at_once(scenario):
-    """Whoever is told so does not wait for somebody to look."""
+def test_marking_a_group_stale_triggers_discovery_at_once(scenario):
     one = scenario
     one.server.watching["customresourcedefinitions"] = one.server.refuses
     one.follow(FLOATING)
@@ -337,8 +326,7 @@ def test_a_path_that_is_not_known_leads_to_a_look_at_once(scenario):
     assert str(one.loop.run_until_complete(one.discovery.resolve(FLOATING))) == "webs.v2.example.com"
 
 
-def test_who_asks_once_sees_what_has_changed_too(scenario):
-    """Also in groups that nobody follows: a definition that changes makes all of it old."""
+def test_crd_change_invalidates_the_cache_of_unwatched_groups(scenario):
     one = scenario.follow(OTHER)
 
     def resolve():
@@ -350,8 +338,7 @@ def test_who_asks_once_sees_what_has_changed_too(scenario):
     assert resolve() == "webs.v2.example.com"
 
 
-def test_rights_that_are_granted_later_are_noticed(scenario):
-    """Definitions are asked for again, and watched from then on."""
+def test_crd_watch_starts_when_permission_is_granted_later(scenario):
     one = scenario
     one.server.watching["customresourcedefinitions"] = one.server.refuses
     one.follow(FLOATING)
@@ -366,8 +353,7 @@ def test_rights_that_are_granted_later_are_noticed(scenario):
 @pytest.mark.rule("1.8")
 @pytest.mark.parametrize("plural", ["customresourcedefinitions", "namespaces"])
 @pytest.mark.parametrize("how", ["ends", "shows", "bookmarks", "odd", "refuses", "fails", "too_old"])
-def test_no_watch_is_asked_for_in_a_hot_loop(scenario, plural, how):
-    """At most ten times in any three seconds, less and less often, and at once again when it is healthy."""
+def test_failing_or_short_watches_back_off(scenario, plural, how):
     one = scenario
     one.server.watching[plural] = getattr(one.server, how)
     one.follow(FLOATING, clusterwide=False, patterns=frozenset({"team-*"}))
@@ -378,8 +364,7 @@ def test_no_watch_is_asked_for_in_a_hot_loop(scenario, plural, how):
     assert max(one.server.count("example.com", at) for _, at in one.server.asked) <= 10
 
 
-def test_definitions_that_never_come_to_rest_are_not_looked_at_each_time(scenario):
-    """An event of a definition costs a look; many of them don't cost many."""
+def test_rapid_crd_changes_are_coalesced(scenario):
     one = scenario.follow(FLOATING)
 
     async def flap():
@@ -393,8 +378,7 @@ def test_definitions_that_never_come_to_rest_are_not_looked_at_each_time(scenari
 
 
 @pytest.mark.parametrize("answer", [ApiError("down", status=503), ApiError("no list", status=502), []])
-def test_discovery_itself_is_not_asked_in_a_hot_loop(scenario, answer):
-    """Whatever it answers, and whoever asks: those who look for something, or are told that a path is not known."""
+def test_discovery_requests_are_rate_limited(scenario, answer):
     one = scenario.follow(FLOATING)
     one.server.found["example.com"] = answer
 
@@ -413,8 +397,7 @@ def test_discovery_itself_is_not_asked_in_a_hot_loop(scenario, answer):
     assert one.server.count("example.com", 50) <= 4
 
 
-def test_a_namespace_list_that_fails_later_keeps_what_is_known(scenario):
-    """A list that fails tells nothing about deletions."""
+def test_failed_namespace_relist_keeps_the_known_namespaces(scenario):
     one = scenario
     watches = iter([one.server.ends])
     one.server.watching["namespaces"] = lambda: next(watches, one.server.fails)()
@@ -427,8 +410,8 @@ def test_a_namespace_list_that_fails_later_keeps_what_is_known(scenario):
 @pytest.mark.rule("1.15")
 @pytest.mark.parametrize("wakes", ["the-definitions", "no-right-to-them", "a-path-that-is-not-known", "nobody"])
 @pytest.mark.parametrize("is_first", [True, False], ids=["at-the-start", "after-an-outage"])
-def test_nothing_is_told_before_the_namespaces_are_known(scenario, wakes, is_first):
-    """Whatever else happens first: without its namespaces, all objects of a kind would be taken for gone."""
+def test_no_topology_is_yielded_before_namespaces_are_listed(scenario, wakes, is_first):
+    """Without the namespaces, all objects of a resource would be treated as deleted."""
     one = scenario
     one.server.watching["namespaces"] = one.server.slow
     if not is_first:
@@ -448,8 +431,8 @@ def test_nothing_is_told_before_the_namespaces_are_known(scenario, wakes, is_fir
 
 
 @pytest.mark.rule("1.15")
-def test_a_server_that_starts_may_refuse_namespaces_for_a_moment(scenario):
-    """It knows its rules of access a little later than it answers: what was served before the outage stays served."""
+def test_brief_403_after_a_server_restart_keeps_the_namespaces(scenario):
+    """A starting API server responds before it has loaded its RBAC rules."""
     one = scenario
     watches = iter([one.server.slow, one.server.refuses])
     one.server.watching["namespaces"] = lambda: next(watches, one.server.slow)()

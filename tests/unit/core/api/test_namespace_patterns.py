@@ -1,4 +1,4 @@
-"""Patterns of namespaces, as kopf reads them."""
+"""Test namespace patterns, which follow kopf's syntax."""
 
 import pytest
 
@@ -20,13 +20,12 @@ from opkit._core.api.namespace_patterns import exact, matches, split
         pytest.param("", "default", False, id="empty"),
     ],
 )
-def test_patterns(pattern, name, expected):
-    """Globs in order; the first says which may be meant at all."""
+def test_globs_apply_in_order_within_the_first_one(pattern, name, expected):
     assert matches(name, pattern) is expected
 
 
-def test_names_are_told_from_patterns():
-    """They need no permission to watch namespaces."""
+def test_exact_names_are_distinguished_from_patterns():
+    """Exact names need no permission to watch namespaces."""
     assert exact(["a", "b*", "!c", "d,e", "f?"]) == {"a"}
 
 

@@ -1,4 +1,4 @@
-"""Merge patches: what one would change, against applying it for real."""
+"""Test the predicted effect of patches against a reference implementation."""
 
 import jsonpatch
 import pytest
@@ -19,7 +19,7 @@ MAPS = st.dictionaries(KEYS, JSON, max_size=4)
 
 
 def without_nulls(value):
-    """What a server stores: maps without nulls. Lists are kept as they are."""
+    """Remove nulls from maps, as the API server does. Lists are unchanged."""
     if isinstance(value, dict):
         return {key: without_nulls(item) for key, item in value.items() if item is not None}
     return value
@@ -29,7 +29,7 @@ BODIES = MAPS.map(without_nulls)
 
 
 def apply(target, patch):
-    """RFC 7386, word for word."""
+    """Apply a merge patch as RFC 7386 specifies."""
     if not isinstance(patch, dict):
         return clone(patch)
     result = dict(target) if isinstance(target, dict) else {}
@@ -42,7 +42,7 @@ def apply(target, patch):
 
 
 def diff(old, new):
-    """The merge patch from one body to another, both without nulls in their maps."""
+    """Return the merge patch between two bodies that have no nulls in their maps."""
     patch = dict.fromkeys(old.keys() - new.keys())
     for key, value in new.items():
         if key in old and isinstance(value, dict) and isinstance(old[key], dict):
@@ -54,34 +54,29 @@ def diff(old, new):
 
 
 @given(BODIES, BODIES)
-def test_applying_the_difference_gives_the_other(old, new):
-    """patch(a, diff(a, b)) == b, which keeps this model honest."""
+def test_reference_diff_and_apply_round_trip(old, new):
     assert same(apply(old, diff(old, new)), new)
 
 
 @given(BODIES, BODIES)
-def test_a_patch_would_change_what_it_changes(old, new):
-    """The difference of two bodies would change the one exactly where they differ, and the other never."""
+def test_diff_would_change_the_old_body_but_not_the_new_one(old, new):
     assert would_change(old, diff(old, new)) is not same(old, new)
     assert not would_change(new, diff(old, new))
 
 
 @given(BODIES, MAPS)
-def test_would_change_agrees_with_applying(body, patch):
-    """Whether it says so or it is done: never skipped when it would change something."""
+def test_would_change_never_misses_a_change(body, patch):
     if not same(apply(body, patch), body):
         assert would_change(body, patch)
 
 
 @given(BODIES, MAPS)
-def test_a_patch_that_was_applied_would_change_nothing_again(body, patch):
-    """Applying is idempotent, and the guard knows it."""
+def test_applied_patch_would_change_nothing(body, patch):
     assert not would_change(apply(body, patch), patch)
 
 
 @given(BODIES, BODIES)
-def test_no_difference_is_overlooked_that_jsonpatch_sees(old, new):
-    """An independent library agrees on which bodies differ, but for `true` and 1, which JSON tells apart."""
+def test_differing_paths_finds_every_difference_that_jsonpatch_finds(old, new):
     if jsonpatch.make_patch(old, new).patch:
         assert list(differing_paths(old, new))
     if not list(differing_paths(old, new)):
@@ -108,14 +103,12 @@ def test_no_difference_is_overlooked_that_jsonpatch_sees(old, new):
     ],
     ids=str,
 )
-def test_what_a_patch_would_change(body, patch, changes):
-    """What is there already, or is absent and to be removed, is no change."""
+def test_would_change_examples(body, patch, changes):
     assert would_change(body, patch) is changes
 
 
 @pytest.mark.parametrize("falsy", [0, False, "", [], {}], ids=repr)
-def test_falsy_values_are_values(falsy):
-    """Only null removes; zero, false and what is empty are stored."""
+def test_only_null_removes_a_field(falsy):
     assert would_change({"a": "x"}, {"a": falsy})
     assert not would_change({"a": falsy}, {"a": falsy})
 
@@ -148,26 +141,24 @@ OLD = {"metadata": {"resourceVersion": "1"}, "spec": {"n": 1}, "status": {"phase
     ],
     ids=str,
 )
-def test_a_write_explains_what_it_names(write, new, expected):
-    """Differences within the named fields can be its doing; any other is somebody else's."""
+def test_write_explains_only_changes_to_the_fields_that_it_sets(write, new, expected):
     assert explains(write, OLD, {**OLD, **new}) is expected
 
 
 @given(BODIES, MAPS)
-def test_a_merge_patch_explains_what_it_does(body, patch):
-    """Whatever it changes, it accounts for."""
+def test_merge_patch_explains_its_own_result(body, patch):
     assert explains(patch, body, apply(body, patch))
 
 
 def named_by(write, path=()):
-    """The paths that a merge patch names: its leaves, empty maps among them."""
+    """Return the leaf paths of a merge patch, including empty maps."""
     if isinstance(write, dict) and write:
         return {found for key, item in write.items() for found in named_by(item, (*path, key))}
     return {path}
 
 
 def differences(old, new, path=()):
-    """The paths in which two bodies differ, found by a look at every leaf."""
+    """Yield the paths in which two bodies differ, comparing every leaf."""
     if isinstance(old, dict) or isinstance(new, dict):
         before, after = (side if isinstance(side, dict) else {} for side in (old, new))
         for key in before.keys() | after.keys():
@@ -177,7 +168,7 @@ def differences(old, new, path=()):
 
 
 def twin(value):
-    """What Python takes for equal: numbers for booleans, and keys in another order."""
+    """Return a value that is equal in Python but has integers for booleans and reversed keys."""
     if isinstance(value, dict):
         return {key: twin(value[key]) for key in reversed(value)}
     if isinstance(value, list):
@@ -186,8 +177,8 @@ def twin(value):
 
 
 @given(BODIES, MAPS, MAPS, st.booleans())
-def test_what_is_skipped_as_equal_hides_no_difference(old, write, others, is_twin):
-    """Whatever has changed besides, and though `true` equals 1 in Python."""
+def test_equality_shortcut_hides_no_difference(old, write, others, is_twin):
+    """In Python, `True` equals 1; in JSON it does not."""
     new = apply(apply(old, write), others)
     if is_twin:
         new = twin(new)
@@ -222,7 +213,6 @@ def test_what_is_skipped_as_equal_hides_no_difference(old, write, others, is_twi
         ),
     ],
 )
-def test_a_json_patch_that_was_dropped(operations, is_in_vain):
-    """Only what surely was, and can be sent again, counts as such."""
+def test_dropped_json_patch_is_detected_only_if_it_is_safe_to_resend(operations, is_in_vain):
     body = {"status": {"n": 1, "list": ["a", "b"], "a/b": 3}}
     assert sets_in_vain(body, operations) is is_in_vain

@@ -1,4 +1,4 @@
-"""How authors name resources: kopf's grammar, and which names may mean one resource."""
+"""Test how resources are named, which follows kopf's syntax."""
 
 import pytest
 
@@ -24,36 +24,32 @@ POD_METRICS = Resource("metrics.k8s.io", "v1beta1", "pods", kind="PodMetrics")
     ],
     ids=str,
 )
-def test_words_of_a_decorator(words, group, version, name):
-    """The positional arguments name a resource as in kopf's decorators."""
+def test_decorator_arguments_parse_as_in_kopf(words, group, version, name):
     assert ResourceSelector.parse(*words) == ResourceSelector(name, group, version)
 
 
 @pytest.mark.parametrize(
     "words", [(), ("",), (1,), (None, "v1", "pods"), ("", "pods"), ("a", "", "b"), ("a/v1",), tuple("abcd")], ids=str
 )
-def test_nonsense_is_one_sentence(words):
-    """Anything else is a TypeError in one line."""
+def test_malformed_arguments_raise_a_one_line_type_error(words):
     with pytest.raises(TypeError) as caught:
         ResourceSelector.parse(*words)
     assert "\n" not in str(caught.value)
 
 
 @pytest.mark.parametrize("name", ["webapps", "webapp", "WebApp", "wa"])
-def test_any_of_its_names_matches(name):
-    """Plural, singular, kind and short name mean the same resource."""
+def test_plural_singular_kind_and_short_name_all_match(name):
     assert ResourceSelector(name).select([PODS, WEBAPPS]) == [WEBAPPS]
 
 
-def test_core_group_hides_namesakes():
-    """A bare name means the core resource, as in kubectl; the other one needs its group."""
+def test_bare_name_prefers_the_core_group():
+    """This matches kubectl."""
     assert ResourceSelector("pods").select([POD_METRICS, PODS]) == [PODS]
     assert ResourceSelector("pods", group="metrics.k8s.io").select([POD_METRICS, PODS]) == [POD_METRICS]
 
 
 @pytest.mark.parametrize("resource", [WEBAPPS, PODS])
-def test_a_resources_own_words_name_it(resource):
-    """What a resource unpacks to can be given where a resource is named."""
+def test_unpacked_resource_selects_itself(resource):
     assert ResourceSelector.parse(*resource).select([WEBAPPS, PODS, POD_METRICS]) == [resource]
 
 
@@ -68,8 +64,7 @@ def test_a_resources_own_words_name_it(resource):
     ],
     ids=str,
 )
-def test_words_that_may_mean_one_resource(one, other, expected):
-    """As far as words alone can tell, without a server."""
+def test_may_equal_compares_selectors_without_discovery(one, other, expected):
     first, second = ResourceSelector.parse(*one), ResourceSelector.parse(*other)
     assert first.may_equal(second) is expected and second.may_equal(first) is expected
 
@@ -87,8 +82,7 @@ def test_words_that_may_mean_one_resource(one, other, expected):
     ],
     ids=str,
 )
-def test_swapped_words_are_told_in_their_order(words, said):
-    """A version in another one's place is seen; the words are shown as they should be."""
+def test_swapped_arguments_error_shows_the_correct_order(words, said):
     with pytest.raises(TypeError) as caught:
         ResourceSelector.parse(*words)
     assert "swapped" in str(caught.value) and said in str(caught.value)
@@ -118,8 +112,7 @@ def test_swapped_words_are_told_in_their_order(words, said):
     ],
     ids=str,
 )
-def test_what_no_server_can_have_is_refused(words, said):
-    """Each is told in one line that says what is expected."""
+def test_invalid_group_version_or_name_is_rejected(words, said):
     with pytest.raises(TypeError) as caught:
         ResourceSelector.parse(*words)
     assert said in str(caught.value) and "\n" not in str(caught.value)
@@ -136,6 +129,5 @@ def test_what_no_server_can_have_is_refused(words, said):
     ],
     ids=str,
 )
-def test_unusual_names_are_taken(words):
-    """What some server may have is left to the server."""
+def test_unusual_but_valid_names_are_accepted(words):
     assert ResourceSelector.parse(*words).name == words[-1].partition(".")[0]

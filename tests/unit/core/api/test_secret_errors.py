@@ -31,7 +31,7 @@ def redacted(message, payload=None, path=PATH, status=422):
         ("cannot unmarshal number %s into Go struct field Secret.data", "4711"),
     ],
 )
-def test_quotations_of_the_server_are_removed(template, quotation):
+def test_data_quoted_by_the_server_is_removed(template, quotation):
     error, expected = redacted(template % quotation), template % "<redacted>"
     assert (error.message, error.args) == (expected, (expected,))
     assert error.details == {"causes": [{"field": "patch", "message": expected}]}

@@ -1,4 +1,4 @@
-"""Label and field selectors: their grammar, what they match, when two are equal."""
+"""Test parsing, matching and equality of label and field selectors."""
 
 import pytest
 
@@ -37,8 +37,7 @@ LABELS = {"app": "web", "tier": "front", "weight": "7", "example.com/owner": "me
         pytest.param("in in (in)", False, id="keyword-as-key"),
     ],
 )
-def test_label_selector_matches(text, expected):
-    """A selector matches as on a server: every requirement holds; != and notin hold for absent labels."""
+def test_label_selector_matches_like_the_api_server(text, expected):
     assert LabelSelector.parse(text).matches(LABELS) is expected
 
 
@@ -62,8 +61,7 @@ def test_label_selector_matches(text, expected):
         "a=" + "x" * 64,
     ],
 )
-def test_nonsense_label_selector(text):
-    """What Kubernetes would refuse is a ValueError in one line."""
+def test_invalid_label_selector_raises_a_one_line_value_error(text):
     with pytest.raises(ValueError) as caught:
         LabelSelector.parse(text)
     assert "\n" not in str(caught.value)
@@ -91,15 +89,13 @@ def test_nonsense_label_selector(text):
         pytest.param(None, "", id="none"),
     ],
 )
-def test_label_selectors_are_equal_when_they_mean_the_same(left, right):
-    """Selectors compare, hash and print by meaning, not by spelling."""
+def test_equivalent_label_selectors_are_equal(left, right):
     one, two = LabelSelector.parse(left), LabelSelector.parse(right)
     assert one == two and hash(one) == hash(two) and str(one) == str(two)
     assert LabelSelector.parse(str(one)) == one
 
 
-def test_no_labels_at_all():
-    """Absent labels read as empty."""
+def test_absent_labels_are_treated_as_empty():
     assert LabelSelector.parse("!a").matches(None)
     assert not LabelSelector.parse("a").matches(None)
 
@@ -125,21 +121,18 @@ BODY = {
         pytest.param(r"reason=a\,b\=c", True, id="escapes"),
     ],
 )
-def test_field_selector_matches(text, expected):
-    """Fields are compared as text; what is absent is the empty text."""
+def test_field_selector_compares_values_as_strings(text, expected):
     assert FieldSelector.parse(text).matches(BODY) is expected
 
 
 @pytest.mark.parametrize("text", ["metadata.name", "=x", "a=b=c", "!a", "a=b\\"])
-def test_nonsense_field_selector(text):
-    """What is not PATH=VALUE is a ValueError in one line."""
+def test_invalid_field_selector_raises_a_one_line_value_error(text):
     with pytest.raises(ValueError) as caught:
         FieldSelector.parse(text)
     assert "\n" not in str(caught.value)
 
 
 def test_field_selectors_are_normalised():
-    """Field selectors compare and print by meaning, and their printed form reads back."""
     assert FieldSelector.parse({"a": "x", "b": "y"}) == FieldSelector.parse("b==y, a=x")
     odd = FieldSelector.parse(r"a=x\,y\\")
     assert FieldSelector.parse(str(odd)) == odd

@@ -1,4 +1,4 @@
-"""From a stored object to a model: only what differs is written, and unknown fields stay."""
+"""Test the patch from a stored object to a model: only differences are written, and unknown fields stay."""
 
 import copy
 import dataclasses
@@ -67,13 +67,11 @@ class Status(BaseModel):
         ({"secret": "old"}, {"secret": pydantic.SecretStr("old")}, {}),
     ],
 )
-def test_changes(stored, change, patch):
-    """Without defaults, the patch has only what differs or was set explicitly."""
+def test_patch_has_only_changed_or_explicitly_set_fields(stored, change, patch):
     assert changes(stored, Status(**change), defaults=False) == patch
 
 
-def test_a_stored_part_that_does_not_fit():
-    """What the model says takes its place, also in dicts; what the model does not know stays."""
+def test_invalid_stored_values_are_replaced_and_unknown_fields_stay():
     stored = {"replicas": "many", "foreign": 1, "labels": {"old": 1}, "names": ["a"]}
     after = merge(stored, changes(stored, Status(replicas=3, labels={"new": "1"}, names=["a"])))
     assert after == {
@@ -87,8 +85,7 @@ def test_a_stored_part_that_does_not_fit():
     }
 
 
-def test_conditions_are_left_to_those_who_set_them():
-    """A status is written as a whole, and yet no condition of anybody is lost."""
+def test_assigning_a_status_keeps_existing_conditions():
 
     class Ready(BaseModel):
         ready: int = 0
@@ -107,18 +104,17 @@ def test_conditions_are_left_to_those_who_set_them():
     assert changes({}, Ready(conditions=[opkit.Condition(**one)])) == {"ready": 0, "conditions": [one]}
 
 
-def test_a_time_without_its_zone():
-    """No server takes it, so it is told where it is written."""
+def test_naive_datetime_is_rejected():
     with pytest.raises(ValueError, match="has no time zone: use"):
         changes({}, Status(since=datetime.datetime(2030, 1, 1)))
 
 
-def test_what_has_no_fields():
+def test_model_without_fields_is_rejected():
     with pytest.raises(TypeError, match="must be a model with fields"):
         changes({}, pydantic.RootModel[list[int]]([1]))
 
 
-# Models made up by chance, each with a value and an object that was stored of it.
+# Strategies for random models and their values.
 
 LEAVES = {
     int: st.integers(-9, 9),
@@ -133,7 +129,7 @@ LEAVES = {
 
 @st.composite
 def models(draw, depth=2):
-    """A type, and a strategy for its values as JSON."""
+    """Draw a model and a strategy for its JSON values."""
     fields, values = {}, {}
     for name in draw(st.lists(st.sampled_from("abcdef"), min_size=1, max_size=4, unique=True)):
         if depth and draw(st.integers(0, 3)) == 0:
@@ -153,7 +149,7 @@ def as_json(value):
 
 
 def with_strangers(type_, value):
-    """A stored object with fields that its model does not know, at each depth. A dict of the author's has none."""
+    """Add an unknown field to each nested model of a stored object, but not to plain dicts."""
     inner = {name: field.annotation for name, field in type_.model_fields.items() if isinstance(field.annotation, type)}
     models = {name: one for name, one in inner.items() if issubclass(one, BaseModel)}
     return {
@@ -165,8 +161,7 @@ def with_strangers(type_, value):
 @pytest.mark.rule("18.5")
 @settings(max_examples=500, deadline=None)
 @given(st.data())
-def test_there_and_back(data):
-    """What was read and assigned unchanged is no write; with one field changed, the patch holds that path alone."""
+def test_round_trip_patches_only_the_changed_field(data):
     type_, values = data.draw(models())
     stored = with_strangers(type_, as_json(data.draw(values)))
     before = copy.deepcopy(stored)
@@ -194,8 +189,8 @@ def test_there_and_back(data):
         (Annotated[dict[str, list[int]], pydantic.BeforeValidator(lambda value: value)], True),
     ],
 )
-def test_what_is_read_is_the_authors_own(type_, is_shared):
-    """Where pydantic would hand on a part of the stored object, it is copied before."""
+def test_may_share_detects_types_that_alias_the_stored_object(type_, is_shared):
+    """For these types, the stored object must be copied before pydantic reads it."""
     assert may_share(type_) is is_shared
 
 

@@ -1,4 +1,4 @@
-"""Spans of time and quantities, as people write them in manifests."""
+"""Test durations and quantities as they are written in manifests."""
 
 import datetime
 from typing import Annotated
@@ -22,8 +22,8 @@ SPAN = TypeAdapter(Duration)
         ("48h", {"days": 2}),
     ],
 )
-def test_spans_there_and_back(text, span):
-    """As Go writes them, but for zeros at the end."""
+def test_durations_round_trip(text, span):
+    """The format is Go's, without trailing zero units."""
     read = SPAN.validate_python(text)
     assert read == datetime.timedelta(**span)
     written = SPAN.dump_python(read, mode="json")
@@ -35,13 +35,12 @@ def test_spans_there_and_back(text, span):
     ("text", "minutes"),
     [("PT1H30M", 90), (60, 1), ("1h30m0s", 90), ("0", 0), ("1 h 30 m", 90), ("1d", 1440), ("2w", 20160)],
 )
-def test_other_forms_of_spans(text, minutes):
-    """What pydantic reads by itself, and what Go writes."""
+def test_other_duration_formats_are_parsed(text, minutes):
     assert SPAN.validate_python(text) == datetime.timedelta(minutes=minutes)
 
 
 @pytest.mark.parametrize("text", ["", "1", "1x", "h", "1h, 30m", "1.2.3s"])
-def test_no_spans(text):
+def test_invalid_durations_are_rejected(text):
     with pytest.raises(ValidationError):
         SPAN.validate_python(text)
 
@@ -49,16 +48,14 @@ def test_no_spans(text):
 @pytest.mark.parametrize(
     ("text", "number"), [("500m", 0.5), ("2Gi", 2 * 2**30), ("1e3", 1000), (2, 2), (0.5, 0.5), ("-1k", -1000)]
 )
-def test_quantities(text, number):
-    """They stay as they are written, and know their number."""
+def test_quantity_keeps_its_string_and_has_a_numeric_value(text, number):
     read = TypeAdapter(Quantity).validate_python(text)
     assert isinstance(read, str) and read == str(text)
     assert float(read) == float(read.value) == number and int(read) == int(number)
     assert TypeAdapter(Quantity).dump_python(read, mode="json") == str(text)
 
 
-def test_quantities_in_order():
-    """By their numbers, and not as texts."""
+def test_quantities_compare_numerically():
     amounts = [Quantity(text) for text in ("1Gi", "9Mi", "512Ki", "2")]
     assert sorted(amounts) == ["2", "512Ki", "9Mi", "1Gi"]
     assert Quantity("1Gi") >= "1024Mi" and Quantity("500m") < 1 and not Quantity("2Gi") <= Quantity("512Mi")
@@ -69,7 +66,7 @@ def test_quantities_in_order():
 
 
 @pytest.mark.parametrize("text", ["", "much", "1 Gi", True, [], "1Q"])
-def test_no_quantities(text):
+def test_invalid_quantities_are_rejected(text):
     with pytest.raises(ValidationError):
         TypeAdapter(Quantity).validate_python(text)
 

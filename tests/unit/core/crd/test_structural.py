@@ -1,4 +1,4 @@
-"""From types to the schemas of definitions: each type's schema, what is left out of it, and what can't be in one."""
+"""Test the conversion of Python types to structural CRD schemas, with its warnings and errors."""
 
 import datetime
 import decimal
@@ -93,7 +93,7 @@ PROBE = {
 
 
 def field(type_, default=...):
-    """The structure of a model with one field of this type."""
+    """Return the structural schema of a model with one field of this type."""
     model = pydantic.create_model("Spec", f=(type_, default))
     return StructuralSchema(json_schema(model), "Spec")
 
@@ -170,8 +170,7 @@ def field(type_, default=...):
         (Annotated[str, schema.rule("self != ''")], {**TEXT, "x-kubernetes-validations": [{"rule": "self != ''"}]}),
     ],
 )
-def test_types(type_, expected):
-    """Each type as the API server's dialect has it, without a word to the author."""
+def test_supported_types_convert_without_warnings(type_, expected):
     found = field(type_)
     assert found.schema["properties"]["f"] == expected
     assert (found.notes, found.problems) == ([], [])
@@ -201,8 +200,8 @@ def test_types(type_, expected):
         (Annotated[int, schema.no_default()], 5, INTEGER),
     ],
 )
-def test_nulls_and_defaults(type_, default, expected):
-    """The server takes a null in an optional field for its absence, so none is to be allowed for it."""
+def test_nullable_and_default_follow_the_field_default(type_, default, expected):
+    """The API server treats null in an optional field as absent, so that field need not be nullable."""
     found = field(type_, default)
     assert found.schema["properties"]["f"] == expected
     assert (found.notes, found.problems) == ([], [])
@@ -226,8 +225,7 @@ def test_nulls_and_defaults(type_, default, expected):
         (Renamed, "Spec.f.out: it is read as out and written as outValue: give it one alias"),
     ],
 )
-def test_what_no_definition_can_say(type_, problem):
-    """One problem for each, which names the field and says what to do."""
+def test_types_that_a_crd_cannot_express_are_rejected(type_, problem):
     (found,) = field(type_).problems
     assert found.startswith(problem)
 
@@ -245,35 +243,31 @@ def test_what_no_definition_can_say(type_, problem):
         (dict[Annotated[str, Field(pattern="^a")], int], "Spec.f: the API server does not check the keys"),
     ],
 )
-def test_what_a_definition_says_otherwise(type_, note):
-    """It is made, and the author is told."""
+def test_types_that_behave_differently_in_a_crd_cause_a_warning(type_, note):
     found = field(type_)
     assert [one for one in found.notes if one.startswith(note)]
     assert found.problems == []
 
 
-def test_a_null_for_fixed_values_with_a_default():
-    """It can't be allowed, so it means the default: the author is told."""
+def test_optional_enum_with_a_default_causes_a_warning():
     found = field(Tier | None, Tier.GOLD)
     assert found.schema["properties"]["f"] == {"type": "string", "enum": ["gold", "silver"], "default": "gold"}
     assert found.notes == ["Spec.f: a null is replaced with the default, because an enum can't be nullable in a CRD"]
 
 
-def test_models_of_a_union_that_disagree():
-    """A field can have one schema only, whichever model it belongs to."""
+def test_union_members_with_conflicting_fields_are_rejected():
     other = pydantic.create_model("Other", kind=(Literal["other"], ...), port=(str, ...))
     (problem,) = field(Annotated[Tcp | other, Field(discriminator="kind")]).problems
     assert problem == "Spec.f: port has a different schema in another model of the union: rename one of them"
 
 
-def test_a_status_has_no_defaults():
-    """What the server filled in there would be nobody's word."""
+def test_status_schema_has_no_defaults():
+    """Otherwise the API server would fill in a status that no controller reported."""
     found = StructuralSchema(json_schema(Port), "Status", has_defaults=False).schema["properties"]["port"]
     assert "default" not in found
 
 
-def test_computed_fields():
-    """They are written like all others, under their aliases, so a definition has to have them."""
+def test_computed_fields_are_in_the_schema_under_their_aliases():
 
     class Status(BaseModel):
         model_config = ConfigDict(alias_generator=to_camel)
@@ -288,14 +282,13 @@ def test_computed_fields():
     assert changes({}, Status(ready=1)) == {"ready": 1, "isReady": True}
 
 
-def test_names_in_manifests():
-    """A field has the name that its alias gives it."""
+def test_schema_uses_field_aliases():
     model = pydantic.create_model("Spec", ready_replicas=(int, Field(alias="readyReplicas")))
     assert StructuralSchema(json_schema(model), "Spec").schema["required"] == ["readyReplicas"]
 
 
 @pytest.mark.parametrize(
-    ("type_", "rule", "is_told"),
+    ("type_", "rule", "is_costly"),
     [
         (list[str], "self.all(x, x != '')", True),
         (Annotated[list[Annotated[str, Field(max_length=9)]], Field(max_length=9)], "self.all(x, x != '')", False),
@@ -304,7 +297,7 @@ def test_names_in_manifests():
         (int, "self in [1, 2]", False),
     ],
 )
-def test_rules_whose_cost_nobody_can_tell(type_, rule, is_told):
-    """Servers estimate it from the longest that a value may be."""
+def test_cel_rules_over_unbounded_values_are_reported_as_costly(type_, rule, is_costly):
+    """The API server estimates the cost from the maximum size of a value."""
     found = field(Annotated[type_, schema.rule(rule)]).schema
-    assert list(costly(found, "Spec")) == (["Spec.f"] if is_told else [])
+    assert list(costly(found, "Spec")) == (["Spec.f"] if is_costly else [])
