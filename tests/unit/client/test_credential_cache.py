@@ -1,4 +1,4 @@
-"""When credentials are asked for again, and how often at most."""
+"""Test when credentials are refreshed, and how often at most."""
 
 import datetime
 import os
@@ -12,7 +12,7 @@ START = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 
 
 class Login:
-    """Something to log in by, with a clock: each of its readings gives what `gives` names."""
+    """Fake a credential source and a clock. Each read returns the value in `gives`."""
 
     def __init__(self):
         self.time, self.readings, self.gives = 0.0, 0, "token"
@@ -37,15 +37,13 @@ def login():
     return Login()
 
 
-def test_what_nobody_refuses_and_never_ends_is_read_once(login):
-    """However often it is asked for."""
+def test_credentials_without_expiry_are_read_once(login):
     login.keeper.start()
     login.time = 1e6
     assert login.keeper.renewed() == ("token",) and login.readings == 1
 
 
-def test_what_expires_is_asked_for_when_the_time_has_come(login):
-    """Not earlier, and again after each such time."""
+def test_credentials_are_refreshed_when_they_expire(login):
     login.gives, login.lives = "new", 100
     login.keeper.start()
     for login.time, readings in ((99, 1), (100, 2), (199, 2), (200, 3)):
@@ -54,8 +52,8 @@ def test_what_expires_is_asked_for_when_the_time_has_come(login):
 
 
 @pytest.mark.parametrize("lives", [0, -60])
-def test_what_has_expired_when_it_comes_is_used_until_it_is_refused(login, lives):
-    """The clock of one of the two is wrong, or it comes from a cache."""
+def test_already_expired_credentials_are_used_until_rejected(login, lives):
+    """They may come from a cache, or a clock may be wrong."""
     login.lives = lives
     value = login.keeper.start()
     login.time = 1000
@@ -64,8 +62,8 @@ def test_what_has_expired_when_it_comes_is_used_until_it_is_refused(login, lives
     assert login.keeper.after_rejection(value) == ("other",)
 
 
-def test_a_stamp_without_a_zone_is_utc(login):
-    """As kopf has it."""
+def test_naive_expiration_is_utc(login):
+    """This matches kopf."""
     login.keeper = CredentialCache(
         lambda: Reading("t", expiration=datetime.datetime(2030, 1, 1, 0, 1)), now=lambda: login.time, wall=login.wall
     )
@@ -75,8 +73,7 @@ def test_a_stamp_without_a_zone_is_utc(login):
     assert login.keeper.is_due()
 
 
-def test_a_file_that_changes_is_read_at_once(login, tmp_path):
-    """And what did not change stays the very same object."""
+def test_changed_file_is_reread_at_once(login, tmp_path):
     file = tmp_path / "token"
     file.write_text("one")
     login.files, login.is_cheap = (str(file),), True
@@ -90,8 +87,7 @@ def test_a_file_that_changes_is_read_at_once(login, tmp_path):
 
 @pytest.mark.parametrize("is_cheap", [True, False])
 @pytest.mark.parametrize("has_others", [True, False])
-def test_a_slow_file_that_changes_is_read_within_a_minute(login, tmp_path, is_cheap, has_others):
-    """It is another value then, though its name stays."""
+def test_changed_ca_file_is_reread_within_a_minute(login, tmp_path, is_cheap, has_others):
     token, authority = tmp_path / "token", tmp_path / "ca.crt"
     token.write_text("t")
     authority.write_text("one")
@@ -104,8 +100,7 @@ def test_a_slow_file_that_changes_is_read_within_a_minute(login, tmp_path, is_ch
     assert login.keeper.renewed() is not value and login.readings == 2
 
 
-def test_a_slow_file_that_changes_is_read_after_a_failure(login, tmp_path):
-    """It may be the reason, also where it changes only later."""
+def test_changed_ca_file_is_reread_after_a_connection_failure(login, tmp_path):
     authority = tmp_path / "ca.crt"
     authority.write_text("one")
     login.slow_files, login.is_cheap = (str(authority),), True
@@ -118,8 +113,8 @@ def test_a_slow_file_that_changes_is_read_after_a_failure(login, tmp_path):
     assert login.keeper.is_due() and login.keeper.renewed() and login.readings == 2
 
 
-def test_a_file_that_is_replaced_by_one_that_looks_the_same_is_read(login, tmp_path):
-    """Mounted volumes are switched by a link."""
+def test_file_replaced_through_a_symlink_is_reread(login, tmp_path):
+    """The kubelet updates mounted volumes by switching a symlink."""
     for name in ("one", "two"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "token").write_text(name)
@@ -132,8 +127,8 @@ def test_a_file_that_is_replaced_by_one_that_looks_the_same_is_read(login, tmp_p
     assert login.keeper.is_due()
 
 
-def test_a_certificate_that_changes_in_its_file_is_another_value(login, tmp_path):
-    """Though its path is the same: sessions have to be made anew."""
+def test_changed_certificate_file_yields_a_new_value(login, tmp_path):
+    """Sessions must be recreated although the path is the same."""
     file = tmp_path / "certificate"
     file.write_text("one")
     login.files = (str(file),)
@@ -145,8 +140,8 @@ def test_a_certificate_that_changes_in_its_file_is_another_value(login, tmp_path
 
 
 @pytest.mark.parametrize("is_cheap, readings", [(True, 2), (False, 1)], ids=["files", "plugin"])
-def test_files_are_read_each_minute_and_plugins_are_not_run(login, tmp_path, is_cheap, readings):
-    """Some file systems tell no time of a change; a plugin may open a browser."""
+def test_files_are_reread_each_minute_but_plugins_are_not_rerun(login, tmp_path, is_cheap, readings):
+    """Some file systems have no modification times, and a plugin may open a browser."""
     login.files, login.is_cheap = (str(tmp_path / "token"),), is_cheap
     login.keeper.start()
     login.time = 59
@@ -157,8 +152,7 @@ def test_files_are_read_each_minute_and_plugins_are_not_run(login, tmp_path, is_
     assert login.readings == readings
 
 
-def test_a_renewal_that_fails_leaves_what_was_there(login, caplog):
-    """It is told once, and tried again with pauses that grow."""
+def test_failed_refresh_keeps_the_credentials_logs_once_and_backs_off(login, caplog):
     login.lives = 100
     value = login.keeper.start()
     login.fails = "the plugin is broken"
@@ -170,8 +164,7 @@ def test_a_renewal_that_fails_leaves_what_was_there(login, caplog):
 
 @pytest.mark.rule("20.3")
 @pytest.mark.parametrize("gives", ["token", "new"], ids=["same", "another"])
-def test_while_all_is_refused_a_plugin_is_run_a_few_times_a_minute_at_most(login, gives):
-    """Whether it gives another token each time or not; with pauses that grow."""
+def test_plugin_runs_back_off_while_credentials_are_rejected(login, gives):
     login.gives = gives
     login.keeper.start()
     for login.time in range(60):
@@ -184,8 +177,7 @@ def test_while_all_is_refused_a_plugin_is_run_a_few_times_a_minute_at_most(login
     assert 8 <= login.readings - before <= 11
 
 
-def test_files_are_looked_at_each_second_while_all_is_refused(login):
-    """A token that comes late is found soon."""
+def test_files_are_reread_each_second_while_credentials_are_rejected(login):
     login.is_cheap = True
     value = login.keeper.start()
     for login.time in range(60):
@@ -195,8 +187,7 @@ def test_files_are_looked_at_each_second_while_all_is_refused(login):
     assert login.keeper.after_rejection(value) == ("other",)
 
 
-def test_a_file_that_changes_is_read_whatever_the_pause(login, tmp_path):
-    """Nobody waits for a new token that is there already; nor is a file that is broken read all the time."""
+def test_changed_file_is_reread_despite_the_backoff(login, tmp_path):
     file = tmp_path / "token"
     login.files, login.is_cheap = (str(file),), True
     value = login.keeper.start()
@@ -209,8 +200,7 @@ def test_a_file_that_changes_is_read_whatever_the_pause(login, tmp_path):
     assert login.keeper.renewed() == ("other",)
 
 
-def test_what_helps_ends_the_pauses(login):
-    """Tokens that live for seconds are replaced as often as that."""
+def test_accepted_credentials_reset_the_backoff(login):
     login.gives = "new"
     value = login.keeper.start()
     for login.time in range(0, 100, 2):
@@ -220,16 +210,14 @@ def test_what_helps_ends_the_pauses(login):
         value = newer
 
 
-def test_who_comes_late_with_a_refusal_gets_what_is_there_already(login):
-    """Many requests meet the same refusal: one login."""
+def test_many_rejections_of_one_token_cause_one_login(login):
     login.gives = "new"
     value = login.keeper.start()
     newer = login.keeper.after_rejection(value)
     assert [login.keeper.after_rejection(value) for _ in range(50)] == [newer] * 50 and login.readings == 2
 
 
-def test_the_first_login_that_fails_is_an_error(login):
-    """There is nothing to go on with."""
+def test_failed_first_login_raises(login):
     login.fails = "no way"
     with pytest.raises(CredentialsError, match="no way"):
         login.keeper.start()

@@ -1,4 +1,4 @@
-"""Decoding: one result, whichever library does it."""
+"""Test that JSON decodes to the same result with any library."""
 
 import json
 
@@ -9,19 +9,17 @@ from opkit._client.decoding import decode, fallback
 EVENT = {"type": "ADDED", "object": {"n": 2**63 - 1, "x": 1.5, "text": "漢字 😀", "none": None, "list": [True, {}]}}
 
 
-def test_values_are_those_of_the_standard_library():
-    """Large integers and all of Unicode included."""
+def test_values_match_the_standard_library():
     assert decode(json.dumps(EVENT).encode()) == EVENT
 
 
 @pytest.mark.parametrize("text", [b'"\\ud800"', b"NaN"], ids=["half-a-surrogate-pair", "nan"])
-def test_what_a_strict_library_refuses_is_decoded_all_the_same(text):
-    """One odd string in one object must not end a stream."""
+def test_input_that_a_strict_library_rejects_is_still_decoded(text):
+    """One unusual string in one object must not end a watch."""
     assert repr(decode(text)) == repr(json.loads(text))
 
 
-def test_the_standard_library_is_asked_only_about_what_was_refused():
-    """The fast one has the first word."""
+def test_standard_library_is_only_a_fallback():
 
     def refusing(text):
         if text == b"1":
@@ -32,13 +30,11 @@ def test_the_standard_library_is_asked_only_about_what_was_refused():
 
 
 @pytest.mark.parametrize("text", [b' {"a": 1}\r\n', b'\xef\xbb\xbf{"a": 1}', '{"a": 1}'.encode("utf-16")])
-def test_blanks_and_encodings_do_not_matter(text):
-    """As the standard library has it."""
+def test_whitespace_and_encodings_are_handled(text):
     assert decode(text) == {"a": 1}
 
 
 @pytest.mark.parametrize("text", [b"{", b"", b"{} {}"])
-def test_what_nobody_can_decode_is_a_value_error(text):
-    """Whoever asked says whose fault it is."""
+def test_invalid_json_raises_value_error(text):
     with pytest.raises(ValueError):
         decode(text)

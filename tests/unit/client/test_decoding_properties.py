@@ -1,4 +1,4 @@
-"""Whatever a server sends for a list or a watch, the result is objects or an `ApiError`."""
+"""Test that any list or watch response results in objects or an `ApiError`."""
 
 import asyncio
 import contextlib

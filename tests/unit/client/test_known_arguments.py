@@ -1,4 +1,4 @@
-"""Login handlers are called with what they ask for."""
+"""Test that login handlers receive only the arguments that they declare."""
 
 import asyncio
 
@@ -8,8 +8,7 @@ from opkit._client.transport.kopf_logins import taking_only_known
 
 
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "plain"])
-def test_a_function_gets_what_it_has_parameters_for(is_async):
-    """And stays what it is, async or not, with its name."""
+def test_wrapper_passes_only_declared_arguments_and_keeps_the_name(is_async):
 
     async def asynchronous(logger, memo=None):
         return logger, memo
@@ -23,8 +22,7 @@ def test_a_function_gets_what_it_has_parameters_for(is_async):
     assert found == ("l", None) and function.__name__ in ("asynchronous", "plain")
 
 
-def test_one_that_takes_all_is_left_alone():
-    """It may want just what it does not name."""
+def test_function_with_kwargs_is_not_wrapped():
 
     def login(**given):
         return given

@@ -41,8 +41,7 @@ def changed(what):
 
 @pytest.mark.rule("10.10")
 @pytest.mark.parametrize("module, name", [(module, name) for module, names in USED.items() for name in names])
-def test_kopf_has(module, name):
-    """The module is there, and the name in it."""
+def test_kopf_has_each_private_name_that_opkit_uses(module, name):
     try:
         found = importlib.import_module(module)
     except ImportError:
@@ -50,8 +49,7 @@ def test_kopf_has(module, name):
     assert hasattr(found, name), changed(f"there is no {name} in {module}")
 
 
-def test_this_contract_names_all_that_is_imported():
-    """Each private name of kopf that is used stands in the table above."""
+def test_contract_lists_every_private_kopf_import():
     tree = ast.parse(Path(kopf_adapter.__file__).read_text())
     aliases = {
         alias.asname or alias.name: f"{node.module}.{alias.name}"
@@ -87,23 +85,20 @@ def test_this_contract_names_all_that_is_imported():
         ),
     ],
 )
-def test_kopfs_function_takes(path, wanted):
-    """What opkit gives it by name."""
+def test_kopf_functions_accept_the_keywords_that_opkit_passes(path, wanted):
     module, _, name = path.rpartition(".")
     parameters = set(inspect.signature(getattr(importlib.import_module(module), name)).parameters)
     assert wanted <= parameters, changed(f"{path} takes no {sorted(wanted - parameters)}")
 
 
 @pytest.mark.parametrize("name", ["server", "priority", "expiration"])
-def test_kopfs_credentials_have(name):
-    """What all of them have, whatever their kind."""
+def test_kopf_credentials_have_the_common_fields(name):
     from kopf._cogs.structs.credentials import KubeContext
 
     assert name in {field.name for field in dataclasses.fields(KubeContext)}, changed(f"credentials have no {name}")
 
 
-def test_our_credentials_are_as_kopfs():
-    """Either can stand for the other: the same fields, and the same methods that opkit calls."""
+def test_connection_info_matches_kopfs():
     ours, theirs = ({field.name for field in dataclasses.fields(one)} for one in (ConnectionInfo, kopf.ConnectionInfo))
     ours -= {"impersonation", "tls_server_name"}
     assert ours == theirs, changed(f"the fields of ConnectionInfo: {sorted(ours ^ theirs)}")
@@ -114,8 +109,7 @@ def test_our_credentials_are_as_kopfs():
         assert own == other, changed("ConnectionInfo.as_http_headers")
 
 
-def test_kopfs_settings_have_what_is_read():
-    """Each field of `settings.networking` that opkit goes by."""
+def test_kopf_networking_settings_keep_their_defaults():
     networking = kopf.OperatorSettings().networking
     assert (networking.request_timeout, networking.connect_timeout, networking.trust_env) == (300, None, False), (
         changed("settings.networking")
@@ -123,8 +117,7 @@ def test_kopfs_settings_have_what_is_read():
 
 
 @given(st.text("ab", max_size=4), st.lists(st.text("ab*?! ", max_size=4), max_size=4).map(",".join))
-def test_patterns_of_namespaces_mean_what_they_mean_in_kopf(name, pattern):
-    """Whatever is excluded, and included again."""
+def test_namespace_patterns_match_like_kopf(name, pattern):
     from kopf._cogs.structs import references
 
     assert namespace_patterns.matches(name, pattern) == references.match_namespace(name, pattern)

@@ -1,4 +1,4 @@
-"""From the bytes of a list to its objects, however the network cuts them."""
+"""Test incremental decoding of list responses, for any chunk boundaries."""
 
 import json
 import random
@@ -31,7 +31,7 @@ def compact(value):
 
 
 def decoded(text, cuts=()):
-    """What comes out while it arrives, and the list that is left at the end."""
+    """Return the objects decoded while the chunks arrive, and the remaining list."""
     decoder, early, begin = ListDecoder(), [], 0
     for cut in [*sorted(cuts), len(text)]:
         early += decoder.feed(text[begin:cut])
@@ -41,14 +41,13 @@ def decoded(text, cuts=()):
 
 @pytest.fixture(autouse=True)
 def eager(monkeypatch):
-    """A few bytes are enough to look at."""
+    """Make the decoder split its buffer after a few bytes."""
     monkeypatch.setattr(listing, "_ENOUGH", 8)
 
 
 @pytest.mark.parametrize("shape", [thing, lambda name, **fields: {"metadata": {"name": name}, **fields}])
 @given(data=st.data())
-def test_nothing_is_lost_or_invented(shape, data):
-    """Any objects, cut anywhere: all come, in order, and what stands around them too."""
+def test_any_chunking_decodes_to_the_same_list(shape, data):
     values = data.draw(st.lists(VALUES, max_size=5))
     text = compact(listed([shape(str(number), spec=value) for number, value in enumerate(values)]))
     early, rest = decoded(text, data.draw(st.sets(st.integers(0, len(text)), max_size=12)))
@@ -56,16 +55,15 @@ def test_nothing_is_lost_or_invented(shape, data):
 
 
 @pytest.mark.parametrize("size", [1, 7, 64])
-def test_objects_come_before_the_list_is_complete(size):
-    """All but the last, since only the next one's beginning tells that an object is over."""
+def test_objects_are_yielded_before_the_list_is_complete(size):
+    """The last one is not: only the start of the next object marks the end of an object."""
     items = [thing(str(number), spec={"n": number}) for number in range(20)]
     text = compact(listed(items))
     early, rest = decoded(text, range(size, len(text), size))
     assert len(early) >= 18 and [*early, *rest["items"]] == items
 
 
-def test_objects_inside_of_objects_are_no_border():
-    """A template that looks like an object of the list belongs to the object that holds it."""
+def test_nested_objects_are_not_mistaken_for_list_items():
     items = [thing(str(number), spec=[thing("x"), thing("y")]) for number in range(5)]
     text = compact(listed(items))
     for cut in range(len(text)):
@@ -84,8 +82,7 @@ def test_objects_inside_of_objects_are_no_border():
         pytest.param(b"[]", id="no-object"),
     ],
 )
-def test_other_forms_are_decoded_at_the_end(text):
-    """Whatever a proxy or another server makes of it."""
+def test_unexpected_layouts_are_decoded_at_the_end(text):
     early, rest = decoded(text, range(1, len(text)))
     whole = json.loads(text)
     if early:
@@ -94,15 +91,14 @@ def test_other_forms_are_decoded_at_the_end(text):
 
 
 @pytest.mark.parametrize("cut", [0, 1, 40, 150, 290])
-def test_a_list_that_breaks_off_is_no_list(cut):
-    """Its end is missing: whoever decodes it is told."""
+def test_truncated_list_raises_value_error(cut):
     text = compact(listed([thing(str(number)) for number in range(5)]))[:cut]
     with pytest.raises(ValueError):
         decoded(text, range(1, len(text), 16))
 
 
-def test_a_large_object_is_looked_at_a_few_times(monkeypatch):
-    """Not once for each chunk, which would take a minute for an object of megabytes."""
+def test_large_object_is_scanned_only_a_few_times(monkeypatch):
+    """A scan for each chunk would take a minute for an object of several megabytes."""
     looks = []
     monkeypatch.setattr(listing, "_ENOUGH", 1000)
     monkeypatch.setattr(ListDecoder, "_split", lambda self, text: looks.append(len(text)) or ((), text))
@@ -113,8 +109,8 @@ def test_a_large_object_is_looked_at_a_few_times(monkeypatch):
 
 @pytest.mark.rule("1.16")
 @pytest.mark.parametrize("shape", [thing, lambda name, **fields: {"metadata": {"name": name}, **fields}])
-def test_an_object_full_of_what_looks_like_borders_costs_no_more_than_another(monkeypatch, shape):
-    """Anybody who may create an object may create this one: it must not stop the loop for a minute."""
+def test_object_with_many_false_boundaries_decodes_in_linear_time(monkeypatch, shape):
+    """Any user could create such an object, so it must not block the event loop."""
     decoded_bytes = []
     real = listing.decode
     monkeypatch.setattr(listing, "_ENOUGH", 10_000)
@@ -127,8 +123,7 @@ def test_an_object_full_of_what_looks_like_borders_costs_no_more_than_another(mo
     assert sum(decoded_bytes) < 8 * len(text)
 
 
-def test_random_chunks_of_a_long_list():
-    """A thousand objects in the pieces of a socket."""
+def test_long_list_decodes_from_random_chunks():
     chance = random.Random(1)
     items = [thing(str(number), spec={"text": "}," * chance.randrange(9)}) for number in range(1000)]
     text = compact(listed(items))

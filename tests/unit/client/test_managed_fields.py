@@ -1,4 +1,4 @@
-"""Managed fields: they are left out of lists, and nothing else is."""
+"""Test that decoding a list drops managedFields and nothing else."""
 
 import json
 
@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from opkit._client.managed_fields import decode_items
 
-# As a server writes it for a list of ports and a set of words.
+# An entry as the API server writes it for a list of ports and a set of strings.
 ENTRY = {
     "manager": "kubectl",
     "operation": "Apply",
@@ -33,7 +33,7 @@ def without(raw):
 
 
 def kept(*entries):
-    """An object within an object, as some kinds keep them: its fields are part of what it is."""
+    """Return an embedded object, whose managedFields are data and must be kept."""
     return {"manifest": webapp(*entries)}
 
 
@@ -55,8 +55,8 @@ def test_an_object_keeps_all_but_the_managed_fields(raw):
     assert without(decode_items(text([raw]))[0]) == without(raw)
 
 
-def test_they_are_not_even_there_for_a_moment():
-    """Decoded and thrown away, they would take half of the time."""
+def test_managed_fields_are_removed_before_decoding():
+    """Decoding and then discarding them would take half of the time."""
     assert "managedFields" not in decode_items(text([OBJECTS[1], OBJECTS[1]]))[1]["metadata"]
 
 
@@ -68,13 +68,13 @@ def test_a_list_shows_all_but_the_managed_fields():
 @pytest.mark.parametrize(
     "line", [b"{", b'{"managedFields":[', b'{"metadata":{"managedFields":[]}', b'"managedFields":[]']
 )
-def test_what_is_no_json_is_refused(line):
+def test_invalid_json_is_rejected(line):
     with pytest.raises(ValueError):
         decode_items(line)
 
 
 @pytest.mark.parametrize("value", [[], {}, 0, [1], {"type": "ERROR", "object": None}, {"managedFields": []}])
-def test_what_is_no_object_is_given_as_it_is(value):
+def test_other_json_values_are_returned_unchanged(value):
     assert decode_items(text(value)) == value
 
 
@@ -89,7 +89,7 @@ JSON = st.recursive(
 
 
 @given(st.lists(st.tuples(st.lists(JSON, min_size=1, max_size=3), JSON), min_size=1, max_size=3), st.booleans())
-def test_whatever_is_in_them_nothing_else_is_lost(parts, is_first):
+def test_arbitrary_managed_fields_never_corrupt_other_fields(parts, is_first):
     bodies = [webapp(*fields, spec=other) for fields, other in parts]
     if is_first:
         bodies = [{"spec": raw.pop("spec"), **raw} for raw in bodies]

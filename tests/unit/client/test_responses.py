@@ -1,4 +1,4 @@
-"""What kopf's client raises, in words."""
+"""Test the messages for exceptions from the HTTP client."""
 
 import aiohttp
 import pytest
@@ -19,6 +19,5 @@ REQUEST = aiohttp.RequestInfo(URL("http://a/"), "GET", {}, URL("http://a/"))
     ],
     ids=["text", "none", "fields without text", "fields with text"],
 )
-def test_an_error_says_something(error, said):
-    """Its class, where it has no words of its own."""
+def test_error_message_falls_back_to_the_class_name(error, said):
     assert error_message(error) == said

@@ -1,4 +1,4 @@
-"""Scanning: what the documents of a group say, and what is none."""
+"""Test reading the discovery documents of API groups."""
 
 import asyncio
 
@@ -25,7 +25,7 @@ NONSENSE = [
 
 @pytest.fixture
 def scan():
-    """Scan a group, or the groups, of a server with some answers replaced."""
+    """Scan one group, or the list of groups, on a server with some responses replaced."""
 
     def run(group=None, **answers):
         async def get(path):
@@ -39,22 +39,20 @@ def scan():
     return run
 
 
-def test_all_versions_of_a_group_are_found(scan):
-    """The preferred one is known."""
+def test_all_versions_and_the_preferred_one_are_found(scan):
     assert [(one.version, one.preferred) for one in scan("e.io")] == [("v2", True), ("v1", False)]
     assert not scan("e.io").failed
 
 
 @pytest.mark.parametrize("nonsense", NONSENSE)
-def test_nonsense_for_a_version_is_no_empty_version(scan, nonsense):
-    """It could not be discovered, and the other versions could."""
+def test_invalid_version_document_marks_only_that_version_as_failed(scan, nonsense):
     found = scan("e.io", **{"/apis/e.io/v2": nonsense})
     assert [one.version for one in found] == ["v1"] and found.failed == {"v2"}
 
 
 @pytest.mark.parametrize("nonsense", NONSENSE)
-def test_nonsense_for_a_group_is_an_error(scan, nonsense):
-    """So that nothing of it counts as gone."""
+def test_invalid_group_document_is_an_error(scan, nonsense):
+    """An empty result would make the group's resources look deleted."""
     with pytest.raises(ApiError):
         scan("e.io", **{"/apis/e.io": nonsense})
     with pytest.raises(ApiError):
@@ -63,22 +61,19 @@ def test_nonsense_for_a_group_is_an_error(scan, nonsense):
         scan(**{"/apis": nonsense})
 
 
-def test_what_is_not_there_is_empty(scan):
-    """A group that is gone, a version that is gone, and lists that are null."""
+def test_missing_group_or_version_is_empty(scan):
     assert scan("other.io") == [] and scan("e.io", **{"/apis/e.io": {"versions": None}}) == []
     found = scan("e.io", **{"/apis/e.io/v2": NotFound("gone"), "/apis/e.io/v1": {"resources": None}})
     assert found == [] and not found.failed
 
 
-def test_a_version_that_hangs_harms_only_itself(scan, monkeypatch):
-    """It is given up after a while."""
+def test_hanging_version_times_out_without_affecting_others(scan, monkeypatch):
     monkeypatch.setattr(discovery, "_TIMEOUT", 0.05)
     found = scan("e.io", **{"/apis/e.io/v2": asyncio.Event().wait})
     assert [one.version for one in found] == ["v1"] and found.failed == {"v2"}
 
 
 @pytest.mark.parametrize("status", [0, 401, 429])
-def test_what_is_not_about_the_group_is_told(scan, status):
-    """No answer, wrong credentials, too many requests."""
+def test_connection_authentication_and_throttling_errors_are_raised(scan, status):
     with pytest.raises(ApiError):
         scan("e.io", **{"/apis/e.io/v2": ApiError.of(status)})

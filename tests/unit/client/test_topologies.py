@@ -1,4 +1,4 @@
-"""Discovery: what is served, while servers start, break and change."""
+"""Test which resources discovery reports while the API server starts, fails and changes."""
 
 import asyncio
 
@@ -23,7 +23,7 @@ SELECTORS = frozenset({ResourceSelector.parse("example.com", "v1", "webs")})
 
 
 class FakeServer:
-    """A server whose answers are what the test says."""
+    """Return scripted discovery responses."""
 
     def __init__(self):
         self.found = {"apiextensions.k8s.io": [CRDS], "example.com": [WEBS], "": []}
@@ -64,7 +64,7 @@ class FakeServer:
 
 @pytest.fixture
 def follow(monkeypatch):
-    """Runs a scenario with a server and a function that gives the next topology, or None if none comes."""
+    """Run a scenario with a fake server and a function that returns the next topology, or None on timeout."""
     monkeypatch.setattr("opkit._client.discovery._SETTLE", 0)
     monkeypatch.setattr("opkit._client.discovery._RESCAN_DELAYS", (0.01,))
 
@@ -103,8 +103,8 @@ def follow(monkeypatch):
         pytest.param(Forbidden("no"), id="it-must-not-be-asked"),
     ],
 )
-def test_what_only_seems_gone_is_kept(follow, get_error):
-    """A server that starts does not name all of its resources: only a definition that is gone is believed."""
+def test_resource_missing_from_discovery_is_kept_unless_its_crd_is_gone(follow, get_error):
+    """A starting API server doesn't yet list all of its resources."""
 
     async def scenario(server, next_one):
         assert (await next_one()).resources == {WEBS}
@@ -122,8 +122,7 @@ def test_what_only_seems_gone_is_kept(follow, get_error):
         pytest.param({"webs.example.com": {"spec": {"versions": [{"name": "v1", "served": False}]}}}, id="not-served"),
     ],
 )
-def test_what_is_gone_is_gone(follow, definitions):
-    """When the server says that the definition is not there, or does not serve the version, it ends."""
+def test_resource_is_dropped_when_its_crd_is_deleted_or_not_served(follow, definitions):
 
     async def scenario(server, next_one):
         assert (await next_one()).resources == {WEBS}
@@ -135,8 +134,7 @@ def test_what_is_gone_is_gone(follow, definitions):
 
 
 @pytest.mark.rule("1.15")
-def test_what_comes_later_is_found(follow):
-    """A resource that is missing is looked for, and told once."""
+def test_resource_that_appears_later_is_found(follow):
 
     async def scenario(server, next_one):
         server.found["example.com"] = []
@@ -147,8 +145,7 @@ def test_what_comes_later_is_found(follow):
     follow(scenario)
 
 
-def test_a_watch_that_ends_is_not_overlooked(follow):
-    """When definitions can't be watched any more, whoever follows the topology is told, and starts over."""
+def test_failed_crd_watch_raises_to_the_caller(follow):
 
     async def scenario(server, next_one):
         await next_one()
@@ -159,8 +156,7 @@ def test_a_watch_that_ends_is_not_overlooked(follow):
     follow(scenario)
 
 
-def test_without_permission_on_definitions_it_goes_on(follow, caplog):
-    """Forbidden to watch definitions: told once, and what is served is served."""
+def test_forbidden_crd_watch_is_logged_once_and_tolerated(follow, caplog):
 
     async def scenario(server, next_one):
         await next_one()
@@ -171,8 +167,7 @@ def test_without_permission_on_definitions_it_goes_on(follow, caplog):
     assert caplog.text.count("can't be watched, so new ones are noticed more slowly") == 1
 
 
-def test_namespaces_by_pattern(follow):
-    """Those that match are served from their list on, and come and go."""
+def test_namespaces_matching_a_pattern_are_added_and_removed(follow):
 
     async def scenario(server, next_one):
         def names(type_, *found):
@@ -190,8 +185,7 @@ def test_namespaces_by_pattern(follow):
 
 
 @pytest.mark.rule("14.7")
-def test_a_broken_group_does_not_matter_to_others(follow, caplog):
-    """A bare name is looked for in all groups; one that can't be discovered is skipped, and told."""
+def test_broken_group_is_logged_and_skipped_when_resolving_a_bare_name(follow, caplog):
 
     async def main():
         server = FakeServer()
@@ -202,8 +196,7 @@ def test_a_broken_group_does_not_matter_to_others(follow, caplog):
     assert "The group broken.example.com can't be discovered and is skipped" in caplog.text
 
 
-def test_an_ambiguous_name_is_told(follow):
-    """A bare name that two groups serve is no resource: the message says what to do."""
+def test_ambiguous_name_error_asks_for_the_group(follow):
 
     async def main():
         server = FakeServer()
