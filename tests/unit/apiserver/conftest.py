@@ -1,4 +1,4 @@
-"""Stores with a clock and randomness of their own."""
+"""Provide stores with a fake clock and seeded randomness."""
 
 import copy
 import datetime
@@ -34,7 +34,7 @@ DEFINITION = {
 
 
 class Clock:
-    """Time that stands still until it is moved."""
+    """Provide a time that changes only through `advance`."""
 
     def __init__(self):
         self.time = START
@@ -52,7 +52,7 @@ def clock():
 
 
 def make_store(clock, **options):
-    """A store in which shops are defined."""
+    """Return a store with the CRD for shops."""
     store = Store(clock, random.Random(0), **options)
     store.create(store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions"), copy.deepcopy(DEFINITION))
     return store
@@ -65,7 +65,7 @@ def store(clock):
 
 @pytest.fixture
 def collecting(clock):
-    """A store with garbage collection."""
+    """Return a store with garbage collection."""
     return make_store(clock, collect_garbage=True)
 
 

@@ -1,4 +1,4 @@
-"""What the simulated server does not do: docs/testing.md lists it, and each thing in the list is really absent."""
+"""Check that the features which docs/testing.md lists as not simulated are really absent."""
 
 import re
 
@@ -15,7 +15,7 @@ SELECTOR = {"matchLabels": {"a": "b"}}
 
 
 class Cluster:
-    """Objects by what their bodies say that they are."""
+    """Create and list objects by kind and API version."""
 
     def __init__(self, store, clock):
         self.store = store
@@ -149,13 +149,11 @@ ABSENT = [pods, workloads, budgets, services, volumes, accounts, permissions, qu
 
 
 @pytest.mark.parametrize("check", ABSENT, ids=lambda check: check.__name__)
-def test_what_is_listed_is_absent(cluster, check):
-    """Whoever reads the list can rely on it."""
+def test_documented_limitation_holds(cluster, check):
     check(cluster)
 
 
-def test_list_is_complete():
-    """The guide says of each of these things what its check says, and of no others."""
+def test_documented_limitations_match_the_checks():
     _, _, rest = GUIDE.read_text().partition("## What the simulated server does not do\n")
     section = rest.partition("\n## ")[0]
     listed = [

@@ -1,4 +1,4 @@
-"""Server-side apply in its details: lists with keys, sets, shared ownership."""
+"""Test server-side apply with map lists, sets and shared ownership."""
 
 import copy
 import random
@@ -41,7 +41,7 @@ SPEC = {
 
 @pytest.fixture
 def apply():
-    """Apply a spec in the name of a manager; gives the spec that comes of it."""
+    """Return a function that applies a spec as a field manager and returns the resulting spec."""
     store = Store(Clock(), random.Random(0))
     definition = copy.deepcopy(DEFINITION)
     definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"] = {
@@ -64,8 +64,7 @@ def apply():
     return run
 
 
-def test_items_of_different_managers_live_side_by_side(apply):
-    """Each manager owns its items of a list with keys, and takes only those away."""
+def test_each_manager_owns_its_own_list_items(apply):
     apply("one", {"parts": [{"name": "a", "size": 1}]})
     both = apply("two", {"parts": [{"name": "b", "size": 2}]})
     assert [item["name"] for item in both["parts"]] == ["a", "b"]
@@ -73,22 +72,19 @@ def test_items_of_different_managers_live_side_by_side(apply):
 
 
 def test_fields_of_one_item_may_have_different_managers(apply):
-    """An item stays as long as anyone owns something of it."""
     apply("one", {"parts": [{"name": "a", "size": 1}]})
     apply("two", {"parts": [{"name": "a", "color": "red"}]})
     assert apply("one", {})["parts"] == [{"name": "a", "color": "red"}]
 
 
 def test_conflict_names_the_item(apply):
-    """The cause says which field of which item."""
     apply("one", {"parts": [{"name": "a", "size": 1}]})
     with pytest.raises(Conflict) as caught:
         apply("two", {"parts": [{"name": "a", "size": 2}]})
     assert caught.value.details["causes"][0]["field"] == '.spec.parts[name="a"].size'
 
 
-def test_sets_are_united(apply):
-    """Each manager owns its values of a set."""
+def test_sets_are_merged_and_each_manager_owns_its_values(apply):
     apply("one", {"tags": ["x", "y"]})
     assert apply("two", {"tags": ["y", "z"]})["tags"] == ["x", "y", "z"]
     assert apply("one", {"tags": ["y"]})["tags"] == ["y", "z"]
@@ -98,16 +94,14 @@ def test_sets_are_united(apply):
     ("field", "first", "second"),
     [("plain", ["a"], ["b"]), ("whole", {"a": "1"}, {"b": "2"})],
 )
-def test_lists_without_keys_and_atomic_maps_are_one_field(apply, field, first, second):
-    """They are replaced as a whole, and contested as a whole."""
+def test_atomic_lists_and_maps_are_owned_as_a_whole(apply, field, first, second):
     apply("one", {field: first})
     with pytest.raises(Conflict):
         apply("two", {field: second})
     assert apply("two", {field: second}, force=True)[field] == second
 
 
-def test_equal_values_are_shared(apply):
-    """Who wants what is there already owns it as well; it goes with the last owner."""
+def test_equal_values_are_shared_until_the_last_owner_drops_them(apply):
     apply("one", {"open": {"a": "1", "b": "2"}})
     apply("two", {"open": {"a": "1"}})
     assert apply("one", {})["open"] == {"a": "1"}
@@ -119,8 +113,7 @@ def test_an_empty_list_removes_the_items_and_the_field(apply):
     assert apply("one", {"tags": [], "plain": []}) == {"plain": []}
 
 
-def test_forced_fields_change_hands(apply):
-    """After a forced apply the other one no longer owns the field."""
+def test_forced_apply_takes_ownership(apply):
     apply("one", {"open": {"a": "1"}})
     apply("two", {"open": {"a": "2"}}, force=True)
     with pytest.raises(Conflict):
@@ -129,7 +122,7 @@ def test_forced_fields_change_hands(apply):
 
 @pytest.fixture
 def apply_builtin():
-    """The same for an object of a built-in kind."""
+    """Return a function that applies the spec of a built-in kind as a field manager."""
     store = Store(Clock(), random.Random(0))
 
     def run(manager, kind, spec):
@@ -141,15 +134,13 @@ def apply_builtin():
 
 
 def test_resources_of_a_container_may_have_different_managers(apply_builtin):
-    """One sets the limits, another one the requests."""
     container = {"name": "c", "image": "i"}
     apply_builtin("one", "Pod", {"containers": [{**container, "resources": {"limits": {"cpu": "1"}}}]})
     spec = apply_builtin("two", "Pod", {"containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]})
     assert spec["containers"][0]["resources"] == {"limits": {"cpu": "1"}, "requests": {"cpu": "1"}}
 
 
-def test_the_selector_of_a_service_is_one_field(apply_builtin):
-    """A label more selects something else."""
+def test_service_selector_is_atomic(apply_builtin):
     apply_builtin("one", "Service", {"selector": {"app": "a"}, "ports": [{"port": 80}]})
     with pytest.raises(Conflict, match=r"\.spec\.selector"):
         apply_builtin("two", "Service", {"selector": {"tier": "web"}})

@@ -1,4 +1,4 @@
-"""How values of built-in kinds are read."""
+"""Test decoding the values of built-in kinds."""
 
 import subprocess
 import sys
@@ -27,19 +27,16 @@ from opkit._core.api import quantities
         (".5", "500m"),
     ],
 )
-def test_quantities(text, expected):
-    """The form in which Go writes them."""
+def test_quantities_are_canonicalized_as_in_go(text, expected):
     assert quantities.canonical(text) == expected
 
 
-def test_resources_have_three_decimals():
-    """The rest is rounded up: who asks for something gets something."""
+def test_resource_quantities_round_up_to_three_decimals():
     assert quantities.canonical("0.0001", is_resource=True) == "1m"
 
 
 @pytest.mark.parametrize("text", ["", "abc", "1..2", "1 ", "1Kii", "--1"])
-def test_nonsense_is_no_quantity(text):
-    """It is told from a number that is only odd."""
+def test_invalid_quantity_is_rejected(text):
     with pytest.raises(ValueError):
         quantities.canonical(text)
 
@@ -52,8 +49,7 @@ def test_nonsense_is_no_quantity(text):
         (scalars.encoded, "YQ=\n=", "YQ=="),
     ],
 )
-def test_scalars(read, text, expected):
-    """Times are given back in UTC, bytes without the ends of lines."""
+def test_times_become_utc_and_base64_loses_line_breaks(read, text, expected):
     assert read(text) == expected
 
 
@@ -66,14 +62,12 @@ def test_scalars(read, text, expected):
         ("2020-01-01T00:00:00Zx", 'extra text: "x"'),
     ],
 )
-def test_times_that_are_none(text, problem):
-    """Told in Go's words."""
+def test_invalid_time_has_gos_error_message(text, problem):
     with pytest.raises(ValueError, match=problem):
         scalars.time(text)
 
 
-def test_paths_of_unknown_fields():
-    """Each as a server names it, though it is dropped."""
+def test_unknown_fields_are_dropped_and_reported_by_path():
     unknown = []
     volume = {"name": "a", "secret": {"foo": 1}, "bar": 1}
     given = {"spec": {"template": {"spec": {"volumes": [volume]}}, "baz": {"a": 1}}, "x": 1}
@@ -83,22 +77,19 @@ def test_paths_of_unknown_fields():
     assert made["spec"]["template"]["spec"]["volumes"] == [{"name": "a", "secret": {"defaultMode": 420}}]
 
 
-def test_a_body_that_is_none():
-    """It has no field to name."""
+def test_body_that_is_not_an_object_is_rejected():
     with pytest.raises(Unreadable, match=r"array into Go value of type v1\.Pod"):
         decode("core.v1.Pod", [], [])
 
 
-def test_all_types_can_be_read():
-    """Each kind has a type, and each type's fields have types that are there."""
+def test_every_built_in_type_decodes():
     for version, kind in types.kinds():
         type = types.kind_type(version, kind)
         decode(type.name, {}, [])
         assert type.fields.keys() >= {field.name for field in type.numbered.values() if field.name}
 
 
-def test_the_table_is_read_when_it_is_needed():
-    """Not by who imports opkit, or the simulation."""
+def test_type_table_is_not_loaded_on_import():
     imported = "import opkit, opkit._apiserver.store; from opkit._apiserver.builtins import types"
     code = f"{imported}; print(types._lines.cache_info().misses)"
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "0\n"

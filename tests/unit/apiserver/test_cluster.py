@@ -1,4 +1,4 @@
-"""The cluster protocol over the store: as its docstrings say, and deterministic."""
+"""Test the `Cluster` implementation that is backed by the simulated store."""
 
 import asyncio
 import contextlib
@@ -23,7 +23,7 @@ def resource(shops):
 
 
 class Reader:
-    """Reads a watch in the background; keeps what it yielded, and how it ended."""
+    """Read a watch in the background, and record its batches and its error."""
 
     def __init__(self, watch):
         self.batches = []
@@ -40,7 +40,7 @@ class Reader:
 
     @property
     def events(self):
-        """All events but bookmarks, as (type, name)."""
+        """Return (type, name) for all events except bookmarks."""
         found = [event for batch in self.batches if not isinstance(batch, Mark) for event in batch]
         return [(type, body["metadata"]["name"]) for type, body in found if type != EventType.BOOKMARK]
 
@@ -57,8 +57,7 @@ class Reader:
         await asyncio.wait([self.task])
 
 
-def test_requests_go_through_the_stores_rules(cluster, resource):
-    """All verbs, with the answers as bodies of the caller's own."""
+def test_all_verbs_work_and_return_copies(cluster, resource):
 
     async def test():
         made = await cluster.create(resource, {"metadata": {"name": "a"}, "spec": {"x": 1}}, "default")
@@ -85,8 +84,7 @@ def test_requests_go_through_the_stores_rules(cluster, resource):
     asyncio.run(test())
 
 
-def test_given_bodies_are_not_changed(cluster, resource):
-    """What a caller gives stays as it was."""
+def test_request_body_is_not_mutated(cluster, resource):
 
     async def test():
         body = {"metadata": {"name": "a", "labels": {"k": "v"}}, "spec": {"deep": [{"x": 1}]}}
@@ -96,8 +94,7 @@ def test_given_bodies_are_not_changed(cluster, resource):
     asyncio.run(test())
 
 
-def test_watch_lists_marks_and_then_follows(cluster, resource):
-    """BEGIN_LIST, batches of LISTED, END_LIST, then what changes; closing it closes the watch."""
+def test_watch_yields_the_list_between_marks_and_then_changes(cluster, resource):
 
     async def test():
         for name in "abc":
@@ -116,8 +113,7 @@ def test_watch_lists_marks_and_then_follows(cluster, resource):
     asyncio.run(test())
 
 
-def test_watch_since_a_version_has_no_list(cluster, resource):
-    """It begins with the changes after that version."""
+def test_watch_from_a_resource_version_skips_the_list(cluster, resource):
 
     async def test():
         made = await cluster.create(resource, shop("a"), "default")
@@ -131,8 +127,7 @@ def test_watch_since_a_version_has_no_list(cluster, resource):
     asyncio.run(test())
 
 
-def test_watch_from_a_version_that_is_too_old_raises_410(cluster, resource):
-    """The caller has to list again."""
+def test_watch_from_an_expired_resource_version_raises_410(cluster, resource):
 
     async def test():
         reader = Reader(cluster.watch(WatchScope(resource), since="1"))
@@ -142,8 +137,7 @@ def test_watch_from_a_version_that_is_too_old_raises_410(cluster, resource):
     asyncio.run(test())
 
 
-def test_watch_applies_selectors(cluster, resource):
-    """The server's selectors: what leaves is deleted."""
+def test_object_that_leaves_the_selector_is_reported_as_deleted(cluster, resource):
 
     async def test():
         reader = Reader(cluster.watch(WatchScope(resource, "default", label_selector="k=in")))
@@ -157,8 +151,7 @@ def test_watch_applies_selectors(cluster, resource):
     asyncio.run(test())
 
 
-def test_bookmarks_are_signs_of_life(cluster, resource):
-    """An idle watch yields one each interval, with the version to go on from."""
+def test_idle_watch_yields_bookmarks(cluster, resource):
 
     async def test():
         reader = Reader(cluster.watch(WatchScope(resource), since=str(cluster.store.version)))
@@ -171,8 +164,7 @@ def test_bookmarks_are_signs_of_life(cluster, resource):
     asyncio.run(test())
 
 
-def test_watch_ends_with_its_kind(cluster, resource):
-    """When the definition goes, the stream ends after the deletions, and the next one finds nothing."""
+def test_watch_ends_when_the_crd_is_deleted(cluster, resource):
 
     async def test():
         await cluster.create(resource, shop("a"), "default")
@@ -189,8 +181,7 @@ def test_watch_ends_with_its_kind(cluster, resource):
     asyncio.run(test())
 
 
-def test_planned_failures(cluster, resource):
-    """Requests fail as planned, once each; the others are carried out."""
+def test_injected_faults_fail_the_matching_requests(cluster, resource):
 
     async def test():
         cluster.faults.fail("create", "shops").times(2, status=429, retry_after=7)
@@ -210,8 +201,7 @@ def test_planned_failures(cluster, resource):
     asyncio.run(test())
 
 
-def test_stream_faults(cluster, resource):
-    """Open streams are cut, expired, and fail; a silent one says nothing, not even a bookmark."""
+def test_injected_faults_disconnect_expire_fail_and_silence_watches(cluster, resource):
 
     async def test():
         scope = WatchScope(resource)
@@ -237,8 +227,7 @@ def test_stream_faults(cluster, resource):
     asyncio.run(test())
 
 
-def test_expired_history_is_forgotten(cluster, resource):
-    """After `expire()` a watch from an earlier version is too old."""
+def test_expire_fault_compacts_the_history(cluster, resource):
 
     async def test():
         version = str(cluster.store.version)
@@ -255,8 +244,7 @@ async def next_topology(iterator):
     return await asyncio.wait_for(anext(iterator), 5)
 
 
-def test_topology_follows_definitions_and_namespaces(cluster, resource):
-    """It is told at once, and again on each change of what is served or of the namespaces that match."""
+def test_topology_follows_crds_and_namespaces(cluster, resource):
 
     async def test():
         selectors = frozenset({ResourceSelector.parse("shops"), ResourceSelector.parse("v1", "configmaps")})
@@ -281,8 +269,7 @@ def test_topology_follows_definitions_and_namespaces(cluster, resource):
 @pytest.mark.parametrize(
     ("patterns", "clusterwide"), [(frozenset(), True), (frozenset(), False), (frozenset({"x"}), True)]
 )
-def test_topology_of_the_whole_cluster(cluster, patterns, clusterwide):
-    """Cluster-wide, or without patterns, all namespaces are one watch."""
+def test_cluster_wide_topology_has_one_watch_for_all_namespaces(cluster, patterns, clusterwide):
 
     async def test():
         topologies = cluster.topology(frozenset({ResourceSelector.parse("shops")}), patterns, clusterwide)

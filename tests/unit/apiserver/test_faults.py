@@ -1,4 +1,4 @@
-"""The fault plan: which requests are meant, how often, in which order."""
+"""Test which requests an injected fault affects, how often, and in which order."""
 
 import pytest
 
@@ -20,23 +20,20 @@ from opkit._apiserver.faults import NO_FAULT, FaultPlan, Stream
         pytest.param(("*", "*", "*"), ("patch", "pods", "status"), True, id="any-subresource"),
     ],
 )
-def test_requests_are_meant_by_verb_resource_and_subresource(planned, asked, meant):
-    """A fault is for exactly the requests that its plan names."""
+def test_fault_matches_by_verb_resource_and_subresource(planned, asked, meant):
     plan = FaultPlan()
     plan.fail(*planned).once(status=500)
     assert (plan.take(*asked).error is not None) is meant
 
 
 def test_faults_are_used_up_in_order():
-    """The first planned is the first to happen."""
     plan = FaultPlan()
     plan.fail("get").times(2, status=500).once(status=404)
     assert [plan.take("get", "pods").error.status for _ in range(3)] == [500, 500, 404]
     assert plan.take("get", "pods") is NO_FAULT
 
 
-def test_delay_comes_together_with_another_fault():
-    """A request may be late, and then fail."""
+def test_delay_combines_with_another_fault():
     plan = FaultPlan()
     plan.fail("get").delay(3).once(status=503)
     fault = plan.take("get", "pods")
@@ -45,8 +42,7 @@ def test_delay_comes_together_with_another_fault():
     assert plan.take("get", "pods").delay == 1
 
 
-def test_unreachable_and_lost_answers_differ():
-    """In one case nothing is carried out, in the other the write is there."""
+def test_unreachable_differs_from_a_lost_response():
     plan = FaultPlan()
     plan.fail("create").unreachable().reply_lost()
     first, second = plan.take("create", "pods"), plan.take("create", "pods")
@@ -54,8 +50,7 @@ def test_unreachable_and_lost_answers_differ():
     assert (second.error, second.reply_lost) == (None, True)
 
 
-def test_stream_faults_reach_the_named_streams_only():
-    """Streams of other resources, and closed ones, are left alone."""
+def test_watch_faults_affect_only_open_watches_of_that_resource():
     plan, ended = FaultPlan(), []
     shops, pods = (
         Stream("shops", lambda error: ended.append(("shops", error.status))),
@@ -69,8 +64,7 @@ def test_stream_faults_reach_the_named_streams_only():
     assert ended == [("shops", 503)]
 
 
-def test_clear_forgets_all():
-    """After it, nothing fails and nothing is silent."""
+def test_clear_removes_all_faults():
     plan = FaultPlan()
     stream = Stream("shops", lambda error: None)
     plan.opened(stream)

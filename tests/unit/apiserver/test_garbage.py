@@ -1,4 +1,4 @@
-"""Garbage collection where it is wanted, and none where it is not."""
+"""Test the optional garbage collector."""
 
 import pytest
 
@@ -33,8 +33,7 @@ def names(store, shops):
     return [record.name for record in store.records(shops)]
 
 
-def test_dependents_go_with_their_last_owner(store, shops):
-    """An object with two owners stays until both are gone; the reference to the first goes with it."""
+def test_dependent_is_deleted_with_its_last_owner(store, shops):
     first, second = create(store, shops, "first"), create(store, shops, "second")
     create(store, shops, "child", first)
     create(store, shops, "shared", first, second)
@@ -45,7 +44,6 @@ def test_dependents_go_with_their_last_owner(store, shops):
 
 
 def test_deletion_cascades(store, shops):
-    """Children of children go as well."""
     top = create(store, shops, "top")
     middle = create(store, shops, "middle", top)
     create(store, shops, "bottom", middle)
@@ -53,8 +51,7 @@ def test_deletion_cascades(store, shops):
     assert names(store, shops) == []
 
 
-def test_guarded_dependents_are_only_marked(store, shops):
-    """A finalizer holds them up."""
+def test_dependent_with_a_finalizer_is_only_marked_for_deletion(store, shops):
     top = create(store, shops, "top")
     create(store, shops, "child", top, finalizers=["example.com/x"])
     store.delete(shops, "top", "default")
@@ -62,7 +59,6 @@ def test_guarded_dependents_are_only_marked(store, shops):
 
 
 def test_owner_with_finalizers_keeps_its_dependents_until_it_is_gone(store, shops):
-    """An owner that is only marked is still there."""
     top = create(store, shops, "top", finalizers=["example.com/x"])
     create(store, shops, "child", top)
     store.delete(shops, "top", "default")
@@ -71,8 +67,7 @@ def test_owner_with_finalizers_keeps_its_dependents_until_it_is_gone(store, shop
     assert names(store, shops) == []
 
 
-def test_foreground_deletion_takes_the_dependents_first(store, shops):
-    """The owner is the last to go."""
+def test_foreground_deletion_deletes_dependents_first(store, shops):
     top = create(store, shops, "top")
     create(store, shops, "child", top)
     watcher = store.watch(shops, Selection(), store.version, lambda: None)
@@ -81,8 +76,7 @@ def test_foreground_deletion_takes_the_dependents_first(store, shops):
     assert gone == ["child", "top"]
 
 
-def test_foreground_deletion_waits_for_guarded_dependents(store, shops):
-    """The owner stays until what blocks it is gone."""
+def test_foreground_deletion_waits_for_finalizers_of_dependents(store, shops):
     top = create(store, shops, "top")
     create(store, shops, "child", top, finalizers=["example.com/x"])
     store.delete(shops, "top", "default", DeleteOptions(propagation="Foreground"))
@@ -91,8 +85,7 @@ def test_foreground_deletion_waits_for_guarded_dependents(store, shops):
     assert names(store, shops) == []
 
 
-def test_orphaned_dependents_stay(store, shops):
-    """They lose their reference."""
+def test_orphaned_dependents_lose_their_owner_reference(store, shops):
     top = create(store, shops, "top")
     create(store, shops, "child", top)
     store.delete(shops, "top", "default", DeleteOptions(propagation="Orphan"))
@@ -100,16 +93,14 @@ def test_orphaned_dependents_stay(store, shops):
     assert "ownerReferences" not in store.get(shops, "child", "default").body()["metadata"]
 
 
-def test_object_whose_owner_never_was_goes_at_once(store, shops):
-    """An owner that does not exist owns nothing."""
+def test_object_with_a_missing_owner_is_deleted_at_once(store, shops):
     top = create(store, shops, "top")
     store.delete(shops, "top", "default")
     create(store, shops, "late", top)
     assert names(store, shops) == []
 
 
-def test_namespace_takes_its_objects_with_it(store, shops):
-    """It is emptied, then it goes; guarded objects hold it up."""
+def test_deleted_namespace_is_emptied_and_waits_for_finalizers(store, shops):
     namespaces = store.endpoint("", "v1", "namespaces")
     store.create(namespaces, {"metadata": {"name": "short"}})
     store.create(shops, shop("a", finalizers=["example.com/x"]), "short")
@@ -122,8 +113,7 @@ def test_namespace_takes_its_objects_with_it(store, shops):
     assert store.find(namespaces, "short") is None
 
 
-def test_empty_namespace_goes_at_once(store):
-    """Nothing holds it up."""
+def test_empty_namespace_is_deleted_at_once(store):
     namespaces = store.endpoint("", "v1", "namespaces")
     store.create(namespaces, {"metadata": {"name": "short"}})
     store.delete(namespaces, "short", None)
@@ -131,14 +121,13 @@ def test_empty_namespace_goes_at_once(store):
 
 
 class TestWithoutCollection:
-    """A bare API server collects nothing."""
+    """Test a store that, like a bare API server, has no garbage collector."""
 
     @pytest.fixture
     def store(self, clock):
         return make_store(clock)
 
     def test_dependents_and_namespaces_stay(self, store, shops):
-        """Owners go alone, namespaces stay Terminating."""
         top = create(store, shops, "top")
         create(store, shops, "child", top)
         store.delete(shops, "top", "default")

@@ -1,4 +1,4 @@
-"""Whatever is sent, the store either does it or raises an ApiError that is the client's fault."""
+"""Test that the store either serves an arbitrary request or rejects it as a client error."""
 
 import copy
 import time
@@ -54,7 +54,7 @@ META = {
 
 
 def places(value, path=()):
-    """All paths in a body."""
+    """Yield all paths in a body."""
     yield path
     items = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
     for key, item in items:
@@ -62,7 +62,7 @@ def places(value, path=()):
 
 
 def spoil(body, path, junk):
-    """The body with something else at one place."""
+    """Return a copy of the body with `junk` at `path`."""
     if not path:
         return junk
     body = copy.deepcopy(body)
@@ -82,12 +82,12 @@ def requests(draw):
     return key, body, spoiled
 
 
-# A real server answers these mistakes of a client as if they were its own.
+# kube-apiserver responds to these client errors with a 500.
 LIKE_ITS_OWN = ("failed to create typed patch object", "unknown patch type", "map: ", "list element types")
 
 
 def attempt(action):
-    """Do it; refusals are fine as long as they are told as the client's fault."""
+    """Run the action, allowing only client errors."""
     try:
         action()
     except ApiError as error:
@@ -105,7 +105,6 @@ def prepared():
 @given(requests(), st.sampled_from(["merge", "json", "strategic"]), JUNK)
 @settings(max_examples=200, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_no_request_breaks_the_store(prepared, request_, patch_type, junk):
-    """Create, patch, apply, replace and delete with something odd anywhere."""
     (group, plural), body, spoiled = request_
     store = prepared
     endpoint = store.endpoint(group, "v1", plural)
@@ -134,8 +133,8 @@ def test_no_request_breaks_the_store(prepared, request_, patch_type, junk):
     attempt(lambda: store.patch(endpoint, name, namespace, {"metadata": {"finalizers": None}}))
 
 
-def test_thousands_of_faults_are_found_in_no_time():
-    """Each is told once, and is not compared with all others for that."""
+def test_many_validation_errors_are_collected_quickly():
+    """Deduplication must not compare each error with all others."""
     checks = Checks({"type": "array", "items": {"type": "integer"}})
     before = time.process_time()
     causes, _ = checks.validate(["x"] * 20_000, "spec.a")

@@ -1,4 +1,4 @@
-"""Shards: a part of the objects, as servers of different versions understand it."""
+"""Test shard selectors as different API server versions treat them."""
 
 import pytest
 
@@ -15,7 +15,7 @@ HALVES = [
 
 @pytest.fixture
 def many(store, shops):
-    """A store with 40 shops."""
+    """Return a store with 40 shops."""
     for number in range(40):
         store.create(shops, shop(f"shop-{number}"), "default")
     return store
@@ -25,16 +25,15 @@ def listed(store, endpoint, selector):
     return store.list(endpoint, Selection(shards=store.shards(selector)))
 
 
-def test_an_old_server_ignores_it(many, shops):
-    """Even nonsense, and without a word."""
+def test_old_server_ignores_the_shard_selector(many, shops):
     for selector in (HALVES[0], "nonsense"):
         page = listed(many, shops, selector)
         assert len(page.records) == 40 and not page.shards
 
 
 @pytest.mark.parametrize("sharding", [Sharding.SILENT, Sharding.ON])
-def test_parts_are_whole_together(many, shops, sharding):
-    """Only newer servers tell what they have left out."""
+def test_shards_partition_the_objects(many, shops, sharding):
+    """Only newer servers echo the selector in the response."""
     many.sharding = sharding
     pages = [listed(many, shops, selector) for selector in HALVES]
     names = [{record.name for record in page.records} for page in pages]
@@ -43,8 +42,7 @@ def test_parts_are_whole_together(many, shops, sharding):
     assert len(listed(many, shops, " || ".join(HALVES)).records) == 40
 
 
-def test_a_watch_shows_its_part(store, shops):
-    """Each object in one of them."""
+def test_watch_shows_only_its_shard(store, shops):
     store.sharding = Sharding.ON
     watchers = [
         store.watch(shops, Selection(shards=store.shards(selector)), store.version, lambda: None) for selector in HALVES
@@ -56,8 +54,8 @@ def test_a_watch_shows_its_part(store, shops):
 
 
 @pytest.mark.parametrize("selector", ["nonsense", HALVES[0] + " ||", HALVES[0].replace("uid", "name")])
-def test_a_bad_one_is_the_servers_failure(store, selector):
-    """That is how real ones answer."""
+def test_invalid_shard_selector_is_500(store, selector):
+    """This matches kube-apiserver."""
     store.sharding = Sharding.ON
     with pytest.raises(ApiError) as caught:
         store.shards(selector)

@@ -1,6 +1,4 @@
-"""
-The store by itself: determinism, borders, history, statistics. What a server does is in the behaviour suite.
-"""
+"""Test the store's determinism, isolation and history. The conformance suite covers API behavior."""
 
 import random
 
@@ -21,8 +19,7 @@ def names(records):
     return [record.name for record in records]
 
 
-def test_same_seed_same_cluster():
-    """Time and randomness are given: two stores that are told the same hold the same."""
+def test_same_seed_and_clock_give_the_same_objects():
     dumps = []
     for _ in range(2):
         store = make_store(Clock())
@@ -32,15 +29,13 @@ def test_same_seed_same_cluster():
     assert dumps[0] == dumps[1]
 
 
-def test_stamps_come_from_the_given_clock(store, shops, clock):
-    """Stamps are whole seconds of the clock that was given."""
+def test_timestamps_are_whole_seconds_of_the_given_clock(store, shops, clock):
     clock.advance(61.7)
     meta = store.create(shops, shop("a"), "default").body()["metadata"]
     assert meta["creationTimestamp"] == "2030-01-01T00:01:01Z"
 
 
-def test_what_is_read_can_be_changed_without_effect(store, shops):
-    """Each read gives a dict of its own."""
+def test_reads_return_independent_copies(store, shops):
     store.create(shops, shop("a", {"list": [1]}), "default")
     shops.decode(store.get(shops, "a", "default"))["spec"]["list"].append(2)
     assert shops.decode(store.get(shops, "a", "default"))["spec"] == {"list": [1]}
@@ -54,15 +49,14 @@ def test_what_is_read_can_be_changed_without_effect(store, shops):
         pytest.param({"a": "x" * 3000, "z": 1}, {"a": "x" * 3000, "z": True}, id="at-the-end-of-a-large-object"),
     ],
 )
-def test_values_that_are_equal_in_python_only(one, other):
-    """They differ in JSON, so a change from one to the other is checked, and stored."""
+def test_same_distinguishes_values_that_are_equal_only_in_python(one, other):
     assert one == other
     assert not same(one, other)
 
 
 @pytest.mark.parametrize("time", ["0000-01-01T00:00:00Z", "2020-01-01t00:00:00z", "2020-01-01T00:00:00x5Z"])
-def test_rules_beside_times_that_only_a_server_can_read(time):
-    """A real server takes these times, so the rules about other fields are checked as ever."""
+def test_cel_rules_run_despite_times_that_python_cannot_parse(time):
+    """kube-apiserver accepts these times."""
     fields = {"time": {"type": "string", "format": "date-time"}, "size": {"type": "integer"}}
     rule = {"rule": "self.size > 1", "message": "too small"}
     schema = Schema({"type": "object", "properties": fields, "x-kubernetes-validations": [rule]})
@@ -70,8 +64,7 @@ def test_rules_beside_times_that_only_a_server_can_read(time):
     assert ["too small" in cause.message for cause in schema.causes({"time": time, "size": 1})] == [True]
 
 
-def test_refused_write_changes_nothing(store, shops):
-    """A refusal leaves the version, the objects and the watchers alone."""
+def test_rejected_write_changes_nothing(store, shops):
     store.create(shops, shop("a", finalizers=["example.com/x"]), "default")
     watcher = store.watch(shops, Selection(), store.version, lambda: None)
     before = store.statistics()
@@ -86,22 +79,19 @@ def test_refused_write_changes_nothing(store, shops):
 
 
 def test_unknown_kinds_are_not_found(store):
-    """What is not served can't be named."""
     with pytest.raises(NotFound):
         store.endpoint("example.com", "v2", "shops")
     with pytest.raises(NotFound):
         store.endpoint_of({"apiVersion": "example.com/v1", "kind": "Nothing"})
 
 
-def test_true_and_one_are_different(store, shops):
-    """Python takes 1, 1.0 and true for equal, JSON does not: such a change is a change."""
+def test_change_from_1_to_true_is_an_update(store, shops):
     store.create(shops, shop("a", {"x": 1}), "default")
     after = store.patch(shops, "a", "default", {"spec": {"x": True}}).body()
     assert after["spec"]["x"] is True and after["metadata"]["generation"] == 2
 
 
 def test_history_is_bounded():
-    """Old changes are forgotten, in portions; watching from before them is 410, from after them complete."""
     store = make_store(Clock(), history_limit=10)
     shops = store.endpoint("example.com", "v1", "shops")
     start = store.version
@@ -114,8 +104,7 @@ def test_history_is_bounded():
     assert [record.name for _, record in recent] == [f"s{number:02}" for number in range(15, 25)]
 
 
-def test_compaction_forgets_history_and_tokens(store, shops):
-    """After it, what was seen before is too old, what is seen now is not."""
+def test_compaction_expires_old_versions_and_continue_tokens(store, shops):
     for name in "abc":
         store.create(shops, shop(name), "default")
     old, token = store.version - 1, store.list(shops, Selection(), limit=1).token
@@ -132,8 +121,7 @@ def test_compaction_forgets_history_and_tokens(store, shops):
     assert store.watch(shops, Selection(), store.version, lambda: None).drain() == []
 
 
-def test_new_server_knows_no_early_versions():
-    """Version 1 is too old from the beginning."""
+def test_version_1_is_expired_on_a_new_store():
     store = Store(Clock(), random.Random(0))
     assert store.version > FIRST_VERSION
     with pytest.raises(ApiError) as caught:
@@ -141,15 +129,13 @@ def test_new_server_knows_no_early_versions():
     assert caught.value.status == 410
 
 
-def test_each_missing_field_is_told_once():
-    """However many others are missing."""
+def test_each_missing_field_is_reported_once():
     schema = Schema({"type": "object", "required": ["a", "b"], "properties": {"a": {"type": "object"}}})
     assert [cause.field for cause in schema.causes({})] == ["a", "b"]
     assert [cause.field for cause in schema.causes({"a": {}})] == ["b"]
 
 
-def test_slow_reader_loses_its_watch():
-    """A full buffer ends the watch; what is in it can still be read."""
+def test_full_buffer_closes_the_watch():
     store = make_store(Clock(), buffer_limit=3)
     shops = store.endpoint("example.com", "v1", "shops")
     watcher = store.watch(shops, Selection(), store.version, lambda: None)
@@ -161,7 +147,6 @@ def test_slow_reader_loses_its_watch():
 
 
 def test_watcher_is_notified_once_until_it_is_drained(store, shops):
-    """A burst wakes a reader once."""
     rings = []
     watcher = store.watch(shops, Selection(), store.version, lambda: rings.append(1))
     for name in "ab":
@@ -172,8 +157,7 @@ def test_watcher_is_notified_once_until_it_is_drained(store, shops):
     assert len(rings) == 2
 
 
-def test_watches_of_a_kind_that_goes_are_closed(store, shops):
-    """With the definition the watch ends, after the last deletions."""
+def test_deleting_a_crd_closes_its_watches_after_the_deletions(store, shops):
     store.create(shops, shop("a"), "default")
     watcher = store.watch(shops, Selection(), store.version, lambda: None)
     definitions = store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
@@ -181,8 +165,7 @@ def test_watches_of_a_kind_that_goes_are_closed(store, shops):
     assert [type for type, _ in watcher.drain()] == ["DELETED"] and watcher.is_closed
 
 
-def test_definition_waits_for_guarded_objects(store, shops):
-    """Objects with finalizers keep their definition until they are gone."""
+def test_crd_deletion_waits_for_finalizers_of_its_objects(store, shops):
     store.create(shops, shop("a", finalizers=["example.com/x"]), "default")
     definitions = store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
     store.delete(definitions, "shops.example.com", None)
@@ -191,8 +174,7 @@ def test_definition_waits_for_guarded_objects(store, shops):
     assert store.find(definitions, "shops.example.com") is None
 
 
-def test_kind_that_is_taken_is_not_accepted(store):
-    """Two definitions of one kind in a group: the second is never established."""
+def test_second_crd_with_the_same_kind_is_not_established(store):
     definitions = store.endpoint("apiextensions.k8s.io", "v1", "customresourcedefinitions")
     body = definitions.decode(store.get(definitions, "shops.example.com"))
     names = {**body["spec"]["names"], "plural": "stores"}
@@ -205,13 +187,13 @@ def test_kind_that_is_taken_is_not_accepted(store):
 
 @st.composite
 def histories(draw):
-    """Some creations, changes and deletions of a few objects."""
+    """Draw a sequence of creates, patches and deletes on a few objects."""
     step = st.tuples(st.sampled_from(["create", "patch", "delete"]), st.sampled_from("abcd"), st.integers(0, 3))
     return draw(st.lists(step, max_size=25))
 
 
 def play(store, shops, history):
-    """Carry out what can be carried out; gives the state after each version."""
+    """Run the steps that succeed, and return the state at each resource version."""
     states = {store.version: current(store, shops)}
     for verb, name, number in history:
         try:
@@ -233,8 +215,7 @@ def current(store, shops):
 
 @given(histories())
 @settings(max_examples=60, deadline=None)
-def test_every_version_can_be_listed_again(history):
-    """The state at each version is told from the history exactly as it was."""
+def test_every_past_version_can_be_listed(history):
     store = make_store(Clock())
     shops = store.endpoint("example.com", "v1", "shops")
     for version, state in play(store, shops, history).items():
@@ -245,7 +226,6 @@ def test_every_version_can_be_listed_again(history):
 @given(histories(), st.integers(0, 25))
 @settings(max_examples=60, deadline=None)
 def test_replaying_a_watch_leads_to_the_same_state(history, start):
-    """From whatever version a watch begins, its events lead from the state there to the state now."""
     store = make_store(Clock())
     shops = store.endpoint("example.com", "v1", "shops")
     states = play(store, shops, history)

@@ -1,4 +1,4 @@
-"""Strategic merge patches in the detail that kubectl uses."""
+"""Test the strategic merge patch features that kubectl uses."""
 
 import pytest
 
@@ -48,24 +48,20 @@ def containers(patch):
         ),
     ],
 )
-def test_lists_with_keys(patch, expected):
-    """Items are found by their key; directives delete, replace and order them."""
+def test_list_items_merge_by_key_and_follow_directives(patch, expected):
     assert [(item["name"], item["image"]) for item in containers(patch)] == expected
 
 
-def test_nested_lists_with_keys():
-    """Lists inside of items are merged as well."""
+def test_nested_lists_merge_by_key():
     merged = containers({"containers": [{"name": "a", "env": [{"name": "Y", "value": "2"}]}]})
     assert [item["name"] for item in merged[0]["env"]] == ["Y", "X"]
 
 
 def test_null_removes_a_list():
-    """As in a merge patch."""
     assert containers({"containers": None}) is None
 
 
-def test_sets_of_texts():
-    """Finalizers are a set: added to, and removed from by a directive."""
+def test_finalizers_merge_as_a_set():
     document = {"metadata": {"finalizers": ["a/b", "c/d"]}}
     added = apply_strategic_patch(document, {"metadata": {"finalizers": ["e/f", "a/b"]}}, POD)
     assert added["metadata"]["finalizers"] == ["e/f", "a/b", "c/d"]
@@ -73,15 +69,13 @@ def test_sets_of_texts():
     assert apply_strategic_patch(added, patch, POD) == {"metadata": {"finalizers": []}}
 
 
-def test_retained_keys():
-    """All other keys go."""
+def test_retain_keys_removes_all_other_keys():
     document = {"spec": {"strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1}}}}
     patch = {"spec": {"strategy": {"$retainKeys": ["type"], "type": "Recreate"}}}
     assert apply_strategic_patch(document, patch, DEPLOYMENT) == {"spec": {"strategy": {"type": "Recreate"}}}
 
 
-def test_ports_are_told_apart_by_what_their_kind_says():
-    """A Service's by port, a container's by containerPort; a NetworkPolicy's are replaced."""
+def test_merge_key_of_ports_depends_on_the_kind():
     service = {"spec": {"ports": [{"port": 1, "name": "a"}]}}
     merged = apply_strategic_patch(service, {"spec": {"ports": [{"port": 1, "name": "b"}, {"port": 2}]}}, SERVICE)
     assert merged["spec"]["ports"] == [{"port": 1, "name": "b"}, {"port": 2}]
@@ -102,8 +96,8 @@ def test_ports_are_told_apart_by_what_their_kind_says():
         pytest.param({"spec": {"containers": ["x"]}}, 500, id="text-among-objects"),
     ],
 )
-def test_nonsense_is_refused(patch, status):
-    """What can't be merged; a real server answers some of it as if it were its own mistake."""
+def test_invalid_patch_is_rejected(patch, status):
+    """kube-apiserver responds to some of these with a 500."""
     with pytest.raises(ApiError) as caught:
         apply_strategic_patch({"spec": {"containers": [{"name": "a"}], "strategy": {}}}, patch, POD)
     assert caught.value.status == status

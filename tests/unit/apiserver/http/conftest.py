@@ -1,4 +1,4 @@
-"""The embedded server in a thread, with the files of a small custom resource."""
+"""Provide the embedded server and the manifests of a small custom resource."""
 
 import datetime
 import random
@@ -55,14 +55,14 @@ def new_store(**options):
 
 @pytest.fixture
 def server():
-    """As `opkit apiserver` runs it: with garbage collection, in a thread of its own."""
+    """Run the server as `opkit apiserver` does: in a thread, with garbage collection."""
     with EmbeddedCluster(collect_garbage=True) as running:
         yield running
 
 
 @pytest.fixture
 def files(tmp_path):
-    """The definition and an object, as files."""
+    """Write the CRD and one object to files, and return their directory."""
     (tmp_path / "crd.yaml").write_text(DEFINITION)
     (tmp_path / "shop.yaml").write_text(SHOP)
     return tmp_path

@@ -1,4 +1,4 @@
-"""JSON bodies as a real server reads them: its doubts and its complaints, word by word."""
+"""Test that JSON bodies cause the same warnings and errors as on kube-apiserver."""
 
 import pytest
 
@@ -10,44 +10,39 @@ from opkit._core.files import json_yaml
     ("text", "doubts"),
     [
         pytest.param('{"a": 1, "b": {"a": 1}}', (), id="none"),
-        pytest.param('{"a": 1, "a": 1, "a": 1}', ("a",), id="told-once"),
+        pytest.param('{"a": 1, "a": 1, "a": 1}', ("a",), id="reported-once"),
         pytest.param('{"spec": {"a": 1, "a": 2}, "kind": "x", "kind": "x"}', ("spec.a", "kind"), id="in-order"),
         pytest.param('{"l": [1, {"x": 1, "x": 2}, [{"y": 1, "y": 1}]]}', ("l[1].x", "l[2][0].y"), id="in-lists"),
         pytest.param('[{"value": 1, "value": 2}]', ("[0].value",), id="list-at-the-top"),
     ],
 )
-def test_equal_keys_are_named_with_their_path(text, doubts):
-    """The last one counts."""
+def test_duplicate_keys_are_reported_with_their_path(text, doubts):
     assert json_text.load(text.encode())[1] == tuple(f'duplicate field "{path}"' for path in doubts)
 
 
-def test_the_last_of_equal_keys_counts():
-    """Whatever the others are."""
+def test_last_duplicate_key_wins():
     assert json_text.load(b'{"a": {"b": 1}, "a": 2}')[0] == {"a": 2}
 
 
-def test_objects_under_equal_keys_are_merged_in_typed_ones():
-    """Go reads them into the same memory."""
+def test_duplicate_objects_are_merged_for_built_in_types():
+    """Go decodes both into the same struct."""
     text = b'{"a": {"b": 1, "c": {"d": 1}}, "a": {"c": {"e": 2}}}'
     assert json_text.load(text, is_typed=True)[0] == {"a": {"b": 1, "c": {"d": 1, "e": 2}}}
 
 
-def test_no_more_than_a_hundred_doubts():
-    """Whoever sends more has heard enough."""
+def test_warnings_are_limited_to_100():
     text = "{" + ",".join(f'"k{number}": 1, "k{number}": 2' for number in range(300)) + "}"
     assert len(json_text.load(text.encode())[1]) == 100
 
 
 @pytest.mark.parametrize("text", ["1", "9223372036854775808", "1" + "0" * 50, "0.5", "-1e-7", "1.0"])
-def test_numbers_stay_as_they_are_written(text):
-    """What becomes of them is for the object's type to say."""
+def test_integers_and_floats_keep_their_type(text):
     found = json_text.load(f'{{"n": {text}}}'.encode())[0]["n"]
     assert (type(found), found) == ((float, float(text)) if "." in text or "e" in text else (int, int(text)))
 
 
 @pytest.mark.parametrize("text", ["1e400", "-1e400", "9" * 400])
-def test_numbers_that_nobody_can_hold(text):
-    """They are errors, not infinite."""
+def test_out_of_range_numbers_are_rejected(text):
     with pytest.raises(json_text.OutOfRange, match="cannot unmarshal number"):
         json_text.load(text.encode())
 
@@ -73,15 +68,13 @@ def test_numbers_that_nobody_can_hold(text):
         ("NaN", "invalid character 'N' looking for beginning of value"),
     ],
 )
-def test_complaints(text, complaint):
-    """As Go's reader words them."""
+def test_syntax_errors_match_gos_messages(text, complaint):
     with pytest.raises(json_text.NotJson) as caught:
         json_text.load(text.encode())
     assert str(caught.value) == complaint
 
 
-def test_equal_keys_of_yaml_are_told_with_their_lines():
-    """The line is that of the value."""
+def test_duplicate_yaml_keys_are_reported_with_the_line_of_the_value():
     value, twins = json_yaml.load("a: {b: 1, b: 2}\nc: 1\nc:\n- 2\n")
     assert value == {"a": {"b": 2}, "c": [2]}
     assert twins == ['line 1: key "b" already set in map', 'line 4: key "c" already set in map']

@@ -1,4 +1,4 @@
-"""The part of JSONPath that columns and scales use."""
+"""Test the JSONPath subset used by printer columns and the scale subresource."""
 
 import pytest
 
@@ -29,6 +29,5 @@ DOCUMENT = {
         pytest.param(".spec.replicas.deeper", [], id="below-a-number"),
     ],
 )
-def test_paths(path, expected):
-    """A path finds what is there; a path that can't be read finds nothing."""
+def test_path_finds_matching_values_or_nothing(path, expected):
     assert jsonpath.find(DOCUMENT, path) == expected

@@ -1,4 +1,4 @@
-"""Files of objects: read, ordered, applied."""
+"""Test reading, ordering and applying manifest files."""
 
 import asyncio
 import json
@@ -9,8 +9,7 @@ from opkit._apiserver.http import manifests
 from tests.unit.apiserver.http.conftest import DEFINITION, SHOP, new_store
 
 
-def test_definitions_come_first_then_namespaces(tmp_path):
-    """Files and folders are read with their subfolders, and ordered so that each object can be applied."""
+def test_crds_are_ordered_first_then_namespaces(tmp_path):
     (tmp_path / "a-shop.yaml").write_text(SHOP)
     (tmp_path / "sub").mkdir()
     (tmp_path / "sub" / "z.yml").write_text(
@@ -30,8 +29,7 @@ def test_definitions_come_first_then_namespaces(tmp_path):
     assert kinds == ["CustomResourceDefinition", "Namespace", "Shop", "Secret"]
 
 
-def test_applied_objects_are_there_and_may_be_applied_again(tmp_path):
-    """Applying twice changes nothing the second time; an object without a namespace goes to `default`."""
+def test_applying_twice_changes_nothing(tmp_path):
     (tmp_path / "shop.yaml").write_text(f"{DEFINITION}\n---\n{SHOP}")
     store = new_store()
     bodies = manifests.load([tmp_path / "shop.yaml"])
@@ -53,8 +51,7 @@ def test_applied_objects_are_there_and_may_be_applied_again(tmp_path):
         pytest.param("kind: List\napiVersion: v1\nitems: [1]", id="bad-item"),
     ],
 )
-def test_bad_file_is_named(tmp_path, text):
-    """What can't be applied is an error with the name of the file, in one line."""
+def test_invalid_manifest_error_names_the_file(tmp_path, text):
     path = tmp_path / "bad.yaml"
     path.write_text(text)
     with pytest.raises(manifests.ManifestError, match=r"bad\.yaml") as caught:
@@ -62,14 +59,12 @@ def test_bad_file_is_named(tmp_path, text):
     assert "\n" not in str(caught.value)
 
 
-def test_missing_file_is_named(tmp_path):
-    """A path that leads nowhere is an error."""
+def test_missing_file_error_names_the_file(tmp_path):
     with pytest.raises(manifests.ManifestError, match="nowhere"):
         manifests.load([tmp_path / "nowhere.yaml"])
 
 
-def test_object_of_an_unknown_kind_is_named(tmp_path):
-    """Without its definition an object can't be applied."""
+def test_unknown_kind_error_names_the_kind(tmp_path):
     path = tmp_path / "shop.yaml"
     path.write_text(SHOP)
     with pytest.raises(manifests.ManifestError, match=r"Shop.*example.com/v1"):
@@ -85,16 +80,14 @@ def test_object_of_an_unknown_kind_is_named(tmp_path):
         pytest.param("a: 1\nb: {{ x }}\n", r"bad\.yaml:2: ", id="template"),
     ],
 )
-def test_bad_line_is_named(tmp_path, text, where):
-    """A file of a folder that was asked for and can't be read is named, with the line."""
+def test_yaml_error_in_a_directory_names_the_file_and_line(tmp_path, text, where):
     (tmp_path / "sub").mkdir()
     (tmp_path / "sub" / "bad.yaml").write_text(text)
     with pytest.raises(manifests.ManifestError, match=where):
         manifests.load([tmp_path])
 
 
-def test_folders_may_hold_anything_else(tmp_path):
-    """Folders that are named like files, links in circles and files of other kinds are passed by."""
+def test_other_files_and_symlink_loops_in_a_directory_are_skipped(tmp_path):
     (tmp_path / "folder.yaml").mkdir()
     (tmp_path / "circle").symlink_to(tmp_path)
     (tmp_path / "self.yaml").symlink_to(tmp_path / "self.yaml")

@@ -1,4 +1,4 @@
-"""The OpenAPI documents: whole in themselves, and true for built-in kinds."""
+"""Test that the OpenAPI documents are self-contained and consistent."""
 
 from opkit._apiserver.http.documents import openapi
 from opkit._apiserver.http.protobuf import swagger
@@ -7,15 +7,15 @@ from tests.unit.apiserver.http.conftest import new_store
 
 
 def references(value):
-    """All names that schemas refer to."""
+    """Return the names of all schemas that `value` references."""
     if isinstance(value, dict):
         found = {value["$ref"].rpartition("/")[2]} if isinstance(value.get("$ref"), str) else set()
         return found.union(*map(references, value.values()))
     return set().union(*map(references, value)) if isinstance(value, list) else set()
 
 
-def test_all_references_are_there():
-    """kubectl refuses a document with one that leads nowhere."""
+def test_all_references_resolve():
+    """kubectl rejects a document with a dangling reference."""
     store = new_store()
     second = openapi.swagger(store)["definitions"]
     assert references(second) <= second.keys()
@@ -25,8 +25,7 @@ def test_all_references_are_there():
         assert references(third) <= third.keys()
 
 
-def test_protobuf_says_the_same():
-    """Each definition is there under its name, with its properties in order."""
+def test_protobuf_document_matches_the_json_document():
     document = openapi.swagger(new_store())
     found = dict(fields(swagger.encode(document)))
     assert found[1] == b"2.0"

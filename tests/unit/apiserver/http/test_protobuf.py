@@ -1,4 +1,4 @@
-"""Protobuf bodies: all built-in kinds are read, by the types that they are made of."""
+"""Test decoding protobuf request bodies of built-in kinds."""
 
 import base64
 
@@ -12,8 +12,7 @@ def body(api_version, kind, *fields):
     return decoding.MAGIC + field(1, field(1, api_version) + field(2, kind)) + field(2, b"".join(fields)) + field(3, "")
 
 
-def test_secret_with_bytes():
-    """Bytes become base64; empty texts count as left out."""
+def test_bytes_become_base64_and_empty_strings_are_omitted():
     meta = field(1, "s") + field(2, "") + field(11, field(1, "k") + field(2, "v" * 300))
     decoded = decoding.decode(body("v1", "Secret", field(1, meta), field(2, field(1, "a") + field(2, b"\x00\xff"))))
     assert decoded == {
@@ -24,8 +23,7 @@ def test_secret_with_bytes():
     }
 
 
-def test_deployment_with_nested_messages():
-    """Repeated messages, numbers and booleans; a zero that was set on purpose stays."""
+def test_nested_messages_and_explicit_zeros_are_decoded():
     container = field(1, "c") + field(2, "image:1") + field(3, "run") + field(3, "now") + field(6, field(3, 80))
     template = field(1, field(11, field(1, "app") + field(2, "x"))) + field(2, field(2, container))
     spec = field(1, 0) + field(2, field(1, field(1, "app") + field(2, "x"))) + field(3, template) + field(7, 1)
@@ -47,13 +45,11 @@ def test_deployment_with_nested_messages():
         pytest.param("Service", field(1, field(3, 80) + field(4, field(2, 2**64 - 1))), -1, id="negative"),
     ],
 )
-def test_number_or_text(kind, message, spec):
-    """Ports and the like are either."""
+def test_int_or_string_is_decoded(kind, message, spec):
     assert decoding.decode(body("v1", kind, field(2, message)))["spec"]["ports"][0]["targetPort"] == spec
 
 
-def test_times():
-    """To the second, or to the microsecond; what was never set is left out."""
+def test_times_are_decoded_and_unset_ones_omitted():
     meta = field(1, "l") + field(8, b"")
     spec = field(1, "me") + field(3, field(1, 1_767_323_045) + field(2, 6000))
     decoded = decoding.decode(body("coordination.k8s.io/v1", "Lease", field(1, meta), field(2, spec)))
@@ -61,27 +57,24 @@ def test_times():
     assert decoded["spec"] == {"holderIdentity": "me", "acquireTime": "2026-01-02T03:04:05.000006Z"}
 
 
-def test_delete_options_of_any_group():
-    """Each version of a group has its own, which are all the same."""
+def test_delete_options_of_any_group_are_decoded():
     decoded = decoding.decode(body("apps/v1", "DeleteOptions", field(4, "Foreground")))
     assert decoded == {"apiVersion": "apps/v1", "kind": "DeleteOptions", "propagationPolicy": "Foreground"}
 
 
 def test_unknown_fields_are_skipped():
-    """Of all wire types: they are of a newer version."""
     strange = b"\x99\x06" + b"x" * 8 + b"\x95\x06" + b"x" * 4 + field(97, 1) + field(96, "x")
     assert decoding.decode(body("v1", "ConfigMap", strange)) == {"apiVersion": "v1", "kind": "ConfigMap"}
 
 
-def test_unknown_kind_is_named():
-    """Custom resources have no protobuf."""
+def test_unknown_kind_error_names_the_kind():
+    """Custom resources don't support protobuf."""
     with pytest.raises(decoding.UnknownKind, match='no kind "Shop" is registered for version "example'):
         decoding.decode(body("example.com/v1", "Shop"))
 
 
 @pytest.mark.parametrize("cut", range(1, 24, 4))
-def test_cut_bodies_are_errors(cut):
-    """Wherever a body ends too early, it is a ValueError."""
+def test_truncated_body_raises_value_error(cut):
     whole = body("v1", "ConfigMap", field(1, field(1, "name-of-some-length")))
     with pytest.raises(ValueError):
         decoding.decode(whole[: len(whole) - 2 - cut])

@@ -1,4 +1,4 @@
-"""The state in a file: it comes back, and a crash at any moment leaves the old or the new one."""
+"""Test saving and restoring the state file, including after a crash."""
 
 import asyncio
 import json
@@ -18,7 +18,7 @@ from tests.unit.apiserver.http.conftest import DEFINITION, SHOP, new_store
 
 @pytest.fixture
 def store():
-    """A store with a definition, an object of it and a ConfigMap."""
+    """Return a store with a CRD, a custom object and a ConfigMap."""
     made = new_store()
     asyncio.run(manifests.apply(made, [*load_all(DEFINITION), *load_all(SHOP)]))
     made.create(made.endpoint("", "v1", "configmaps"), {"metadata": {"name": "a"}, "data": {"k": "v"}}, "default")
@@ -37,10 +37,7 @@ def reopen(path):
     return state.open_store(path, lambda is_empty: new_store(is_empty=is_empty, collect_garbage=True))
 
 
-def test_state_comes_back(store, tmp_path):
-    """
-    All objects are as they were, with uid and version; custom resources are served and go on being checked.
-    """
+def test_restored_store_has_the_same_objects_and_accepts_writes(store, tmp_path):
     path = tmp_path / "state"
     save(path, store)
     restored = state.open_store(path, lambda is_empty: new_store(is_empty=is_empty))
@@ -103,8 +100,7 @@ def test_a_newer_format_is_rejected_and_left_unchanged(tmp_path):
     assert path.read_bytes() == text and os.listdir(tmp_path) == ["state"]
 
 
-def test_versions_of_before_are_too_old(store, tmp_path):
-    """The history is not kept: a client that resumes has to list again."""
+def test_watch_from_before_a_restart_gets_410(store, tmp_path):
     path = tmp_path / "state"
     save(path, store)
     restored = state.open_store(path, lambda is_empty: new_store(is_empty=is_empty))
@@ -113,8 +109,7 @@ def test_versions_of_before_are_too_old(store, tmp_path):
     assert caught.value.status == 410
 
 
-def test_without_a_file_the_store_is_new(tmp_path):
-    """A first run begins with the namespaces that are always there."""
+def test_missing_file_gives_a_new_store_with_the_default_namespaces(tmp_path):
     made = state.open_store(tmp_path / "absent", lambda is_empty: new_store(is_empty=is_empty))
     assert made.find(made.endpoint("", "v1", "namespaces"), "default") is not None
 
@@ -128,8 +123,7 @@ def test_without_a_file_the_store_is_new(tmp_path):
         pytest.param('{"opkit-state": 1, "objects": 2, "version": 1}\n{}', id="cut"),
     ],
 )
-def test_file_that_is_no_state_is_refused(tmp_path, text):
-    """It is named, and left as it is."""
+def test_damaged_state_file_is_rejected_and_left_unchanged(tmp_path, text):
     path = tmp_path / "state"
     path.write_text(text)
     with pytest.raises(state.StateError, match=r"not a state .* or is damaged"):
@@ -137,8 +131,7 @@ def test_file_that_is_no_state_is_refused(tmp_path, text):
     assert path.read_text() == text
 
 
-def test_failed_write_leaves_the_old_state(store, tmp_path, monkeypatch):
-    """A full disk harms nothing, and leaves no rubbish."""
+def test_failed_write_leaves_the_old_state_and_no_temporary_file(store, tmp_path, monkeypatch):
     path = tmp_path / "state"
     save(path, store)
     before = path.read_bytes()
@@ -169,7 +162,6 @@ while True:
 
 
 def test_crash_leaves_the_old_or_the_new_state(tmp_path):
-    """Killed in the middle of writing again and again, the file is always complete."""
     path = tmp_path / "state"
     for attempt in range(5):
         command = [sys.executable, "-c", WRITER, str(path)]
@@ -184,8 +176,7 @@ def test_crash_leaves_the_old_or_the_new_state(tmp_path):
         assert {json.loads(line)["version"] for line in lines[1:]} == {header["version"]}
 
 
-def test_keeper_goes_on_after_a_failed_write(tmp_path, monkeypatch, caplog):
-    """A disk that is full for a while is reported; the next change is written again."""
+def test_failed_save_is_logged_and_retried_on_the_next_change(tmp_path, monkeypatch, caplog):
     path = tmp_path / "state"
     store = new_store()
     maps = store.endpoint("", "v1", "configmaps")
@@ -196,7 +187,7 @@ def test_keeper_goes_on_after_a_failed_write(tmp_path, monkeypatch, caplog):
                 broken.setattr(os, "replace", lambda *_: (_ for _ in ()).throw(OSError(28, "No space left on device")))
                 store.create(maps, {"metadata": {"name": "lost"}}, "default")
                 async with asyncio.timeout(10):
-                    while "No space left" not in caplog.text:  # noqa: ASYNC110  (logs tell nobody)
+                    while "No space left" not in caplog.text:  # noqa: ASYNC110  (there is no event to wait for)
                         await asyncio.sleep(0.02)
             store.create(maps, {"metadata": {"name": "next"}}, "default")
         assert b'"lost"' in path.read_bytes() and b'"next"' in path.read_bytes()
@@ -204,8 +195,7 @@ def test_keeper_goes_on_after_a_failed_write(tmp_path, monkeypatch, caplog):
     asyncio.run(main())
 
 
-def test_keeper_writes_changes_soon_and_at_the_end(tmp_path):
-    """While the server runs, changes are in the file within a moment; the last ones at the stop."""
+def test_changes_are_saved_promptly_and_on_shutdown(tmp_path):
     path = tmp_path / "state"
     store = new_store()
     maps = store.endpoint("", "v1", "configmaps")
@@ -215,7 +205,7 @@ def test_keeper_writes_changes_soon_and_at_the_end(tmp_path):
             assert path.exists()
             store.create(maps, {"metadata": {"name": "soon"}}, "default")
             async with asyncio.timeout(10):
-                while b'"soon"' not in path.read_bytes():  # noqa: ASYNC110  (files tell nobody of a change)
+                while b'"soon"' not in path.read_bytes():  # noqa: ASYNC110  (there is no event to wait for)
                     await asyncio.sleep(0.02)
             store.create(maps, {"metadata": {"name": "last"}}, "default")
         assert b'"last"' in path.read_bytes()
@@ -224,7 +214,6 @@ def test_keeper_writes_changes_soon_and_at_the_end(tmp_path):
 
 
 def test_the_limits_on_input_do_not_apply_to_a_state_file(tmp_path, monkeypatch):
-    """Stored objects open whole, however large or deep they are."""
     monkeypatch.setattr(limits, "FILE_BYTES", 100)
     (tmp_path / "shop.yaml").write_text(f"{DEFINITION}\n---\n{SHOP}")
     store, path = new_store(), tmp_path / "state"
