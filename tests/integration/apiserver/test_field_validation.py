@@ -1,4 +1,4 @@
-"""Doubts about fields: how they are asked for, how the store hears of them, and how the client does."""
+"""Test how `fieldValidation` and its warnings pass between the client and the store."""
 
 import asyncio
 
@@ -15,13 +15,13 @@ MERGE, APPLY = "application/merge-patch+json", "application/apply-patch+yaml"
 
 
 def options_of(method, path, data, type="application/json"):
-    """The options with which a request reaches the store."""
+    """Return the options that reach the store, or the response if the request is rejected earlier."""
     heard = []
     store = new_store()
 
     def hear(*arguments):
         heard.append(next(item for item in arguments if hasattr(item, "warnings")))
-        raise RecursionError  # which is answered as any refusal is
+        raise RecursionError  # the server turns this into an error response
 
     store.create = store.replace = store.patch = store.apply = hear
 
@@ -38,8 +38,7 @@ def options_of(method, path, data, type="application/json"):
 @pytest.mark.parametrize(
     ("asked", "meant"), [("", "Warn"), ("Warn", "Warn"), ("Strict", "Strict"), ("Ignore", "Ignore")]
 )
-def test_validation_is_asked_for_in_the_query(asked, meant):
-    """Without it, doubts are warnings."""
+def test_field_validation_comes_from_the_query_and_defaults_to_warn(asked, meant):
     assert options_of("POST", f"{MAPS}?fieldValidation={asked}", "{}").field_validation == meant
 
 
@@ -47,8 +46,7 @@ def test_validation_is_asked_for_in_the_query(asked, meant):
     ("method", "path", "kind"),
     [("POST", MAPS, "CreateOptions"), ("PUT", f"{MAPS}/a", "UpdateOptions"), ("PATCH", f"{MAPS}/a", "PatchOptions")],
 )
-def test_other_validations_are_422(method, path, kind):
-    """In the words of a real server."""
+def test_unknown_field_validation_value_is_422(method, path, kind):
     status, answer = options_of(method, f"{path}?fieldValidation=strict", "{}", MERGE if method == "PATCH" else YAML)
     assert (status, answer["details"]["kind"]) == (422, kind)
     supported = 'supported values: "", "Ignore", "Strict", "Warn"'
@@ -77,14 +75,12 @@ def test_other_validations_are_422(method, path, kind):
         ),
     ],
 )
-def test_doubts_of_the_reader_reach_the_store(method, type, data, warnings):
-    """Each kind of text has its own words for them."""
+def test_decoder_warnings_reach_the_store(method, type, data, warnings):
     path = MAPS if method == "POST" else f"{MAPS}/a?fieldManager=me"
     assert list(options_of(method, path, data, type).warnings) == warnings
 
 
-def test_doubts_about_an_apply_have_their_own_words():
-    """They never reach the store."""
+def test_strict_apply_with_duplicate_keys_is_rejected_before_the_store():
     text = "apiVersion: v1\nkind: ConfigMap\ndata: {}\ndata: {}\n"
     status, answer = options_of("PATCH", f"{MAPS}/a?fieldManager=me&fieldValidation=Strict", text, APPLY)
     line = 'error converting YAML to JSON: yaml: unmarshal errors:\n  line 4: key "data" already set in map'
@@ -92,7 +88,7 @@ def test_doubts_about_an_apply_have_their_own_words():
 
 
 def warnings_of(texts):
-    """The headers of an answer about which the store has this to say."""
+    """Return the Warning headers of a create, a rejected create and a list, if creates warn with `texts`."""
     store = new_store()
     create = store.create
 
@@ -114,20 +110,17 @@ def warnings_of(texts):
     return asyncio.run(main())
 
 
-def test_warnings_are_headers():
-    """Each once, of a refusal too, and never of the next request."""
+def test_warnings_are_deduplicated_headers_of_their_own_request():
     found, refused, after = warnings_of(['duplicate field "a\\b"', 'duplicate field "a\\b"', "other"])
     assert found == refused == [r'299 - "duplicate field \"a\\b\""', '299 - "other"']
     assert after == []
 
 
-def test_errors_of_yaml_are_warnings_of_their_own():
-    """One for each line."""
+def test_each_yaml_error_line_is_a_separate_warning():
     found, _, _ = warnings_of(["yaml: unmarshal errors:\n  line 2: a\n  line 3: b"])
     assert found == ['299 - "line 2: a"', '299 - "line 3: b"']
 
 
-def test_too_many_warnings_are_cut():
-    """So that the head of the answer stays small."""
+def test_warnings_are_truncated_in_length_and_number():
     found, _, _ = warnings_of([f"{number:03}" + "x" * 1000 for number in range(100)])
     assert {len(header) for header in found} == {len('299 - ""') + 256} and len(found) == 16

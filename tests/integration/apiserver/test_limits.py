@@ -135,7 +135,7 @@ REQUESTS = {
 
 
 @pytest.mark.parametrize("case", REQUESTS)
-def test_request_bodies(api, case):
+def test_request_body_depth_is_limited(api, case):
     method, path, type, make = REQUESTS[case]
 
     def send(spec):

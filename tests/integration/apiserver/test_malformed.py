@@ -1,4 +1,4 @@
-"""Whatever is sent, the answer is a Status with the right code: never a 500, never a hang."""
+"""Test that malformed requests get the right error status, and never a 500 or a hang."""
 
 import http.client
 import json
@@ -20,7 +20,7 @@ def server():
 
 @pytest.fixture
 def ask(server):
-    """Send one request on a connection of its own."""
+    """Return a function that sends one request on a new connection."""
     address = urllib.parse.urlsplit(server.url)
 
     def send(method, path, body=None, **headers):
@@ -63,7 +63,6 @@ def ask(server):
     ],
 )
 def test_bad_bodies_are_400(ask, body):
-    """Bodies of any shape are refused, none breaks the server."""
     status, answer = ask("POST", WHERE, body, Content_Type="application/json")
     assert (status, answer["kind"], answer["reason"]) == (400, "Status", "BadRequest")
 
@@ -81,7 +80,6 @@ def test_bad_bodies_are_400(ask, body):
     ],
 )
 def test_bad_yaml_is_400(ask, text):
-    """YAML that is no JSON is refused; aliases are, too."""
     status, answer = ask("POST", WHERE, text, Content_Type="application/yaml")
     assert (status, answer["reason"]) == (400, "BadRequest")
 
@@ -96,14 +94,13 @@ def test_bad_yaml_is_400(ask, text):
         pytest.param(b"k8s\x00\x0a\x0a\x0a\x02v1\x12\x04Shop\x12\x00", 400, id="unknown-kind"),
     ],
 )
-def test_bad_protobuf_is_refused_cleanly(ask, body, code):
-    """What is no built-in object is a clean refusal."""
+def test_invalid_protobuf_is_400(ask, body, code):
     status, answer = ask("POST", WHERE, body, Content_Type="application/vnd.kubernetes.protobuf")
     assert (status, answer["kind"]) == (code, "Status")
 
 
 def test_body_of_50_mb_is_413(server):
-    """It is refused without being held in memory, whether its length is announced or not."""
+    """The body isn't buffered, with or without a Content-Length."""
     address = urllib.parse.urlsplit(server.url)
     head = f"POST {WHERE} HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {server.token}\r\n"
     for length in ("Content-Length: 52428800", "Transfer-Encoding: chunked"):
@@ -114,7 +111,7 @@ def test_body_of_50_mb_is_413(server):
                 for _ in range(800):
                     connection.sendall(block)
             except (BrokenPipeError, ConnectionResetError):
-                pass  # it has answered and closed in the middle
+                pass  # the server has already responded and closed
             assert b" 413 " in connection.recv(200).splitlines()[0]
 
 
@@ -137,8 +134,7 @@ def test_body_of_50_mb_is_413(server):
         "watch=1&timeoutSeconds=soon",
     ],
 )
-def test_absurd_queries_are_400(ask, query):
-    """Selectors, numbers and tokens that make no sense are refused."""
+def test_invalid_query_parameters_are_400(ask, query):
     status, answer = ask("GET", f"{WHERE}?{query}")
     assert (status, answer["reason"]) == (400, "BadRequest")
 
@@ -148,7 +144,7 @@ def test_absurd_queries_are_400(ask, query):
     ["/nope", "/apis/no.group/v1/things", "/api/v1/a/b/c/d/e/f", "//", "/api/v1/namespaces//x", "/%00"],
 )
 def test_unknown_paths_are_404(ask, path):
-    """What is nowhere is not found (the root is, by any number of slashes)."""
+    """The exception is `//`, which is the root."""
     assert ask("GET", path)[0] == (200 if path == "//" else 404)
 
 
@@ -164,7 +160,6 @@ def test_unknown_paths_are_404(ask, path):
     ],
 )
 def test_unsupported_methods_are_405(ask, method, path):
-    """Verbs that a resource does not have are not allowed."""
     assert ask(method, path, b"{}")[0] == 405
 
 
@@ -173,20 +168,17 @@ def test_unsupported_methods_are_405(ask, method, path):
     [None, "", "Bearer", "Bearer wrong", "Basic dXNlcjpwYXNz", "Bearer " + "x" * 4000, "Bearer \u00e9"],
 )
 def test_wrong_tokens_are_401(ask, authorization):
-    """Without the token nothing is told."""
     status, answer = ask("GET", WHERE, Authorization=authorization)
     assert (status, answer["reason"]) == (401, "Unauthorized")
 
 
-def test_health_and_version_need_no_token(ask):
-    """But a wrong one is wrong there, too."""
+def test_health_and_version_need_no_token_but_reject_a_wrong_one(ask):
     for path in ("/healthz", "/readyz", "/version"):
         assert ask("GET", path, Authorization=None)[0] == 200
         assert ask("GET", path, Authorization="Bearer wrong")[0] == 401
 
 
-def test_garbage_instead_of_http(server, ask):
-    """What is no HTTP at all gets an error, and harms nobody."""
+def test_non_http_input_gets_an_error_and_the_server_continues(server, ask):
     address = urllib.parse.urlsplit(server.url)
     with socket.create_connection((address.hostname, address.port), timeout=20) as connection:
         connection.sendall(b"\x16\x03\x01 this is no http\r\n\r\n")
@@ -195,14 +187,13 @@ def test_garbage_instead_of_http(server, ask):
 
 
 def test_lone_surrogates_are_stored_as_replacement_characters(ask):
-    """Text that is no Unicode is mended, as in Go."""
+    """This matches Go."""
     body = b'{"metadata": {"name": "odd"}, "data": {"k": "a\\ud800b"}}'
     status, answer = ask("POST", WHERE, body, Content_Type="application/json")
     assert status == 201 and answer["data"] == {"k": "a\ufffdb"}
 
 
-def test_exploding_json_patch_is_413(ask):
-    """Copies of copies are stopped before they fill the memory."""
+def test_exponentially_growing_json_patch_is_413(ask):
     ask("POST", WHERE, json.dumps({"metadata": {"name": "bomb"}, "data": {"k": "x" * 1000}}))
     patch = [{"op": "add", "path": "/a", "value": ["x" * 100]}]
     patch += [{"op": "copy", "from": "/a", "path": "/a/-"} for _ in range(40)]

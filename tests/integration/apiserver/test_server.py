@@ -1,4 +1,4 @@
-"""The server's life: it starts, lets in, watches, fails on demand, and stops cleanly."""
+"""Test the embedded server's startup, authentication, watches, fault injection and shutdown."""
 
 import asyncio
 import json
@@ -20,7 +20,7 @@ def body(name):
 
 
 class Client:
-    """A client of a server in the same loop."""
+    """Send requests to a server on the same event loop."""
 
     def __init__(self, server, session):
         self.server = server
@@ -63,7 +63,7 @@ async def next_event(response):
 
 
 def test_kubeconfig_is_private(tmp_path):
-    """The kubeconfig holds the token, so only its owner may read it, even if it was there before."""
+    """It contains the token, so an existing file also gets mode 0600."""
     path = tmp_path / "kubeconfig"
     path.write_text("old")
     path.chmod(0o644)
@@ -76,8 +76,8 @@ def test_kubeconfig_is_private(tmp_path):
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-def test_token_in_the_path_lets_in():
-    """kubectl sends no header over plain HTTP; openapi paths keep the prefix."""
+def test_token_in_the_path_authenticates():
+    """kubectl sends no Authorization header over plain HTTP."""
 
     async def test(client):
         prefix = f"{client.server.url}/{client.server.token}"
@@ -92,8 +92,7 @@ def test_token_in_the_path_lets_in():
     run(test)
 
 
-def test_port_that_is_taken_is_an_error():
-    """It is told, and nothing is left open."""
+def test_port_in_use_raises_os_error():
 
     async def test(client):
         port = int(client.server.url.rpartition(":")[2])
@@ -104,7 +103,6 @@ def test_port_that_is_taken_is_an_error():
 
 
 def test_stop_ends_watches_cleanly():
-    """On shutdown watches end with a clean last chunk, at once."""
 
     async def test(client):
         async with client.watch() as response:
@@ -115,22 +113,20 @@ def test_stop_ends_watches_cleanly():
     run(test)
 
 
-def test_watch_of_a_client_that_has_gone_is_forgotten():
-    """It does not stay until its next event."""
+def test_watch_is_removed_when_the_client_disconnects():
 
     async def test(client):
         response = await client.watch()
         assert client.server.store.statistics()["watchers"] == 1
         response.close()
         async with asyncio.timeout(10):
-            while client.server.store.statistics()["watchers"]:  # noqa: ASYNC110  (the server tells nobody of this)
+            while client.server.store.statistics()["watchers"]:  # noqa: ASYNC110  (there is no event to wait for)
                 await asyncio.sleep(0.01)
 
     run(test)
 
 
-def test_change_reaches_200_watchers():
-    """Each watcher gets every event, in order."""
+def test_200_watchers_get_every_event_in_order():
 
     async def test(client):
         responses = [await client.watch() for _ in range(200)]
@@ -144,8 +140,7 @@ def test_change_reaches_200_watchers():
     run(test)
 
 
-def test_slow_watcher_loses_its_stream_and_harms_nobody():
-    """A buffer has an end; writers never wait."""
+def test_slow_watcher_is_disconnected_without_blocking_writers():
 
     async def main():
         store = new_store(buffer_limit=5)
@@ -153,7 +148,7 @@ def test_slow_watcher_loses_its_stream_and_harms_nobody():
             client = Client(server, session)
             async with client.watch(resourceVersion=str(store.version)) as response:
                 endpoint = store.endpoint("", "v1", "configmaps")
-                for number in range(20):  # without giving the server's tasks a turn
+                for number in range(20):  # without yielding to the server's tasks
                     store.create(endpoint, body(f"m{number}"), "default")
                 events = [event async for event in events_of(response)]
         assert len(events) <= 6
@@ -167,8 +162,7 @@ async def events_of(response):
         yield event
 
 
-def test_refusal_on_demand():
-    """A planned failure is answered as a Status, with Retry-After; nothing is carried out."""
+def test_injected_error_has_retry_after_and_skips_the_write():
     faults = FaultPlan()
 
     async def test(client):
@@ -180,8 +174,7 @@ def test_refusal_on_demand():
     run(test, faults=faults)
 
 
-def test_lost_answer_on_demand():
-    """The write is carried out, and the client sees a broken connection."""
+def test_lost_response_applies_the_write_and_unreachable_does_not():
     faults = FaultPlan()
 
     async def test(client):
@@ -197,8 +190,7 @@ def test_lost_answer_on_demand():
     run(test, faults=faults)
 
 
-def test_stream_faults_on_demand():
-    """Streams are cut, expired, silenced, and fail with a status."""
+def test_injected_faults_disconnect_expire_and_silence_watches():
     faults = FaultPlan()
 
     async def test(client):
@@ -224,8 +216,7 @@ def test_stream_faults_on_demand():
     run(test, faults=faults)
 
 
-def test_events_are_held_and_injected_on_demand():
-    """A held stream sends nothing until it is released; an injected event is one that never happened."""
+def test_watch_events_can_be_held_and_injected():
     faults = FaultPlan()
 
     async def test(client):
@@ -243,8 +234,7 @@ def test_events_are_held_and_injected_on_demand():
     run(test, faults=faults)
 
 
-def test_errors_of_our_own_are_500_and_logged(monkeypatch, caplog):
-    """A defect is told as such, once in the log, and the server goes on."""
+def test_internal_error_is_500_and_logged(monkeypatch, caplog):
 
     async def test(client):
         with monkeypatch.context() as patched:
@@ -257,8 +247,7 @@ def test_errors_of_our_own_are_500_and_logged(monkeypatch, caplog):
     assert "failed in the embedded API server" in caplog.text
 
 
-def test_answers_in_yaml():
-    """For who prefers it: objects, lists and refusals, but no watches."""
+def test_responses_are_yaml_if_the_client_prefers_it():
 
     async def ask(client, path):
         headers = {"Authorization": f"Bearer {client.server.token}", "Accept": "application/yaml, */*;q=0.1"}

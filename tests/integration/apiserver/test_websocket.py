@@ -1,4 +1,4 @@
-"""Watches over WebSocket, as Java's fabric8 asks for them: all that a watch has, in text messages."""
+"""Test watches over WebSocket, which Java's fabric8 client uses."""
 
 import asyncio
 import base64
@@ -11,7 +11,7 @@ from .test_server import MAPS, body, run
 
 
 def connect(client, headers=None, **query):
-    """A WebSocket for a watch."""
+    """Open a watch over WebSocket."""
     headers = {"Authorization": f"Bearer {client.server.token}", "Origin": "http://localhost", **(headers or {})}
     headers = {name: value for name, value in headers.items() if value is not None}
     protocols = query.pop("protocols", ())
@@ -25,7 +25,6 @@ async def next_event(socket):
 
 
 def test_each_event_is_a_text_message():
-    """First what exists, then what changes; other objects' events do not come."""
 
     async def test(client):
         await client.ask("POST", MAPS, body("a"))
@@ -39,8 +38,7 @@ def test_each_event_is_a_text_message():
     run(test)
 
 
-def test_it_ends_with_its_time():
-    """By a goodbye of the server, after a last bookmark."""
+def test_timeout_sends_a_bookmark_and_closes_the_socket():
 
     async def test(client):
         version = (await client.ask("GET", MAPS))[1]["metadata"]["resourceVersion"]
@@ -53,8 +51,7 @@ def test_it_ends_with_its_time():
     run(test)
 
 
-def test_an_expired_version_is_told_inside():
-    """In an ERROR event, after which the server says goodbye."""
+def test_expired_version_sends_an_error_event_and_closes_the_socket():
 
     async def test(client):
         async with connect(client, resourceVersion="1") as socket:
@@ -65,8 +62,7 @@ def test_an_expired_version_is_told_inside():
     run(test)
 
 
-def test_stopping_the_server_says_goodbye():
-    """At once, as to all watches."""
+def test_server_shutdown_closes_the_socket():
 
     async def test(client):
         async with connect(client) as socket:
@@ -77,20 +73,18 @@ def test_stopping_the_server_says_goodbye():
     run(test)
 
 
-def test_a_client_that_says_goodbye_is_forgotten():
-    """Without waiting for the next event."""
+def test_watch_is_removed_when_the_client_closes_the_socket():
 
     async def test(client):
         async with connect(client):
             assert client.server.store.statistics()["watchers"] == 1
-        while client.server.store.statistics()["watchers"]:  # noqa: ASYNC110  (the server tells nobody of this)
+        while client.server.store.statistics()["watchers"]:  # noqa: ASYNC110  (there is no event to wait for)
             await asyncio.sleep(0.01)
 
     run(test)
 
 
-def test_faults_reach_it():
-    """An error is told in the stream; a broken connection is broken."""
+def test_injected_faults_apply_to_websocket_watches():
 
     async def test(client):
         async with connect(client) as socket:
@@ -113,8 +107,7 @@ def test_faults_reach_it():
         pytest.param({"Accept": "application/yaml"}, (), 406, id="unknown-format"),
     ],
 )
-def test_handshakes_that_are_refused(headers, protocols, status):
-    """With the code of a real server."""
+def test_invalid_handshakes_are_rejected(headers, protocols, status):
 
     async def test(client):
         with pytest.raises(aiohttp.WSServerHandshakeError) as caught:
@@ -124,8 +117,8 @@ def test_handshakes_that_are_refused(headers, protocols, status):
     run(test)
 
 
-def test_the_token_may_be_named_as_a_protocol():
-    """Browsers can't send headers; the other protocol is the one that is agreed on."""
+def test_token_can_be_sent_as_a_subprotocol():
+    """Browsers can't set headers on a WebSocket."""
 
     async def test(client):
         token = base64.urlsafe_b64encode(client.server.token.encode()).decode().rstrip("=")
