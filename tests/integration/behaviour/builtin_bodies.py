@@ -1,4 +1,4 @@
-"""Bodies of built-in kinds: small ones that a server takes, and one of a Pod that has a bit of everything."""
+"""Provide minimal valid bodies of built-in kinds, and a Pod that uses most features."""
 
 import copy
 
@@ -94,14 +94,14 @@ def body(version, kind, **fields):
 
 
 def deployment(container=None, pod=None, **spec):
-    """One container, with whatever a test wants of it, of its Pod and of the rest."""
+    """Return a Deployment with one container, and extra container, Pod and spec fields."""
     containers = [{**POD["containers"][0], **(container or {})}]
     template = {"metadata": {"labels": LABELS}, "spec": {"containers": containers, **(pod or {})}}
     return body("apps/v1", "Deployment", spec={"selector": SELECTOR, "template": template, **spec})
 
 
 def claimed(**spec):
-    """A StatefulSet with a volume for each of its Pods."""
+    """Return a StatefulSet with a volume claim template."""
     templates = [{"metadata": {"name": "v"}, "spec": CLAIM}]
     given = {"selector": SELECTOR, "template": TEMPLATE, "serviceName": "s", "volumeClaimTemplates": templates}
     return body("apps/v1", "StatefulSet", spec={**given, **spec})
@@ -226,7 +226,7 @@ ALL = [
     body("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", webhooks=[WEBHOOK]),
     body("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", webhooks=[WEBHOOK]),
 ]
-"""At least one of each kind."""
+"""At least one body of each kind."""
 
 
 def path_of(body):

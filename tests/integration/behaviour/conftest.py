@@ -16,7 +16,7 @@ from . import definitions
 
 @contextlib.contextmanager
 def prepared(server):
-    """A client of the server, with the suite's own resources established."""
+    """Yield a client of the server once the suite's CRDs are established."""
     api = Api(server.url, server.token, getattr(server, "certificate", None))
     try:
         api.minor = int(api.get("/version").ok(200)["gitVersion"].split(".")[1])
@@ -39,14 +39,14 @@ def api(server_class):
 
 @pytest.fixture
 def namespace(api):
-    """A namespace of the test's own."""
+    """Create a namespace for this test."""
     name = unique("test")
     api.post("/api/v1/namespaces", {"metadata": {"name": name}}).ok(201)
     return name
 
 
 class Collection:
-    """One resource in one namespace: paths and bodies."""
+    """Build paths and bodies for one resource in one namespace."""
 
     def __init__(self, api, plural, kind, namespace, version="v1", group=GROUP):
         self.api = api
@@ -77,7 +77,7 @@ class Collection:
         return [item["metadata"]["name"] for item in self.api.get(self.path, **query).ok(200)["items"]]
 
     def version(self):
-        """The version of the list now."""
+        """Return the current resource version of the list."""
         return self.api.get(self.path).ok(200)["metadata"]["resourceVersion"]
 
     def watch(self, **query):
@@ -91,19 +91,19 @@ def widgets(api, namespace):
 
 @pytest.fixture
 def gadgets(api, namespace):
-    """Without a status subresource."""
+    """Return a resource without a status subresource."""
     return Collection(api, "gadgets", "Gadget", namespace)
 
 
 @pytest.fixture
 def stricts(api, namespace):
-    """With a schema that prunes, validates and has defaults."""
+    """Return a resource whose schema prunes, validates and sets defaults."""
     return Collection(api, "stricts", "Strict", namespace)
 
 
 @pytest.fixture
 def planets(api):
-    """Cluster-scoped."""
+    """Return a cluster-scoped resource."""
     return Collection(api, "planets", "Planet", None)
 
 

@@ -1,4 +1,4 @@
-"""The custom resources of the behaviour suite."""
+"""Define the CRDs of the conformance suite."""
 
 from tests.support.client import GROUP
 

@@ -1,8 +1,8 @@
 """
-Write down what the newest kube-apiserver says of the cases in `cases/` and of the objects in `projects/`, or of some
-topics only: `python -m tests.integration.behaviour.measure [TOPIC...]`.
+Record kube-apiserver's responses to the cases in `cases/` and the objects in `projects/`.
 
-Needs version 1.37 in KUBEBUILDER_ASSETS. Run it after adding cases, or to make the simulation follow a newer version.
+Usage: `python -m tests.integration.behaviour.measure [TOPIC...]`, with version 1.37 in KUBEBUILDER_ASSETS.
+Run it after adding cases, or to make the simulated server follow a newer version.
 """
 
 import io
@@ -19,7 +19,7 @@ WIDTH = 118
 
 
 class Dumper(yaml.SafeDumper):
-    """Writes what fits into a line as one line."""
+    """Write short collections in flow style."""
 
     def represent_mapping(self, tag, mapping, flow_style=None):
         return super().represent_mapping(tag, mapping, flow_style=len(str(mapping)) < WIDTH - 24)
@@ -32,7 +32,7 @@ class Dumper(yaml.SafeDumper):
 
 
 def render(cases):
-    """A list of cases as YAML: each with its keys, and each of its objects, on lines of their own."""
+    """Render cases as YAML, with each key and each object on its own line."""
     stream = io.StringIO()
     dumper = Dumper(stream, width=WIDTH, allow_unicode=True, sort_keys=False)
     node = dumper.represent_data(cases)
@@ -49,7 +49,7 @@ def render(cases):
 
 
 def measure(bench, topic, cases):
-    """Put the server's answers into the cases."""
+    """Record the server's responses in the cases."""
     changes = [case for case in cases if "before" in case]
     for case, (read, answers) in zip(changes, bench.judge_changes(changes) if changes else (), strict=True):
         case["read"] = read
@@ -60,25 +60,25 @@ def measure(bench, topic, cases):
         if "before" in case:
             continue
         refused = bench.judge_schema(case["schema"]) if "schema" in case else bench.judge_definition(case["definition"])
-        told(case, refused)
+        record_rejection(case, refused)
         for item in case.get("objects", ()) if refused is None else ():
             item.pop("stored", None)
-            told(item, None)
+            record_rejection(item, None)
             item |= bench.judge_object(topic, number, item["given"])
         if "updates" in case:
             answers = bench.judge_updates(case["definition"], [item["given"] for item in case["updates"]])
             for item, refused in zip(case["updates"], answers, strict=True):
-                told(item, refused)
+                record_rejection(item, refused)
 
 
-def told(case, refused):
+def record_rejection(case, refused):
     case.pop("refused", None)
     if refused is not None:
         case["refused"] = refused
 
 
 def measure_projects(api):
-    """The same for the objects of all projects, whose schemas stay as they are written."""
+    """Record the server's responses for the objects in `projects/`, leaving their schemas unchanged."""
     names = sorted(path.stem for path in PROJECTS.glob("*.yaml"))
     loaded = {name: load(name, PROJECTS) for name in names}
     projects = Projects(api, loaded)

@@ -1,4 +1,4 @@
-"""The built-in kinds that operators touch."""
+"""Test the built-in kinds that operators commonly use."""
 
 import base64
 import concurrent.futures
@@ -11,8 +11,7 @@ from tests.support.client import STRATEGIC, unique
 from .conftest import Collection
 
 
-def test_resource_version_is_one_counter_of_the_server(widgets, configmaps):
-    """Writes of whatever kind count on."""
+def test_resource_version_increases_across_kinds(widgets, configmaps):
     versions = [
         int(made["metadata"]["resourceVersion"])
         for made in (
@@ -26,7 +25,6 @@ def test_resource_version_is_one_counter_of_the_server(widgets, configmaps):
 
 
 def test_config_map_has_no_generation_and_only_string_values(api, configmaps):
-    """Data is text; other values can't even be read."""
     made = configmaps.create("a", data={"k": "v"})
     assert "generation" not in made["metadata"]
     assert "generation" not in configmaps.patch("a", {"data": {"k": "w"}})["metadata"]
@@ -41,7 +39,6 @@ def text_field(number, data):
 
 
 def test_protobuf_body_is_decoded(api, configmaps):
-    """kubectl create sends protobuf and accepts JSON."""
     meta = text_field(1, "proto") + text_field(11, text_field(1, "k") + text_field(2, "v"))
     config_map = text_field(1, meta) + text_field(2, text_field(1, "key") + text_field(2, "value"))
     kind = text_field(1, "v1") + text_field(2, "ConfigMap")
@@ -54,7 +51,6 @@ def test_protobuf_body_is_decoded(api, configmaps):
 
 
 def test_secret_string_data_becomes_base64_data(api, namespace):
-    """stringData is written, never read."""
     secrets = Collection(api, "secrets", "Secret", namespace, group="")
     made = secrets.create("a", stringData={"k": "text"})
     assert made["type"] == "Opaque" and "stringData" not in made
@@ -68,10 +64,7 @@ def leases(api, namespace):
     return Collection(api, "leases", "Lease", namespace, group="coordination.k8s.io")
 
 
-def test_lease_is_created_and_renewed_under_the_lock(api, leases):
-    """
-    Times have microseconds; of several renewals at one version exactly one wins; there is no generation.
-    """
+def test_only_one_concurrent_lease_renewal_succeeds(api, leases):
     spec = {"holderIdentity": "me", "leaseDurationSeconds": 15, "renewTime": "2030-01-02T03:04:05.678901Z"}
     made = leases.create("a", spec)
     assert made["spec"] == spec and "generation" not in made["metadata"]
@@ -87,8 +80,7 @@ def test_lease_is_created_and_renewed_under_the_lock(api, leases):
         assert sorted(pool.map(renew, range(5))) == [200, 409, 409, 409, 409]
 
 
-def test_lease_is_checked(api, leases):
-    """A duration is positive, a time has microseconds."""
+def test_invalid_lease_duration_or_time_is_rejected(api, leases):
     api.post(leases.path, leases.body("b", {"leaseDurationSeconds": 0})).refused(422, reason="Invalid")
     assert api.post(leases.path, leases.body("b", {"renewTime": "yesterday"})).status == 400
 
@@ -110,8 +102,7 @@ def event(namespace, name, about_namespace):
     }
 
 
-def test_events(api, namespace):
-    """Events are created in the namespace of what they are about, and counted by patches."""
+def test_event_is_created_in_its_objects_namespace_and_can_be_patched(api, namespace):
     path = f"/api/v1/namespaces/{namespace}/events"
     made = api.post(path, event(namespace, "a", namespace)).ok(201)
     assert made["message"] == "all is well" and "generation" not in made["metadata"]
@@ -121,8 +112,7 @@ def test_events(api, namespace):
     assert api.patch(f"{path}/a", {"count": 3}, type=STRATEGIC).ok(200)["count"] == 3
 
 
-def test_events_have_two_faces(api, namespace):
-    """One object is read in the core group and in events.k8s.io, in other words."""
+def test_event_is_readable_in_both_api_groups(api, namespace):
     api.post(f"/api/v1/namespaces/{namespace}/events", event(namespace, "a", namespace)).ok(201)
     path = f"/apis/events.k8s.io/v1/namespaces/{namespace}/events"
     body = api.get(f"{path}/a").ok(200)
@@ -134,8 +124,7 @@ def test_events_have_two_faces(api, namespace):
     assert "message" not in body and [item["note"] for item in api.get(path).ok(200)["items"]] == ["all is well"]
 
 
-def test_namespace_phases(api):
-    """A namespace is Active; deleted it is Terminating, and nothing can be created in it."""
+def test_terminating_namespace_rejects_new_objects(api):
     name = unique("gone")
     made = api.post("/api/v1/namespaces", {"metadata": {"name": name, "finalizers": ["example.com/stay"]}}).ok(201)
     assert made["status"]["phase"] == "Active" and made["spec"]["finalizers"] == ["kubernetes"]
@@ -146,8 +135,7 @@ def test_namespace_phases(api):
     assert "because it is being terminated" in status["message"]
 
 
-def test_namespace_ends_when_its_finalizers_are_gone(api):
-    """Both lists of finalizers have to be empty."""
+def test_namespace_is_removed_when_its_finalizers_are_gone(api):
     name = unique("gone")
     api.post("/api/v1/namespaces", {"metadata": {"name": name}}).ok(201)
     body = api.delete(f"/api/v1/namespaces/{name}").ok(200)
@@ -157,13 +145,11 @@ def test_namespace_ends_when_its_finalizers_are_gone(api):
 
 
 def test_default_and_kube_system_namespaces_exist(api):
-    """They are there from the start."""
     items = api.get("/api/v1/namespaces").ok(200)["items"]
     assert {"default", "kube-system"} <= {item["metadata"]["name"] for item in items}
 
 
-def test_lasting_namespaces_can_not_be_deleted(api):
-    """Some namespaces are there to stay."""
+def test_system_namespaces_cannot_be_deleted(api):
     for name in ("default", "kube-system", "kube-public"):
         status = api.delete(f"/api/v1/namespaces/{name}").refused(403, reason="Forbidden")
         assert "this namespace may not be deleted" in status["message"]
@@ -182,8 +168,7 @@ def deployment(labels=None):
     return {"selector": {"matchLabels": {"app": "a"}}, "template": template}
 
 
-def test_deployment(api, deployments):
-    """It has defaults, a generation, a status of its own, and a selector that fits and never changes."""
+def test_deployment_has_defaults_generation_status_and_selector_validation(api, deployments):
     made = deployments.create("a", deployment())
     spec = made["spec"]
     assert spec["replicas"] == 1 and spec["strategy"]["type"] == "RollingUpdate"
@@ -198,8 +183,7 @@ def test_deployment(api, deployments):
     api.post(deployments.path, deployments.body("b", no_selector)).refused(422, reason="Invalid")
 
 
-def test_scale_subresource(api, widgets):
-    """The scale of a custom resource is read and written; the generation counts."""
+def test_scale_subresource_reads_and_writes_replicas(api, widgets):
     widgets.create("a", {"replicas": 1})
     scale = api.get(widgets.at("a", "scale")).ok(200)
     assert (scale["kind"], scale["apiVersion"]) == ("Scale", "autoscaling/v1")
@@ -212,7 +196,6 @@ def test_scale_subresource(api, widgets):
     api.put(widgets.at("a", "scale"), scale).refused(409, reason="Conflict")
 
 
-def test_times_are_whole_seconds(configmaps):
-    """Stamps of objects have no fraction."""
+def test_creation_timestamp_has_whole_seconds(configmaps):
     made = configmaps.create("a")["metadata"]["creationTimestamp"]
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", made)

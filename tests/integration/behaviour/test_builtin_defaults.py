@@ -1,9 +1,4 @@
-"""
-What a server fills in, kind by kind.
-
-An operator that compares what it wants with what is there has to meet all of it in tests, or it finds a difference each
-time in a cluster.
-"""
+"""Test the defaults of built-in kinds. Operators that compare desired and actual state must see them in tests too."""
 
 import pytest
 
@@ -135,8 +130,7 @@ ENDING = {"spec": {**SPEC, "restartPolicy": "Never"}}
         ),
     ],
 )
-def test_specs(api, given, expected):
-    """The smallest one that is taken, and what becomes of it."""
+def test_minimal_spec_gets_defaults(api, given, expected):
     assert api.post(path_of(given), given, dryRun="All").ok(201)["spec"] == expected
 
 
@@ -170,8 +164,7 @@ PROBE = {"failureThreshold": 3, "periodSeconds": 10, "successThreshold": 1, "tim
         ),
     ],
 )
-def test_containers(api, given, expected):
-    """Each of their parts has defaults."""
+def test_container_fields_get_defaults(api, given, expected):
     made = api.post(path_of(deployment()), deployment(given), dryRun="All").ok(201)
     assert made["spec"]["template"]["spec"]["containers"] == [{**CONTAINER, **given, **expected}]
 
@@ -190,14 +183,12 @@ def test_containers(api, given, expected):
         ),
     ],
 )
-def test_volumes(api, given, expected):
-    """Their files can be read by all."""
+def test_volumes_get_defaults(api, given, expected):
     made = api.post(path_of(deployment()), deployment(pod={"volumes": [{"name": "v", **given}]}), dryRun="All").ok(201)
     assert made["spec"]["template"]["spec"]["volumes"] == [{"name": "v", **expected}]
 
 
-def test_pods_ask_for_what_they_are_limited_to(api):
-    """Only a Pod itself: a template says it to each of its Pods."""
+def test_requests_default_to_limits_in_pods_but_not_in_templates(api):
     container = {"name": "c", "image": "i", "resources": {"limits": {"cpu": "1", "memory": "1Gi"}}}
     pod = body("v1", "Pod", spec={"containers": [container]})
     made = api.post(path_of(pod), pod, dryRun="All").ok(201)
@@ -208,8 +199,7 @@ def test_pods_ask_for_what_they_are_limited_to(api):
     assert "requests" not in made["spec"]["template"]["spec"]["containers"][0]["resources"]
 
 
-def test_pods_are_pending(api):
-    """With tolerations and a priority that nobody has asked for."""
+def test_new_pod_is_pending_with_default_tolerations_and_priority(api):
     pod = body("v1", "Pod", spec=POD)
     made = api.post(path_of(pod), pod, dryRun="All").ok(201)
     assert made["status"] == {"phase": "Pending", "qosClass": "BestEffort"}
@@ -217,8 +207,7 @@ def test_pods_are_pending(api):
     assert [toleration["tolerationSeconds"] for toleration in made["spec"]["tolerations"]] == [300, 300]
 
 
-def test_jobs_select_their_pods_by_their_uid(api, namespace):
-    """The labels are given to the template, and to the Job if it has none."""
+def test_job_gets_a_selector_and_labels_from_its_uid(api, namespace):
     made = api.post(f"/apis/batch/v1/namespaces/{namespace}/jobs", body("batch/v1", "Job", spec=JOB)).ok(201)
     uid, spec = made["metadata"]["uid"], made["spec"]
     assert spec["selector"] == {"matchLabels": {"batch.kubernetes.io/controller-uid": uid}}
@@ -230,7 +219,7 @@ def test_jobs_select_their_pods_by_their_uid(api, namespace):
 
 
 class Services:
-    """The Services of a namespace, created and replaced."""
+    """Create and replace a Service in one namespace."""
 
     def __init__(self, api, namespace):
         self.api = api
@@ -248,8 +237,7 @@ def services(api, namespace):
     return Services(api, namespace)
 
 
-def test_services_get_an_address(services):
-    """One that they keep, though who replaces a Service does not say it again."""
+def test_service_gets_a_cluster_ip_and_keeps_it_on_replace(services):
     made = services.create()
     address = made["clusterIP"]
     assert address.startswith("10.") and made == {
@@ -266,8 +254,7 @@ def test_services_get_an_address(services):
     assert services.replace(selector={"c": "d"}) == {**made, "selector": {"c": "d"}}
 
 
-def test_services_get_ports_on_the_nodes(services):
-    """They keep them as well, and lose them with the type that has them."""
+def test_node_port_is_kept_until_the_type_no_longer_needs_it(services):
     made = services.create(type="NodePort")
     port = made["ports"][0]["nodePort"]
     assert 30000 <= port <= 32767 and made["externalTrafficPolicy"] == "Cluster"
@@ -275,8 +262,7 @@ def test_services_get_ports_on_the_nodes(services):
     assert "nodePort" not in services.replace(type="ClusterIP")["ports"][0]
 
 
-def test_services_without_an_address(services):
-    """It is asked for by a word."""
+def test_headless_service_has_no_cluster_ip(services):
     made = services.create(clusterIP="None")
     assert made["clusterIPs"] == ["None"] and made["ipFamilyPolicy"] == "SingleStack"
 
@@ -296,8 +282,7 @@ POPULATOR = {"kind": "Import", "name": "y", "apiGroup": "example.com"}
         pytest.param({"dataSourceRef": {**SOURCE, "namespace": "z"}}, {}, id="another-namespace"),
     ],
 )
-def test_where_the_data_of_a_claim_comes_from(api, namespace, given, expected):
-    """Both fields say it, whichever was given; and a manifest that says it in one may be put again."""
+def test_claim_data_source_and_data_source_ref_are_synchronized(api, namespace, given, expected):
     path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims"
     claim = body("v1", "PersistentVolumeClaim", spec={**CLAIM, **given})
     api.post(path, claim).ok(201)

@@ -1,4 +1,4 @@
-"""What stays as it is in objects of built-in kinds."""
+"""Test the immutable fields of built-in kinds."""
 
 import pytest
 
@@ -59,8 +59,7 @@ def change(path, value, op="add"):
         ),
     ],
 )
-def test_changes_that_are_refused(api, given, patch, field):
-    """422, with the field that was to change."""
+def test_change_to_an_immutable_field_is_422(api, given, patch, field):
     name, path = unique("fixed"), path_of(given)
     api.post(path, {**given, "metadata": {"name": name}}).ok(201)
     refusal = api.patch(f"{path}/{name}", patch, type=JSON_PATCH).refused(422, reason="Invalid")
@@ -88,8 +87,7 @@ def test_changes_that_are_refused(api, given, patch, field):
         ),
     ],
 )
-def test_changes_that_are_taken(api, given, patch):
-    """Beside what is fixed."""
+def test_change_to_a_mutable_field_is_accepted(api, given, patch):
     name, path = unique("free"), path_of(given)
     made = api.post(path, {**given, "metadata": {"name": name}}).ok(201)
     changed = api.patch(f"{path}/{name}", patch, type=JSON_PATCH).ok(200)
@@ -107,8 +105,7 @@ BALANCED = {"loadBalancerClass": "a.b/c", "allocateLoadBalancerNodePorts": False
         pytest.param({"type": "LoadBalancer", **BALANCED}, id="LoadBalancer-of-a-class"),
     ],
 )
-def test_a_service_may_change_its_type(api, namespace, given):
-    """A patch names the new one, and what came with the old one goes; so do its addresses."""
+def test_changing_a_service_type_drops_fields_of_the_old_type(api, namespace, given):
     path = f"/api/v1/namespaces/{namespace}/services"
     api.post(path, service(**given)).ok(201)
     status = {"status": {"loadBalancer": {"ingress": [{"ip": "1.2.3.4"}]}}}
@@ -121,21 +118,20 @@ def test_a_service_may_change_its_type(api, namespace, given):
     assert changed["spec"].keys() == plain.keys() and changed["spec"]["ports"] == plain["ports"]
 
 
-def test_jobs_leave_their_pods_behind(api, namespace):
-    """Unless whoever deletes them wants something else: a rule of Jobs alone."""
+def test_deleting_a_job_orphans_its_pods_by_default(api, namespace):
     path = f"/apis/batch/v1/namespaces/{namespace}/jobs"
     job = api.post(path, body("batch/v1", "Job", spec=JOB)).ok(201)
     owner = {"apiVersion": "batch/v1", "kind": "Job", "name": "x", "uid": job["metadata"]["uid"], "controller": True}
     pods = f"/api/v1/namespaces/{namespace}/pods"
     api.post(pods, {**body("v1", "Pod", spec=POD), "metadata": {"name": "p", "ownerReferences": [owner]}}).ok(201)
     deleted = api.delete(f"{path}/x").ok(200)
-    # A server without controllers waits for one that removes the owner from the Pods.
+    # Without a garbage collector, the orphan finalizer is never removed.
     assert deleted["metadata"]["finalizers"] == ["orphan"]
     api.get(f"{pods}/p").ok(200)
 
 
-def test_leases_are_replaced_by_who_knows_their_version(api, namespace):
-    """So no two replicas take the lead at once."""
+def test_replacing_a_lease_requires_a_resource_version(api, namespace):
+    """This keeps two replicas from becoming leader at once."""
     path = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
     lease = body("coordination.k8s.io/v1", "Lease", spec={"holderIdentity": "a"})
     api.post(path, lease).ok(201)

@@ -1,4 +1,4 @@
-"""How patches and applies are merged into built-in kinds: by the type of each field."""
+"""Test how patches and server-side applies merge into built-in kinds."""
 
 import pytest
 
@@ -19,7 +19,7 @@ SPREAD = [
 
 
 class Objects:
-    """Deployments or Services of a namespace, applied by managers."""
+    """Apply and patch one Deployment or Service."""
 
     def __init__(self, api, path):
         self.api = api
@@ -42,8 +42,7 @@ def services(api, namespace):
     return Objects(api, f"/api/v1/namespaces/{namespace}/services")
 
 
-def test_ports_are_told_apart_by_number_and_protocol(services, deployments):
-    """One of two with the same number goes, and the other one stays as it was."""
+def test_ports_are_keyed_by_number_and_protocol(services, deployments):
     services.apply(service(ports=[TCP, UDP])).ok(201)
     assert services.apply(service(ports=[TCP])).ok(200)["spec"]["ports"] == [{**TCP, "targetPort": 53}]
     deployments.apply(deployment({"ports": DNS})).ok(201)
@@ -51,15 +50,13 @@ def test_ports_are_told_apart_by_number_and_protocol(services, deployments):
     assert applied["spec"]["template"]["spec"]["containers"][0]["ports"] == DNS[:1]
 
 
-def test_a_key_that_is_not_given_has_its_default(deployments):
-    """A port without a protocol is that of TCP."""
+def test_omitted_list_key_uses_its_default(deployments):
     deployments.apply(deployment({"ports": [{"containerPort": 53}]})).ok(201)
     applied = deployments.apply(deployment({"ports": DNS}), manager="other", force="true").ok(200)
     assert applied["spec"]["template"]["spec"]["containers"][0]["ports"] == DNS
 
 
-def test_lists_with_other_keys(deployments):
-    """Constraints are told apart by two fields as well."""
+def test_topology_spread_constraints_are_keyed_by_two_fields(deployments):
     deployments.apply(deployment(pod={"topologySpreadConstraints": SPREAD})).ok(201)
     applied = deployments.apply(deployment(pod={"topologySpreadConstraints": SPREAD[:1]})).ok(200)
     assert applied["spec"]["template"]["spec"]["topologySpreadConstraints"] == SPREAD[:1]
@@ -75,8 +72,8 @@ def test_lists_with_other_keys(deployments):
         pytest.param({"lifecycle": {"preStop": {"httpGet": {"port": 80}}}}, {"lifecycle": {"preStop": {}}}, id="empty"),
     ],
 )
-def test_defaults_go_with_what_they_were_added_to(deployments, before, after):
-    """Nobody owns them, and what is left of a probe would contradict the new one."""
+def test_defaults_are_removed_with_their_parent_field(deployments, before, after):
+    """They have no manager, and a leftover probe handler would conflict with the new one."""
     deployments.apply(deployment(before)).ok(201)
     container = deployments.apply(deployment(after)).ok(200)["spec"]["template"]["spec"]["containers"][0]
     assert not {"livenessProbe", "lifecycle"} & (container.keys() - after.keys())
@@ -91,22 +88,20 @@ NOTHING = [
 
 
 @pytest.mark.parametrize("nothing", NOTHING)
-def test_null_takes_nothing_away_where_values_are_merged(deployments, nothing):
-    """An apply names what it wants, and null names nothing of an object's fields or a list's items."""
+def test_null_does_not_remove_merged_fields_of_another_manager(deployments, nothing):
     given = {"env": [{"name": "A", "value": "1"}], "resources": {"limits": {"cpu": "1"}}}
     before = deployments.apply(deployment(given)).ok(201)
     assert deployments.apply(deployment(nothing), manager="other").ok(200)["spec"] == before["spec"]
 
 
-def test_null_takes_away_what_is_one_value(deployments):
-    """As any other value would."""
+def test_forced_null_removes_an_atomic_field(deployments):
     deployments.apply(deployment({"command": ["a"]})).ok(201)
     applied = deployments.apply(deployment({"command": None}), manager="other", force="true").ok(200)
     assert "command" not in applied["spec"]["template"]["spec"]["containers"][0]
 
 
-def test_what_is_not_stored_as_it_was_applied_is_contested(api, namespace):
-    """Texts of a Secret are stored as data, so they are new each time, and somebody else's."""
+def test_secret_string_data_conflicts_with_another_manager(api, namespace):
+    """stringData is stored as data, so every apply counts as a change."""
     path = f"/api/v1/namespaces/{namespace}/secrets/x"
     given = body("v1", "Secret", stringData={"a": "b"})
     api.patch(path, given, type=APPLY, fieldManager="m").ok(201)
@@ -126,8 +121,7 @@ def test_what_is_not_stored_as_it_was_applied_is_contested(api, namespace):
         ),
     ],
 )
-def test_a_conflict_names_who_and_what(api, deployments, applied, expected):
-    """By manager, one field a line."""
+def test_conflict_message_names_the_manager_and_fields(api, deployments, applied, expected):
     deployments.apply(deployment(**applied)).ok(201)
     other = {"spec": {"replicas": 5, "paused": True}}
     api.patch(deployments.path, other, fieldManager="hand").ok(200)
@@ -135,8 +129,7 @@ def test_a_conflict_names_who_and_what(api, deployments, applied, expected):
     assert refusal["message"] == f"Apply failed with {expected}"
 
 
-def test_an_apply_that_changes_nothing_makes_no_version(deployments):
-    """Even if another manager has written in between."""
+def test_no_op_apply_keeps_the_resource_version(deployments):
     deployments.apply(deployment()).ok(201)
     annotated = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "x", "annotations": {"a": "b"}}}
     between = deployments.apply(annotated, manager="a").ok(200)
@@ -144,8 +137,7 @@ def test_an_apply_that_changes_nothing_makes_no_version(deployments):
     assert again["metadata"]["resourceVersion"] == between["metadata"]["resourceVersion"]
 
 
-def test_two_managers_of_one_container(deployments):
-    """Each has its own fields, and neither has to say the other's."""
+def test_two_managers_can_own_fields_of_one_container(deployments):
     deployments.apply(deployment({"resources": {"requests": {"cpu": "1"}}})).ok(201)
     container = {"name": "c", "resources": {"limits": {"memory": "1Gi"}}}
     limits = {"spec": {"template": {"spec": {"containers": [container]}}}}
@@ -174,8 +166,7 @@ def test_two_managers_of_one_container(deployments):
         ),
     ],
 )
-def test_applies_that_fit_no_type(deployments, given, problem):
-    """They are not mended, and the server takes the blame."""
+def test_apply_that_does_not_match_the_schema_is_500(deployments, given, problem):
     answer = deployments.apply(given)
     assert answer.status == 500 and f"apps/v1, Kind=Deployment): {problem}" in answer.body["message"]
 
@@ -208,8 +199,7 @@ ORDER = "$setElementOrder/containers"
         pytest.param({ORDER: [{"name": "b"}, {"name": "a"}]}, ["b:b", "a:a"], id="order-alone"),
     ],
 )
-def test_strategic_patches_of_lists(api, namespace, deployments, patch, expected):
-    """What kubectl sends: by names, with directives."""
+def test_strategic_patch_merges_lists_by_name_and_follows_directives(api, namespace, deployments, patch, expected):
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
     api.post(path, deployment(pod={"containers": CONTAINERS})).ok(201)
     patched = deployments.patch({"spec": {"template": {"spec": patch}}})
@@ -217,15 +207,13 @@ def test_strategic_patches_of_lists(api, namespace, deployments, patch, expected
     assert [f"{container['name']}:{container['image']}" for container in containers] == expected
 
 
-def test_a_strategy_keeps_the_keys_that_a_patch_names(api, namespace, deployments):
-    """Or what belongs to the old one would contradict the new one."""
+def test_retain_keys_drops_fields_of_the_old_strategy(api, namespace, deployments):
     api.post(f"/apis/apps/v1/namespaces/{namespace}/deployments", deployment()).ok(201)
     patch = {"spec": {"strategy": {"$retainKeys": ["type"], "type": "Recreate"}}}
     assert deployments.patch(patch)["spec"]["strategy"] == {"type": "Recreate"}
 
 
-def test_finalizers_are_a_set(api, namespace, deployments):
-    """A patch adds some, and a directive removes some."""
+def test_finalizers_merge_as_a_set(api, namespace, deployments):
     api.post(f"/apis/apps/v1/namespaces/{namespace}/deployments", deployment()).ok(201)
     assert deployments.patch({"metadata": {"finalizers": ["a.b/c", "a.b/d"]}})["metadata"]["finalizers"] == [
         "a.b/c",
@@ -240,8 +228,7 @@ def test_finalizers_are_a_set(api, namespace, deployments):
     assert left["metadata"]["finalizers"] == ["a.b/d"]
 
 
-def test_an_older_version_hides_nothing_away(api, namespace):
-    """What it has no words for is still there after a write in it."""
+def test_write_in_an_older_api_version_keeps_newer_fields(api, namespace):
     old, new = (
         f"/apis/autoscaling/{version}/namespaces/{namespace}/horizontalpodautoscalers" for version in ("v1", "v2")
     )

@@ -1,4 +1,4 @@
-"""Values of built-in kinds: which are read, which are refused, and in which form they are given back."""
+"""Test decoding, validation and normalization of the values in built-in kinds."""
 
 import pytest
 
@@ -10,7 +10,7 @@ pytestmark = pytest.mark.kube_version("==1.37")
 
 
 def try_out(api, given):
-    """The answer to a body that is not kept."""
+    """Create the object as a dry run and return the response."""
     return api.post(path_of(given), given, dryRun="All")
 
 
@@ -75,8 +75,7 @@ def try_out(api, given):
         ),
     ],
 )
-def test_values_of_wrong_types(api, given, expected):
-    """They can't even be read, which is told in Go's words."""
+def test_wrong_type_is_400_with_gos_message(api, given, expected):
     refusal = try_out(api, given).refused(400, reason="BadRequest")
     kind, version = given["kind"], given["apiVersion"].rpartition("/")[2]
     assert refusal["message"].startswith(f'{kind} in version "{version}" cannot be handled as a {kind}: ')
@@ -204,8 +203,7 @@ UNMOUNTED = {"volumeMounts": [{"name": "nope", "mountPath": "/x"}]}
         ),
     ],
 )
-def test_values_that_are_refused(api, given, expected):
-    """422, with a cause for each field."""
+def test_invalid_value_is_422_with_a_cause_per_field(api, given, expected):
     refusal = try_out(api, given).refused(422, reason="Invalid")
     causes = [(cause["reason"], cause.get("field", "")) for cause in refusal["details"]["causes"]]
     assert sorted(causes) == sorted(expected)
@@ -229,8 +227,7 @@ def autoscaler(**source):
         ),
     ],
 )
-def test_values_that_are_taken(api, given):
-    """Though their types or their neighbours might tell otherwise."""
+def test_unusual_but_valid_values_are_accepted(api, given):
     try_out(api, given).ok(201)
 
 
@@ -253,8 +250,7 @@ REPORTED = {
         pytest.param({"series": {}}, ["series.count", "series.lastObservedTime"], id="series"),
     ],
 )
-def test_events_of_the_newer_group(api, namespace, change, fields):
-    """They may be about another namespace, and only their series goes on."""
+def test_events_api_validates_fields_and_allows_series_updates(api, namespace, change, fields):
     path = f"/apis/events.k8s.io/v1/namespaces/{namespace}/events"
     given = body("events.k8s.io/v1", "Event", **REPORTED)
     refusal = api.post(path, {**given, **change}).refused(422)
@@ -267,22 +263,19 @@ def test_events_of_the_newer_group(api, namespace, change, fields):
 
 
 def test_unknown_fields_are_dropped(api):
-    """Wherever they stand, so that a misspelt one changes nothing."""
     made = try_out(api, deployment({"Image": "x"}, {"nodeSelectorr": LABELS}, foo=1)).ok(201)
     spec = made["spec"]["template"]["spec"]
     assert "foo" not in made["spec"] and "nodeSelectorr" not in spec and "Image" not in spec["containers"][0]
 
 
-def test_quantities_have_one_form(api):
-    """So what was sent may not equal what is there."""
+def test_quantities_are_canonicalized(api):
     limits = {"cpu": "1000m", "memory": "2048Mi", "ephemeral-storage": "1.5Gi", "example.com/gpu": "1e3"}
     made = try_out(api, deployment({"resources": {"limits": limits}})).ok(201)
     expected = {"cpu": "1", "memory": "2Gi", "ephemeral-storage": "1536Mi", "example.com/gpu": "1e3"}
     assert made["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"] == expected
 
 
-def test_empty_values_are_left_out(api):
-    """Those that Go can't tell from none; an empty object is told apart."""
+def test_zero_values_are_omitted_but_empty_structs_are_kept(api):
     given = deployment(
         {"args": [], "stdin": False, "securityContext": {}}, {"volumes": [{"name": "a", "emptyDir": {}}]}
     )
@@ -292,8 +285,7 @@ def test_empty_values_are_left_out(api):
 
 
 @pytest.mark.parametrize("type", [MERGE, STRATEGIC, JSON_PATCH])
-def test_a_patch_that_changes_only_the_form_changes_nothing(api, namespace, type):
-    """No new version, and nobody is told."""
+def test_patch_with_an_equivalent_quantity_is_a_no_op(api, namespace, type):
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
     made = api.post(path, deployment({"resources": {"limits": {"cpu": "1"}}})).ok(201)
     container = {"name": "c", "image": "i", "resources": {"limits": {"cpu": "1000m"}}}

@@ -1,4 +1,4 @@
-"""The columns that a definition gives to tables: what kubectl get shows."""
+"""Test the printer columns of CRDs, which `kubectl get` shows."""
 
 import datetime
 
@@ -38,7 +38,7 @@ SPEC = {
     "decade": ago(365 * 10 + 7),
 }
 
-# The type and the path of a column, and its cell.
+# Column name: (type, JSONPath, expected cell).
 COLUMNS = {
     "text": ("string", ".spec.text", "text"),
     "number": ("number", ".spec.number", 1.5),
@@ -128,7 +128,7 @@ COLUMNS |= {path: ("string", path, cell) for path, cell in PATHS.items()}
 
 @pytest.fixture(scope="module")
 def table(api):
-    """A table with all columns, of one object."""
+    """Return the table for one object with all columns."""
     group = unique("columns") + ".dev"
     columns = [{"name": name, "type": type, "jsonPath": path} for name, (type, path, _) in COLUMNS.items()]
     api.post(CRDS, definition("things", "Thing", version("v1", columns=columns), group=group)).ok(201)
@@ -139,8 +139,7 @@ def table(api):
 
 
 @pytest.mark.parametrize("name", list(COLUMNS))
-def test_cells(table, name):
-    """A cell has the type of its column, or is empty; a date is shown as an age."""
+def test_cell_has_the_type_of_its_column_or_is_empty(table, name):
     type, _, expected = COLUMNS[name]
     column = next(column for column in table["columnDefinitions"] if column["name"] == name)
     found = table["rows"][0]["cells"][table["columnDefinitions"].index(column)]
@@ -148,8 +147,7 @@ def test_cells(table, name):
     assert column["type"] == type
 
 
-def test_descriptions(table):
-    """A column without a description tells its path."""
+def test_default_column_description_contains_the_path(table):
     found = {column["name"]: column["description"] for column in table["columnDefinitions"][1:]}
     text = "Custom resource definition column (in JSONPath format): "
     assert found == {name: text + path for name, (_, path, _) in COLUMNS.items()}

@@ -1,4 +1,4 @@
-"""Creation: what the server sets, what it drops, what it refuses."""
+"""Test which fields the server sets, drops and rejects on create."""
 
 import json
 import re
@@ -12,7 +12,6 @@ UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a
 
 
 def test_server_sets_system_metadata(widgets, namespace):
-    """A new object has uid, creationTimestamp, resourceVersion, generation and namespace."""
     meta = widgets.create("a", {"x": 1})["metadata"]
     assert UUID.fullmatch(meta["uid"]) and STAMP.fullmatch(meta["creationTimestamp"])
     assert meta["resourceVersion"].isdigit() and meta["generation"] == 1
@@ -22,7 +21,6 @@ def test_server_sets_system_metadata(widgets, namespace):
 
 
 def test_client_supplied_system_metadata_is_overridden(widgets):
-    """What a client says about system metadata is ignored."""
     lies = {
         "uid": "lie",
         "creationTimestamp": "2001-01-01T00:00:00Z",
@@ -36,19 +34,16 @@ def test_client_supplied_system_metadata_is_overridden(widgets):
 
 
 def test_resource_version_on_create_is_rejected(api, widgets):
-    """An object to be created has no version: an error of the server's own."""
     api.post(widgets.path, widgets.body("a", {}, metadata={"resourceVersion": "1"})).refused(500)
     assert api.get(widgets.at("a")).status == 404
 
 
 def test_status_is_dropped_where_there_is_a_status_subresource(widgets, gadgets):
-    """With a status subresource a new object has no status; without, it keeps it."""
     assert "status" not in widgets.create("a", {}, status={"x": 1})
     assert gadgets.create("a", {}, status={"x": 1})["status"] == {"x": 1}
 
 
 def test_duplicate_is_409_already_exists(api, widgets):
-    """A second object of one name is AlreadyExists; details.kind is the plural."""
     widgets.create("a", {})
     status = api.post(widgets.path, widgets.body("a", {})).refused(409, reason="AlreadyExists")
     assert status["details"] == {"name": "a", "group": GROUP, "kind": "widgets"}
@@ -57,7 +52,6 @@ def test_duplicate_is_409_already_exists(api, widgets):
 
 @pytest.mark.parametrize("method", ["GET", "PUT", "PATCH", "DELETE"])
 def test_missing_object_is_404(api, widgets, method):
-    """No verb finds what is not there, and PUT does not create it; details.kind is the plural."""
     body = {"GET": None, "DELETE": None, "PATCH": {}}.get(method, widgets.body("nope", {}))
     if method == "PUT":
         body["metadata"]["resourceVersion"] = "1"
@@ -67,13 +61,11 @@ def test_missing_object_is_404(api, widgets, method):
 
 
 def test_missing_object_is_404_at_status(api, widgets):
-    """The status subresource of what is not there is not there either."""
     api.get(widgets.at("nope", "status")).refused(404, reason="NotFound")
     api.patch(widgets.at("nope", "status"), {"status": {}}).refused(404, reason="NotFound")
 
 
 def test_creation_in_a_missing_namespace_is_404_of_the_namespace(api):
-    """The namespace has to exist for a POST, not for a LIST."""
     path = f"/apis/{GROUP}/v1/namespaces/nowhere/widgets"
     body = {"apiVersion": f"{GROUP}/v1", "kind": "Widget", "metadata": {"name": "a"}}
     status = api.post(path, body).refused(404, reason="NotFound")
@@ -82,13 +74,11 @@ def test_creation_in_a_missing_namespace_is_404_of_the_namespace(api):
 
 
 def test_namespaced_creation_without_a_namespace_is_404(api, widgets):
-    """Objects of a namespaced kind are created in a namespace only."""
     answer = api.post(widgets.everywhere, widgets.body("a", {}))
     assert answer.status == 404 and answer.body is None
 
 
 def test_generate_name_makes_unique_names(api, widgets):
-    """The name is the prefix and five letters or digits."""
     names = set()
     for _ in range(5):
         body = widgets.body("x", {})
@@ -119,48 +109,42 @@ def test_generate_name_makes_unique_names(api, widgets):
     ],
 )
 def test_invalid_names_and_mismatching_bodies_are_rejected(api, widgets, change, codes):
-    """What can't be an object of this collection is refused, and nothing is stored."""
     body = {key: value for key, value in (widgets.body("a", {}) | change).items() if value is not None}
     api.post(widgets.path, body).refused(*codes)
     assert widgets.names() == []
 
 
 @pytest.mark.parametrize("data", [b"", b"{", b"[]", b'"text"', b"null", b"\xff\xfe", b"{'a': 1}"])
-def test_bodies_that_are_no_json_objects_are_400(api, widgets, data):
-    """A body has to be a JSON object."""
+def test_body_that_is_not_a_json_object_is_400(api, widgets, data):
     api.post(widgets.path, data).refused(400, reason="BadRequest")
 
 
-def test_bodies_that_are_too_large_are_413(api, widgets):
-    """Three MiB are the limit."""
+def test_body_above_3_mib_is_413(api, widgets):
     data = json.dumps(widgets.body("a", {"text": "x" * (3 * 1024 * 1024)})).encode()
     api.post(widgets.path, data).refused(413, reason="RequestEntityTooLarge")
     api.close()
 
 
 @pytest.mark.kube_version("==1.37")
-def test_objects_that_are_too_large_to_be_stored(api, widgets):
-    """The database takes half as much as the server: a status that only grows gets there some day."""
+def test_object_above_the_etcd_limit_is_500(api, widgets):
+    """etcd's limit is half of the request limit, so an ever-growing status reaches it first."""
     widgets.create("a", {"text": "x" * (1400 * 1024)})
     refusal = api.post(widgets.path, widgets.body("b", {"text": "x" * (1600 * 1024)})).refused(500)
     assert refusal["message"] == "etcdserver: request is too large"
     assert widgets.names() == ["a"]
 
 
-def test_yaml_body_is_accepted(api, widgets):
-    """YAML is as good as JSON; other media types are not."""
+def test_yaml_body_is_accepted_and_plain_text_is_415(api, widgets):
     text = f"apiVersion: {GROUP}/v1\nkind: Widget\nmetadata: {{name: a}}\nspec: {{x: 1}}\n".encode()
     assert api.post(widgets.path, text, type="application/yaml").ok(201)["spec"] == {"x": 1}
     api.post(widgets.path, text, type="text/plain").refused(415, reason="UnsupportedMediaType")
 
 
 def test_media_types_may_have_parameters(api, widgets):
-    """Only the media type itself counts."""
     api.post(widgets.path, widgets.body("a", {}), type="application/json; charset=utf-8").ok(201)
 
 
-def test_cluster_scoped_custom_resources(api, planets):
-    """A cluster-scoped object has no namespace, and no collection in one."""
+def test_cluster_scoped_object_has_no_namespace(api, planets):
     name = unique("planet")
     assert "namespace" not in planets.create(name, {})["metadata"]
     assert api.get(f"/apis/{GROUP}/v1/namespaces/default/planets").status == 404
@@ -168,5 +152,4 @@ def test_cluster_scoped_custom_resources(api, planets):
 
 
 def test_post_at_an_item_path_creates(api, widgets):
-    """The name may be in the path as well."""
     assert api.post(widgets.at("a"), widgets.body("a", {})).status == 201

@@ -1,4 +1,4 @@
-"""Definitions beside each other and over time: names, versions, subresources."""
+"""Test name conflicts, versions and subresources of CRDs."""
 
 import pytest
 
@@ -10,13 +10,13 @@ from .definitions import CRDS, SCALE, definition, version
 
 @pytest.fixture
 def group():
-    """A group of the test's own."""
+    """Return a unique API group."""
     return unique("life") + ".dev"
 
 
 @pytest.fixture
 def define(api, group):
-    """Create a definition, and wait until it is served."""
+    """Return a function that creates a CRD and waits until it is served."""
 
     def make(plural, kind, *versions, **options):
         api.post(CRDS, definition(plural, kind, *versions, group=group, **options)).ok(201)
@@ -44,8 +44,7 @@ def conditions(body):
         pytest.param({"shortNames": ["th"]}, "ShortNamesConflict", id="short-name"),
     ],
 )
-def test_names_in_use(api, group, define, names, reason):
-    """Who comes later is not served, until the name is free."""
+def test_crd_with_a_conflicting_name_is_served_once_the_name_is_free(api, group, define, names, reason):
     first = define("things", "Thing", version("v1"), short_names=["th"])
     body = definition("others", "Other", version("v1"), group=group)
     body["spec"]["names"] |= names
@@ -58,13 +57,12 @@ def test_names_in_use(api, group, define, names, reason):
     assert later["status"]["acceptedNames"]["plural"] == "others"
     assert api.get(f"/apis/{group}/v1/others").status == 404
     api.delete(first).ok(200)
-    # Real servers serve it from the moment its names are accepted, a little before they call it established.
+    # kube-apiserver serves it when its names are accepted, slightly before it is Established.
     eventually(lambda: api.get(f"/apis/{group}/v1/others").status == 200)
     eventually(lambda: conditions(api.get(path).ok(200))["Established"] == ("True", "InitialNamesAccepted"))
 
 
-def test_stored_versions_are_remembered(api, define):
-    """A version that was in storage can't leave until the status says that nothing of it is left."""
+def test_version_cannot_be_removed_while_in_stored_versions(api, define):
     path = define("things", "Thing", version("v1"), version("v2", storage=False))
     moved = {"spec": {"versions": [version("v1", storage=False), version("v2")]}}
     assert api.patch(path, moved).ok(200)["status"]["storedVersions"] == ["v1", "v2"]
@@ -76,8 +74,7 @@ def test_stored_versions_are_remembered(api, define):
     assert api.patch(path, without).ok(200)["status"]["storedVersions"] == ["v2"]
 
 
-def test_each_version_has_its_own_schema(api, group, define, namespace):
-    """Objects are completed and pruned by the schema of the version that is asked."""
+def test_each_version_defaults_and_prunes_by_its_own_schema(api, group, define, namespace):
     first = version("v1", spec=spec(a={"type": "string", "default": "one"}, b={"type": "integer"}))
     second = version("v2", spec=spec(a={"type": "string", "default": "two"}, c={"type": "integer"}), storage=False)
     define("things", "Thing", first, second)
@@ -89,8 +86,7 @@ def test_each_version_has_its_own_schema(api, group, define, namespace):
 
 
 @pytest.mark.kube_version("==1.37")
-def test_deprecated_versions_are_warned_of(api, group, define):
-    """Every answer says so, in the definition's words if it has any, else with the version to use."""
+def test_deprecated_version_returns_a_warning(api, group, define):
     first = {**version("v1"), "deprecated": True}
     second = {**version("v2", storage=False), "deprecated": True, "deprecationWarning": "use v3"}
     define("things", "Thing", first, second, version("v3", storage=False))
@@ -108,7 +104,7 @@ STATUS = {
 
 @pytest.fixture
 def scaled(api, group, define, namespace):
-    """With a schema for the status, for names and for replicas."""
+    """Return a resource with a status schema, a name length limit and a scale subresource."""
     made = version("v1", spec=spec(replicas={"type": "integer"}, a={"type": "string"}))
     properties = made["schema"]["openAPIV3Schema"]["properties"]
     properties |= {"status": spec(**STATUS), "metadata": spec(name={"type": "string", "maxLength": 4})}
@@ -121,8 +117,7 @@ def causes(status):
 
 
 @pytest.mark.kube_version("==1.37")
-def test_status_has_its_schema(api, scaled):
-    """It is dropped from a new object before anything is judged, and judged where it is written."""
+def test_status_is_validated_only_on_the_status_subresource(api, scaled):
     assert "status" not in scaled.create("a", {}, status={"n": "wrong"})
     path = scaled.at("a", "status")
     status = api.patch(path, {"status": {"n": 0}}).refused(422, reason="Invalid")
@@ -131,8 +126,7 @@ def test_status_has_its_schema(api, scaled):
 
 
 @pytest.mark.kube_version("==1.37")
-def test_names_have_their_limits(api, scaled):
-    """Those that the server makes, too."""
+def test_name_length_limit_also_applies_to_generated_names(api, scaled):
     for metadata in ({"name": "longer"}, {"generateName": "long-"}):
         status = api.post(scaled.path, {**scaled.body("x", {}), "metadata": metadata}).refused(422, reason="Invalid")
         assert causes(status) == [("metadata.name", "Too long: may not be more than 4 bytes")]
@@ -142,8 +136,7 @@ def test_names_have_their_limits(api, scaled):
     ("replicas", "text"),
     [(-1, "should be a non-negative integer"), (2**31, "should be less than or equal to 2147483647")],
 )
-def test_replicas_have_their_limits(api, scaled, replicas, text):
-    """Those of a scale are judged at every write, whatever the schema says."""
+def test_scale_replicas_are_validated_on_every_write(api, scaled, replicas, text):
     body = scaled.body("a", {"replicas": replicas})
     status = api.post(scaled.path, body).refused(422, reason="Invalid")
     assert causes(status) == [(".spec.replicas", f"Invalid value: {replicas}: {text}")]
@@ -152,8 +145,7 @@ def test_replicas_have_their_limits(api, scaled, replicas, text):
 
 
 @pytest.mark.kube_version("==1.37")
-def test_selectable_fields(api, group, define, namespace):
-    """Objects are selected by the fields that the definition names, and by no others."""
+def test_only_selectable_fields_work_in_field_selectors(api, group, define, namespace):
     made = version("v1", spec=spec(a={"type": "string"}, b={"type": "integer"}, c={"type": "string"}))
     define("things", "Thing", {**made, "selectableFields": [{"jsonPath": ".spec.a"}, {"jsonPath": ".spec.b"}]})
     things = Collection(api, "things", "Thing", namespace, group=group)

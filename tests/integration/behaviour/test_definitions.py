@@ -1,4 +1,4 @@
-"""Custom resource definitions: they come, serve, and go."""
+"""Test creating, serving and deleting CRDs."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from .definitions import CRDS, definition, version
 
 @pytest.fixture
 def group():
-    """A group of the test's own."""
+    """Return a unique API group."""
     return unique("crd") + ".dev"
 
 
@@ -18,8 +18,7 @@ def conditions(body):
     return {item["type"]: item["status"] for item in (body.get("status") or {}).get("conditions") or ()}
 
 
-def test_new_definition_becomes_established_and_serves(api, namespace, group):
-    """A definition is established soon, then its endpoints and discovery are there."""
+def test_new_crd_becomes_established_and_is_served(api, namespace, group):
     body = definition("things", "Thing", version("v1"), group=group)
     path = f"{CRDS}/things.{group}"
     api.post(CRDS, body).ok(201)
@@ -30,8 +29,7 @@ def test_new_definition_becomes_established_and_serves(api, namespace, group):
     eventually(lambda: api.get(f"/apis/{group}/v1").status == 200)
 
 
-def test_definition_watch_reports_added_then_established(api, group):
-    """A watch shows the new definition, then its conditions as they come."""
+def test_crd_watch_reports_added_then_established(api, group):
     start = api.get(CRDS).ok(200)["metadata"]["resourceVersion"]
     name = f"things.{group}"
     with api.watch(CRDS, resourceVersion=start, fieldSelector=f"metadata.name={name}") as watch:
@@ -59,13 +57,11 @@ def broken(change):
         pytest.param(broken(lambda body: body["spec"]["names"].update(plural="Things")), id="plural"),
     ],
 )
-def test_invalid_definitions_are_422(api, body):
-    """A definition that can't work is Invalid, with causes."""
+def test_invalid_crd_is_422(api, body):
     assert api.post(CRDS, body).refused(422, reason="Invalid")["details"]["causes"]
 
 
-def test_deleting_a_definition_removes_objects_endpoints_and_discovery(api, namespace, group):
-    """When a definition goes, its objects are deleted in the sight of watchers, then nothing is served."""
+def test_deleting_a_crd_removes_objects_endpoints_and_discovery(api, namespace, group):
     api.post(CRDS, definition("things", "Thing", version("v1"), group=group)).ok(201)
     things = Collection(api, "things", "Thing", namespace, group=group)
     eventually(lambda: api.post(things.path, things.body("a", {})).status == 201)
@@ -81,7 +77,6 @@ def test_deleting_a_definition_removes_objects_endpoints_and_discovery(api, name
 
 
 def test_every_served_version_reads_the_same_object(api, namespace):
-    """Versions show one object, each with its own apiVersion."""
     stable = Collection(api, "doubles", "Double", namespace)
     beta = Collection(api, "doubles", "Double", namespace, version="v1beta1")
     created = beta.create("a", {"x": 1})

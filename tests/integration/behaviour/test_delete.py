@@ -1,4 +1,4 @@
-"""Deletion: at once, or after the finalizers."""
+"""Test deletion with and without finalizers."""
 
 import pytest
 
@@ -17,8 +17,7 @@ def version(body):
     return int(body["metadata"]["resourceVersion"])
 
 
-def test_without_finalizers_it_is_gone_at_once(api, widgets):
-    """The answer is a Status; the event shows the last state with the deletion's own, newer version."""
+def test_object_without_finalizers_is_deleted_at_once(api, widgets):
     before = widgets.create("a", {"x": 1})
     with widgets.watch(resourceVersion=version(before)) as watch:
         answer = api.delete(widgets.at("a")).ok(200)
@@ -37,8 +36,8 @@ def test_without_finalizers_it_is_gone_at_once(api, widgets):
 
 
 @pytest.mark.kube_version("==1.37")
-def test_some_built_in_kinds_are_shown_once_more(api, namespace):
-    """Typed clients read the answer as a Service, and fail on a Status."""
+def test_deleting_a_service_returns_the_object(api, namespace):
+    """Typed clients decode the response as a Service and would fail on a Status."""
     path = f"/api/v1/namespaces/{namespace}/services"
     before = api.post(path, service()).ok(201)
     shown = api.delete(f"{path}/x").ok(200)
@@ -46,11 +45,7 @@ def test_some_built_in_kinds_are_shown_once_more(api, namespace):
     api.get(f"{path}/x").refused(404)
 
 
-def test_with_finalizers_it_is_marked(api, widgets):
-    """
-    It gets a deletionTimestamp, a grace period of 0 and another generation; a second deletion changes
-    nothing.
-    """
+def test_object_with_finalizers_is_marked_for_deletion_once(api, widgets):
     before = guarded(widgets)
     with widgets.watch(resourceVersion=version(before)) as watch:
         marked = api.delete(widgets.at("a")).ok(200)
@@ -79,9 +74,7 @@ def remove_by_put(api, widgets):
 
 @pytest.mark.parametrize("remove", [remove_by_merge, remove_by_json_patch, remove_by_put])
 def test_removing_the_last_finalizer_deletes(api, widgets, remove):
-    """
-    One DELETED and no MODIFIED: with the last stored state and a newer version; the answer has the old one.
-    """
+    """The watch gets one DELETED event with the last stored state, and no MODIFIED event."""
     guarded(widgets)
     marked = api.delete(widgets.at("a")).ok(200)
     with widgets.watch(resourceVersion=version(marked)) as watch:
@@ -97,7 +90,6 @@ def test_removing_the_last_finalizer_deletes(api, widgets, remove):
 
 
 def test_spec_may_change_while_deleting(api, widgets):
-    """An object that is being deleted is an object still."""
     guarded(widgets)
     api.delete(widgets.at("a")).ok(200)
     assert widgets.patch("a", {"spec": {"x": 2}})["metadata"]["generation"] == 3
@@ -105,7 +97,6 @@ def test_spec_may_change_while_deleting(api, widgets):
 
 
 def test_adding_a_finalizer_while_deleting_is_422(api, widgets):
-    """No new ones: Forbidden; removing one of several is fine."""
     widgets.create("a", {}, metadata={"finalizers": [FINALIZER, "example.com/other"]})
     api.delete(widgets.at("a")).ok(200)
     patch = {"metadata": {"finalizers": [FINALIZER, "example.com/other", "example.com/new"]}}
@@ -116,7 +107,7 @@ def test_adding_a_finalizer_while_deleting_is_422(api, widgets):
 
 
 def test_finalizer_names_must_be_qualified(api, widgets, configmaps):
-    """Built-in kinds want a domain, all want a valid name."""
+    """Only built-in kinds require a domain."""
     body = configmaps.body("a", metadata={"finalizers": ["plain"]})
     api.post(configmaps.path, body).refused(422, reason="Invalid")
     body = widgets.body("a", {}, metadata={"finalizers": ["-bad-"]})
@@ -127,8 +118,7 @@ def options(**fields):
     return {"kind": "DeleteOptions", "apiVersion": "v1", **fields}
 
 
-def test_preconditions(api, widgets):
-    """Another uid or version is a conflict; the right ones delete."""
+def test_failed_uid_or_version_precondition_is_409(api, widgets):
     body = widgets.create("a", {})
     for wrong in ({"uid": "other"}, {"resourceVersion": "1"}):
         api.delete(widgets.at("a"), options(preconditions=wrong)).refused(409, reason="Conflict")
@@ -137,8 +127,7 @@ def test_preconditions(api, widgets):
     api.delete(widgets.at("a"), options(preconditions=right)).ok(200)
 
 
-def test_propagation_policy(api, widgets):
-    """Orphan and Foreground add a finalizer for the garbage collector, Background deletes."""
+def test_orphan_and_foreground_policies_add_a_finalizer(api, widgets):
     for name, policy, finalizer in (("o", "Orphan", "orphan"), ("f", "Foreground", "foregroundDeletion")):
         widgets.create(name, {})
         meta = api.delete(widgets.at(name), options(propagationPolicy=policy)).ok(200)["metadata"]
@@ -151,7 +140,6 @@ def test_propagation_policy(api, widgets):
 
 
 def test_delete_collection_with_a_label_selector(api, widgets):
-    """All that is selected is deleted, or marked if guarded; the answer is the list."""
     widgets.create("a", {}, metadata={"labels": {"k": "1"}})
     widgets.create("b", {}, metadata={"labels": {"k": "1"}, "finalizers": [FINALIZER]})
     widgets.create("c", {}, metadata={"labels": {"k": "2"}})
@@ -162,8 +150,7 @@ def test_delete_collection_with_a_label_selector(api, widgets):
     widgets.patch("b", {"metadata": {"finalizers": None}})
 
 
-def test_same_name_after_a_deletion_is_another_object(api, widgets):
-    """A new object has a new uid."""
+def test_recreated_object_has_a_new_uid(api, widgets):
     first = widgets.create("a", {})
     api.delete(widgets.at("a")).ok(200)
     assert widgets.create("a", {})["metadata"]["uid"] != first["metadata"]["uid"]

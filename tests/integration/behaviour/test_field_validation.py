@@ -1,4 +1,4 @@
-"""Fields that nobody knows, and fields that come twice: warned of, refused or ignored."""
+"""Test how unknown and duplicate fields are warned about, rejected or ignored."""
 
 import pytest
 
@@ -12,8 +12,7 @@ UNKNOWN = {"size": 1, "nested": {"y": 1}, "x": 1}
 
 
 @pytest.mark.parametrize("query", [{}, {"fieldValidation": ""}, {"fieldValidation": "Warn"}])
-def test_unknown_fields_are_warned_of(api, stricts, query):
-    """Unless asked otherwise, a write succeeds with one warning for each field that was dropped."""
+def test_unknown_fields_cause_warnings_by_default(api, stricts, query):
     answer = api.post(stricts.path, stricts.body("a", UNKNOWN, wibble=1, metadata={"foo": 1}), **query)
     assert answer.ok(201)["spec"] == {"size": 1, "nested": {"depth": 3}, "mode": "fast"}
     fields = ("metadata.foo", "spec.nested.y", "spec.x", "wibble")
@@ -21,14 +20,12 @@ def test_unknown_fields_are_warned_of(api, stricts, query):
     assert api.patch(stricts.at("a"), {"spec": {"x": 1}}, **query).warnings == ['unknown field "spec.x"']
 
 
-def test_unknown_fields_may_be_ignored(api, stricts):
-    """Who asks for no warnings gets none."""
+def test_ignore_suppresses_warnings(api, stricts):
     answer = api.post(stricts.path, stricts.body("a", UNKNOWN), fieldValidation="Ignore")
     assert answer.status == 201 and answer.warnings == []
 
 
-def test_strict_creation_and_replacement(api, stricts):
-    """All unknown fields are told at once, before anything else is judged."""
+def test_strict_create_and_replace_report_all_unknown_fields(api, stricts):
     text = 'Strict in version "v1" cannot be handled as a Strict: strict decoding error: '
     body = stricts.body("a", {**UNKNOWN, "size": 100}, wibble=1, metadata={"foo": 1})
     status = api.post(stricts.path, body, fieldValidation="Strict").refused(400, reason="BadRequest")
@@ -40,8 +37,7 @@ def test_strict_creation_and_replacement(api, stricts):
     assert status["message"] == text + 'unknown field "spec.x"'
 
 
-def test_strict_writes_without_unknown_fields(api, stricts):
-    """They succeed, without a warning."""
+def test_strict_writes_without_unknown_fields_succeed(api, stricts):
     assert api.post(stricts.path, stricts.body("a", {"size": 1}), fieldValidation="Strict").ok(201)
     answer = api.patch(stricts.at("a"), {"spec": {"size": 2}}, fieldValidation="Strict")
     assert answer.ok(200)["spec"]["size"] == 2 and answer.warnings == []
@@ -60,8 +56,7 @@ def test_strict_writes_without_unknown_fields(api, stricts):
         ),
     ],
 )
-def test_strict_patches(api, stricts, type, patch, error):
-    """A patch with unknown fields is invalid."""
+def test_strict_patch_with_unknown_fields_is_422(api, stricts, type, patch, error):
     stricts.create("a", {"size": 1})
     status = api.patch(stricts.at("a"), patch, type=type, fieldValidation="Strict").refused(422, reason="Invalid")
     assert status["details"]["causes"][0]["field"] == "patch"
@@ -69,8 +64,7 @@ def test_strict_patches(api, stricts, type, patch, error):
     assert status["message"].endswith(f": strict decoding error: {error}")
 
 
-def test_duplicate_fields(api, stricts):
-    """The last one counts; strictly, none does."""
+def test_duplicate_fields_warn_or_fail_in_strict_mode(api, stricts):
     text = (
         f'{{"apiVersion":"{GROUP}/v1","kind":"Strict","metadata":{{"name":"a"}},'
         '"spec":{"size":1,"size":2,"name":"a","name":"b"}}'
@@ -82,16 +76,14 @@ def test_duplicate_fields(api, stricts):
     assert answer.ok(201)["spec"] == {"size": 2, "name": "b", "mode": "fast"} and answer.warnings == duplicates
 
 
-def test_applied_fields_have_to_be_known(api, stricts):
-    """Server-side apply has no place for an unknown field, however it is asked."""
+def test_apply_always_rejects_unknown_fields(api, stricts):
     for query in ({}, {"fieldValidation": "Ignore"}):
         body = stricts.body("a", {"size": 1, "x": 1})
         answer = api.patch(stricts.at("a"), body, type=APPLY, fieldManager="me", **query)
         assert answer.refused(500)["message"].endswith(".spec.x: field not declared in schema")
 
 
-def test_builtin_kinds(api, configmaps):
-    """They are judged alike."""
+def test_field_validation_applies_to_built_in_kinds(api, configmaps):
     body = configmaps.body("a", data={"a": "b"}, foo=1, metadata={"x": 1})
     unknown = ['unknown field "metadata.x"', 'unknown field "foo"']
     status = api.post(configmaps.path, body, fieldValidation="Strict").refused(400, reason="BadRequest")
@@ -103,8 +95,7 @@ def test_builtin_kinds(api, configmaps):
     assert patched.refused(422)["message"].endswith('strict decoding error: unknown field "foo"')
 
 
-def test_definitions(api):
-    """What a schema can't say is an unknown field of the definition."""
+def test_unsupported_schema_keyword_is_an_unknown_field_of_the_crd(api):
     body = definition("tests", "Test", version("v1", extra={"type": "string", "const": "x"}), group="fields.dev")
     error = 'unknown field "spec.versions[0].schema.openAPIV3Schema.properties.extra.const"'
     status = api.post(CRDS, body, fieldValidation="Strict").refused(400, reason="BadRequest")
@@ -113,8 +104,7 @@ def test_definitions(api):
     assert answer.status == 201 and answer.warnings == [error]
 
 
-def test_nonsense_is_refused(api, stricts):
-    """There are three ways, and no others."""
+def test_unknown_field_validation_value_is_422(api, stricts):
     status = api.post(stricts.path, stricts.body("a", {"size": 1}), fieldValidation="Maybe").refused(422)
     assert status["message"] == (
         'CreateOptions.meta.k8s.io "" is invalid: fieldValidation: Unsupported value: "Maybe": '
@@ -122,8 +112,7 @@ def test_nonsense_is_refused(api, stricts):
     )
 
 
-def test_finalizers_without_a_domain_are_warned_of(api, widgets):
-    """Such a name is taken, but may be another's."""
+def test_finalizer_without_a_domain_causes_a_warning(api, widgets):
     answer = api.post(widgets.path, widgets.body("a", {}, metadata={"finalizers": ["plain"]}))
     assert answer.status == 201 and answer.warnings == [
         'metadata.finalizers: "plain": prefer a domain-qualified finalizer name to avoid accidental conflicts with '

@@ -1,4 +1,4 @@
-"""The formats of strings that a schema may ask for."""
+"""Test the string formats of CRD schemas."""
 
 import pytest
 
@@ -8,7 +8,7 @@ pytestmark = pytest.mark.kube_version("==1.37")
 
 UUID = "a987fbc9-4bed-{}078-{}f07-9141ba07c9f3"
 
-# What passes, and what does not. The dashes in a format's name mean nothing.
+# Format: (valid values, invalid values). Dashes in a format name are ignored.
 FORMATS = {
     "date-time": (
         ["2026-01-02T03:04:05Z", "2026-01-02T03:04:05.123456Z", "2026-01-02T03:04:05+02:00", "2026-01-02t03:04:05z"],
@@ -67,15 +67,14 @@ def bench(api):
 
 
 @pytest.mark.parametrize("name", list(FORMATS))
-def test_formats(bench, name):
-    """A string has its format, where the format is known."""
+def test_known_string_formats_are_validated(bench, name):
     good, bad = FORMATS[name]
     expected = {value: {"stored": {"f": value}} for value in good} | {
-        value: {"refused": [f'f: FieldValueTypeInvalid: Invalid value: "{value}": {told(name, value)}']}
+        value: {"refused": [f'f: FieldValueTypeInvalid: Invalid value: "{value}": {format_error(name, value)}']}
         for value in bad
     }
     assert {value: bench.judge_object("formats", name, {"f": value}) for value in expected} == expected
 
 
-def told(name, value):
+def format_error(name, value):
     return f'f in body must be of type {name}: "{value}"'

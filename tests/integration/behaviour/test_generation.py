@@ -1,4 +1,4 @@
-"""What moves the generation, and the split of spec and status."""
+"""Test what increments the generation, and the separation of spec and status."""
 
 import pytest
 
@@ -16,7 +16,6 @@ def version(body):
 
 
 def test_spec_change_bumps_by_one_by_put_and_by_patch(api, widgets):
-    """One write raises the generation by one, however much of the spec it changes."""
     body = widgets.create("a", {"x": 1, "y": 1})
     body["spec"] = {"x": 2, "z": 3}
     replaced = api.put(widgets.at("a"), body).ok(200)
@@ -37,7 +36,6 @@ def test_spec_change_bumps_by_one_by_put_and_by_patch(api, widgets):
     ],
 )
 def test_metadata_does_not_bump(widgets, meta):
-    """Metadata moves the resourceVersion only."""
     before = widgets.create("a", {"x": 1})
     after = widgets.patch("a", {"metadata": meta})
     assert generation(after) == 1 and version(after) != version(before)
@@ -58,8 +56,8 @@ def test_metadata_does_not_bump(widgets, meta):
         ),
     ],
 )
-def test_metadata_that_does_bump(api, namespace, given, group, plural, meta):
-    """An operator that writes them wakes whoever waits for a new generation: maybe itself."""
+def test_some_built_in_kinds_bump_the_generation_for_metadata(api, namespace, given, group, plural, meta):
+    """An operator that writes this metadata can trigger its own reconcile."""
     path = f"/apis/{group}/v1/namespaces/{namespace}/{plural}"
     api.post(path, given).ok(201)
     assert generation(api.patch(f"{path}/x", {"metadata": meta}).ok(200)) == 2
@@ -68,11 +66,8 @@ def test_metadata_that_does_bump(api, namespace, given, group, plural, meta):
 
 
 @pytest.mark.kube_version("==1.37")
-def test_a_whole_number_with_a_fraction_is_another_one_each_time(api, widgets):
-    """
-    It is kept without the fraction, so an operator that computes 2.0 changes the object with each write: but not by
-    writes of the status, which don't count, and not by applies, which compare numbers as such.
-    """
+def test_writing_a_whole_float_bumps_the_generation_each_time(api, widgets):
+    """2.0 is stored as 2, so each write looks like a change. Status writes and applies don't have this problem."""
     body = widgets.create("a", {"x": 2.0})
     assert generation(widgets.patch("a", {"spec": {"x": 2.0}})) == 2
     assert generation(api.put(widgets.at("a"), {**widgets.get("a"), "spec": {"x": 2.0}}).ok(200)) == 3
@@ -86,13 +81,11 @@ def test_a_whole_number_with_a_fraction_is_another_one_each_time(api, widgets):
 
 
 def test_any_other_top_level_field_counts_as_spec(widgets):
-    """Whatever stands beside metadata and status counts."""
     widgets.create("a", {"x": 1})
     assert generation(widgets.patch("a", {"extra": "e"})) == 2
 
 
-def test_status_subresource_main_endpoint_ignores_status(api, widgets):
-    """PUT and PATCH of the object keep the stored status, also when it is left out."""
+def test_main_endpoint_ignores_status_if_there_is_a_status_subresource(api, widgets):
     widgets.create("a", {"x": 1})
     api.patch(widgets.at("a", "status"), {"status": {"ready": 1}}).ok(200)
     body = widgets.get("a")
@@ -107,7 +100,6 @@ def test_status_subresource_main_endpoint_ignores_status(api, widgets):
 
 
 def test_status_subresource_changes_status_only_without_a_bump(api, widgets):
-    """PUT and PATCH of /status take the status alone, move the version, and answer the whole object."""
     before = widgets.create("a", {"x": 1}, metadata={"labels": {"k": "old"}})
     with widgets.watch(resourceVersion=version(before)) as watch:
         patch = {
@@ -128,7 +120,6 @@ def test_status_subresource_changes_status_only_without_a_bump(api, widgets):
 
 
 def test_without_status_subresource_status_is_a_plain_field(api, gadgets):
-    """Then its change bumps the generation, and there is no /status."""
     gadgets.create("a", {"x": 1})
     after = gadgets.patch("a", {"status": {"ready": 1}})
     assert after["status"] == {"ready": 1} and generation(after) == 2
@@ -137,7 +128,6 @@ def test_without_status_subresource_status_is_a_plain_field(api, gadgets):
 
 
 def test_client_cannot_set_generation_or_drop_system_metadata(api, widgets):
-    """System metadata is put back, silently."""
     before = widgets.create("a", {"x": 1})
     lies = {"generation": 50, "creationTimestamp": None, "uid": None}
     after = widgets.patch("a", {"metadata": lies})

@@ -1,4 +1,4 @@
-"""Lists: shape, order, pages, selectors, versions, other representations."""
+"""Test lists: ordering, pagination, selectors, resource versions and alternative representations."""
 
 import pytest
 
@@ -7,11 +7,7 @@ from tests.support.client import GROUP, TABLE, unique
 from .conftest import Collection
 
 
-def test_shape(api, widgets, configmaps):
-    """
-    A list has its kind and a version; items of custom resources say their kind, those of built-in kinds
-    don't.
-    """
+def test_only_custom_resource_items_carry_their_kind(api, widgets, configmaps):
     widgets.create("a", {"x": 1})
     body = api.get(widgets.path).ok(200)
     assert (body["kind"], body["apiVersion"]) == ("WidgetList", f"{GROUP}/v1")
@@ -23,8 +19,7 @@ def test_shape(api, widgets, configmaps):
     assert body["kind"] == "ConfigMapList" and "kind" not in body["items"][0]
 
 
-def test_clusterwide_and_namespaced_in_order(api, namespace, widgets):
-    """Lists are in the order of namespace/name."""
+def test_list_is_ordered_by_namespace_and_name(api, namespace, widgets):
     names = [f"{namespace}-b", namespace]
     api.post("/api/v1/namespaces", {"metadata": {"name": names[0]}}).ok(201)
     other = Collection(api, "widgets", "Widget", names[0])
@@ -38,8 +33,7 @@ def test_clusterwide_and_namespaced_in_order(api, namespace, widgets):
     assert [pair for pair in found if pair[0] in names] == expected
 
 
-def test_limit_and_continue(api, widgets):
-    """Pages show one state at one version, whatever is created meanwhile."""
+def test_pages_form_a_consistent_snapshot(api, widgets):
     for name in "abcde":
         widgets.create(name, {})
     pages, query = [], {"limit": 2}
@@ -54,16 +48,14 @@ def test_limit_and_continue(api, widgets):
     assert len({page["metadata"]["resourceVersion"] for page in pages}) == 1
 
 
-def test_limit_with_a_selector_tells_no_remaining_count(api, widgets):
-    """With a selector nobody knows how many there are."""
+def test_limit_with_a_selector_omits_the_remaining_item_count(api, widgets):
     for name in "abc":
         widgets.create(name, {}, metadata={"labels": {"k": "v"}})
     meta = api.get(widgets.path, limit=2, labelSelector="k=v").ok(200)["metadata"]
     assert meta["continue"] and "remainingItemCount" not in meta
 
 
-def test_nonsense_continue_is_400(api, widgets):
-    """A token that the server did not give is refused."""
+def test_invalid_continue_token_is_400(api, widgets):
     widgets.create("a", {})
     api.get(widgets.path, **{"limit": 1, "continue": "nonsense"}).refused(400, reason="BadRequest")
 
@@ -81,8 +73,7 @@ def test_nonsense_continue_is_400(api, widgets):
         pytest.param("app=web,!tier", ["b"], id="and"),
     ],
 )
-def test_label_selectors(widgets, selector, expected):
-    """The full syntax is understood."""
+def test_label_selectors_filter_the_list(widgets, selector, expected):
     for name, labels in {
         "a": {"app": "web", "tier": "1"},
         "b": {"app": "web"},
@@ -96,21 +87,18 @@ def test_label_selectors(widgets, selector, expected):
 @pytest.mark.parametrize(
     "selector", ["shardRange(object.metadata.uid, '0x0000000000000000', '0x0000000000000001')", "nonsense"]
 )
-def test_shards_are_ignored_by_servers_that_know_none(widgets, selector):
-    """Whoever asks for a part of the objects gets all of them, and is not told so."""
+def test_shard_selector_is_ignored_without_sharding_support(widgets, selector):
     for name in "abc":
         widgets.create(name, {})
     assert widgets.names(shardSelector=selector) == ["a", "b", "c"]
 
 
 @pytest.mark.parametrize("selector", ["a in", "a=b=c", "=x", "a in (b", "-a-=b", "a=b,,c"])
-def test_nonsense_label_selector_is_400(api, widgets, selector):
-    """What can't be parsed is refused."""
+def test_invalid_label_selector_is_400(api, widgets, selector):
     api.get(widgets.path, labelSelector=selector).refused(400, reason="BadRequest")
 
 
-def test_field_selectors(api, namespace, widgets):
-    """Custom resources are selected by name and namespace; all else is refused."""
+def test_custom_resources_support_only_name_and_namespace_field_selectors(api, namespace, widgets):
     for name in "abc":
         widgets.create(name, {"x": 1})
     assert widgets.names(fieldSelector="metadata.name=b") == ["b"]
@@ -121,8 +109,7 @@ def test_field_selectors(api, namespace, widgets):
         api.get(widgets.path, fieldSelector=selector).refused(400, reason="BadRequest")
 
 
-def test_field_selectors_of_events(api, namespace):
-    """Events are selected by what they are about."""
+def test_events_support_their_own_field_selectors(api, namespace):
     path = f"/api/v1/namespaces/{namespace}/events"
     for name, reason in (("a", "Made"), ("b", "Broken")):
         about = {"kind": "Widget", "name": f"w-{name}", "namespace": namespace}
@@ -136,11 +123,10 @@ def test_field_selectors_of_events(api, namespace):
     assert names("type!=Warning") == ["a", "b"]
 
 
-def test_versions_of_lists(api, widgets):
-    """0 and older versions are answered, later ones time out, nonsense is refused."""
+def test_list_honors_resource_version_and_rejects_future_or_invalid_ones(api, widgets):
     first = widgets.create("a", {})["metadata"]["resourceVersion"]
     second = widgets.create("b", {})["metadata"]["resourceVersion"]
-    # From a cache, in any order: it waits until it is as new as that, and may be newer.
+    # The watch cache serves these in any order, at a version at least as new as requested.
     assert set(widgets.names(resourceVersion="0")) <= {"a", "b"}
     assert {"a"} <= set(widgets.names(resourceVersion=first)) <= {"a", "b"}
     assert sorted(widgets.names(resourceVersion=second)) == ["a", "b"]
@@ -150,13 +136,11 @@ def test_versions_of_lists(api, widgets):
 
 
 @pytest.mark.parametrize("query", [{"limit": "x"}, {"timeoutSeconds": "abc", "watch": "true"}])
-def test_nonsense_numbers_are_400(api, widgets, query):
-    """Numbers have to be numbers."""
+def test_invalid_numeric_parameter_is_400(api, widgets, query):
     api.get(widgets.path, **query).refused(400, reason="BadRequest")
 
 
-def test_table(api, widgets):
-    """What kubectl get prints: columns with the printer columns, rows with the metadata."""
+def test_table_has_printer_columns_and_row_metadata(api, widgets):
     widgets.create("a", {"size": 3})
     for path, count in ((widgets.path, 1), (widgets.at("a"), 1)):
         table = api.get(path, accept=TABLE).ok(200)
@@ -167,8 +151,7 @@ def test_table(api, widgets):
         assert row["kind"] == "PartialObjectMetadata" and row["metadata"]["name"] == "a"
 
 
-def test_table_of_a_kind_without_columns(api, gadgets):
-    """Without printer columns there are name and age."""
+def test_default_table_has_name_and_age(api, gadgets):
     gadgets.create("a", {})
     table = api.get(gadgets.path, accept=TABLE).ok(200)
     assert [column["name"] for column in table["columnDefinitions"]] == ["Name", "Age"]
@@ -176,8 +159,7 @@ def test_table_of_a_kind_without_columns(api, gadgets):
 
 
 @pytest.mark.parametrize("is_list", [True, False])
-def test_partial_object_metadata(api, widgets, is_list):
-    """The metadata alone."""
+def test_partial_object_metadata_omits_the_spec(api, widgets, is_list):
     widgets.create("a", {"x": 1}, metadata={"labels": {"k": "v"}})
     kind = "PartialObjectMetadata" + ("List" if is_list else "")
     accept = f"application/json;as={kind};v=v1;g=meta.k8s.io"
@@ -187,8 +169,7 @@ def test_partial_object_metadata(api, widgets, is_list):
     assert item["metadata"]["labels"] == {"k": "v"} and "spec" not in item
 
 
-def test_version_of_a_list_is_the_servers(api, widgets, configmaps):
-    """Whatever is written moves the one counter."""
+def test_list_version_advances_with_writes_to_other_kinds(api, widgets, configmaps):
     before = int(widgets.version())
     configmaps.create(unique("cm"))
     assert int(widgets.version()) > before

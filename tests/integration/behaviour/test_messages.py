@@ -1,4 +1,4 @@
-"""The words of refusals that people meet: those of the newest kube-apiserver."""
+"""Test that common error messages match those of the newest kube-apiserver."""
 
 import pytest
 
@@ -26,8 +26,7 @@ UNREADABLE = 'Widget in version "v1" cannot be handled as a Widget: json: cannot
         ),
     ],
 )
-def test_queries(api, widgets, query, message):
-    """It names the value that can't be read."""
+def test_invalid_query_message_names_the_value(api, widgets, query, message):
     assert api.get(widgets.path, **query).refused(400)["message"] == message
 
 
@@ -40,14 +39,12 @@ def test_queries(api, widgets, query, message):
         ([], "array into Go value of type v1.ObjectMeta"),
     ],
 )
-def test_metadata_of_wrong_types(api, widgets, metadata, message):
-    """It names the field and its type."""
+def test_wrong_metadata_type_message_names_the_field_and_type(api, widgets, metadata, message):
     body = {**widgets.body("a", {}), "metadata": metadata}
     assert api.post(widgets.path, body).refused(400)["message"] == UNREADABLE + message
 
 
-def test_patches(api, widgets):
-    """It says whose field was taken."""
+def test_apply_conflict_message_names_the_manager(api, widgets):
     widgets.create("a", {})
     for manager in ("one", "two"):
         body = widgets.body("a", {"x": manager})
@@ -55,8 +52,7 @@ def test_patches(api, widgets):
     assert answer.refused(409)["message"] == 'Apply failed with 1 conflict: conflict with "one": .spec.x'
 
 
-def test_options(api, widgets):
-    """Each verb has options of its own name."""
+def test_invalid_option_message_names_the_options_kind(api, widgets):
     widgets.create("a", {})
     answers = {
         "CreateOptions": api.post(widgets.path, widgets.body("b", {}), dryRun="Some"),
@@ -70,8 +66,7 @@ def test_options(api, widgets):
     }
 
 
-def test_status_of_a_kind_without_one(api, gadgets):
-    """The object is told as missing, though it is there."""
+def test_missing_status_subresource_reports_the_object_as_not_found(api, gadgets):
     gadgets.create("a", {})
     status = api.get(gadgets.at("a", "status")).refused(404, reason="NotFound")
     assert status["message"] == f'gadgets.{GROUP} "a" not found'
@@ -86,13 +81,11 @@ def test_status_of_a_kind_without_one(api, gadgets):
         pytest.param({"name": "a", "labels": {"a b": "a"}}, QUALIFIED, id="qualified"),
     ],
 )
-def test_names_of_namespaces(api, metadata, message):
-    """Names are counted in characters, labels in bytes."""
+def test_invalid_namespace_name_and_label_messages(api, metadata, message):
     assert api.post("/api/v1/namespaces", {"metadata": metadata}).refused(422)["message"].endswith(f": {message}")
 
 
-def test_names_in_fields(api):
-    """They are refused in the same words as those of objects."""
+def test_invalid_container_name_message_includes_the_regex(api):
     spec = {"containers": [{"name": "A", "image": "a"}]}
     template = {"metadata": {"labels": {"a": "b"}}, "spec": spec}
     body = {"metadata": {"name": "a"}, "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": template}}

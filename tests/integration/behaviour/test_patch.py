@@ -1,4 +1,4 @@
-"""Patches of four types."""
+"""Test merge, JSON, strategic merge and apply patches."""
 
 import concurrent.futures
 
@@ -7,8 +7,7 @@ import pytest
 from tests.support.client import APPLY, JSON, JSON_PATCH, STRATEGIC
 
 
-def test_merge_patch(widgets):
-    """Null deletes, maps merge, lists are replaced."""
+def test_merge_patch_merges_maps_replaces_lists_and_deletes_nulls(widgets):
     widgets.create("a", {"m": {"a": 1, "b": 2}, "l": [1, 2], "gone": 1})
     after = widgets.patch("a", {"spec": {"m": {"b": None, "c": 3}, "l": [3], "gone": None}})
     assert after["spec"] == {"m": {"a": 1, "c": 3}, "l": [3]}
@@ -25,21 +24,19 @@ def test_merge_patch(widgets):
     ],
 )
 def test_merge_patch_drops_nulls_in_new_values(widgets, patch, expected):
-    """At every depth; but a list that replaces an object stays as it is."""
+    """The exception is a list that replaces an object, which is stored unchanged."""
     before = {"list": [{"a": None}], "text": "x", "object": {"a": 1}}
     widgets.create("a", before)
     assert widgets.patch("a", {"spec": patch})["spec"] == {**before, **expected}
 
 
 @pytest.mark.kube_version("==1.37")
-def test_merge_patch_keeps_nulls_that_are_items(widgets):
-    """They hold a place."""
+def test_merge_patch_keeps_null_list_items(widgets):
     widgets.create("a", {})
     assert widgets.patch("a", {"spec": {"list": [None, [None, {"a": None}]]}})["spec"] == {"list": [None, [None, {}]]}
 
 
-def test_merge_patch_with_a_version_is_a_lock(api, widgets):
-    """A stale version in the patch is a conflict, at the status too."""
+def test_merge_patch_with_a_stale_version_is_409(api, widgets):
     before = widgets.create("a", {"x": 1})
     lock = {"metadata": {"resourceVersion": before["metadata"]["resourceVersion"]}}
     widgets.patch("a", {**lock, "spec": {"x": 2}})
@@ -48,7 +45,6 @@ def test_merge_patch_with_a_version_is_a_lock(api, widgets):
 
 
 def test_concurrent_merge_patches_without_a_version_all_succeed(api, widgets):
-    """The server retries, and none is lost."""
     widgets.create("a", {"x": 0})
 
     def patch(number):
@@ -63,8 +59,7 @@ def test_concurrent_merge_patches_without_a_version_all_succeed(api, widgets):
     assert widgets.get("a")["spec"] == {"x": 0} | {f"k{number}": number for number in range(5)}
 
 
-def test_json_patch(widgets):
-    """Add, replace, remove, append, test."""
+def test_json_patch_operations_are_applied(widgets):
     widgets.create("a", {"x": 1, "l": [1], "gone": 1})
     operations = [
         {"op": "test", "path": "/spec/x", "value": 1},
@@ -92,8 +87,7 @@ def test_json_patch(widgets):
         pytest.param([1], 400, id="not-operations"),
     ],
 )
-def test_json_patch_that_fails(api, widgets, patch, code):
-    """Operations that can't be carried out are Invalid, nonsense is a bad request; nothing is changed."""
+def test_failed_json_patch_changes_nothing(api, widgets, patch, code):
     before = widgets.create("a", {"x": 1})
     status = api.patch(widgets.at("a"), patch, type=JSON_PATCH).refused(code)
     if code == 422:
@@ -102,7 +96,6 @@ def test_json_patch_that_fails(api, widgets, patch, code):
 
 
 def test_json_patch_on_status_touches_status_only(api, widgets):
-    """Whatever else it changes is ignored."""
     widgets.create("a", {"x": 1})
     operations = [
         {"op": "add", "path": "/status", "value": {"ready": True}},
@@ -112,8 +105,7 @@ def test_json_patch_on_status_touches_status_only(api, widgets):
     assert after["status"] == {"ready": True} and after["spec"] == {"x": 1}
 
 
-def test_json_patch_with_a_version_test_is_a_lock(api, widgets):
-    """Testing the version guards a patch, as operators do when they attach finalizers."""
+def test_json_patch_with_a_stale_version_test_is_422(api, widgets):
     before = widgets.create("a", {"x": 1})
     lock = {"op": "test", "path": "/metadata/resourceVersion", "value": before["metadata"]["resourceVersion"]}
     add = {"op": "add", "path": "/metadata/finalizers", "value": ["example.com/x"]}
@@ -123,8 +115,7 @@ def test_json_patch_with_a_version_test_is_a_lock(api, widgets):
 
 
 @pytest.mark.parametrize("type", [STRATEGIC, JSON, "text/plain"])
-def test_other_patch_types_are_415(api, widgets, type):
-    """Custom resources know no strategic merge, and JSON alone is no patch."""
+def test_unsupported_patch_types_for_custom_resources_are_415(api, widgets, type):
     widgets.create("a", {"x": 1})
     api.patch(widgets.at("a"), {}, type=type).refused(415, reason="UnsupportedMediaType")
 
@@ -134,7 +125,6 @@ def pod(name):
 
 
 def test_strategic_merge_on_builtins_merges_lists_by_key(api, namespace):
-    """Containers are merged by name, and removed by a directive."""
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
     template = {"metadata": {"labels": {"app": "a"}}, "spec": {"containers": [pod("one"), pod("two")]}}
     spec = {"selector": {"matchLabels": {"app": "a"}}, "template": template}
@@ -158,7 +148,6 @@ def applied(api, widgets, spec, manager, **query):
 
 
 def test_server_side_apply_creates_updates_conflicts_and_forces(api, widgets):
-    """The first apply creates; equal ones change nothing; others' fields are a conflict unless forced."""
     created = applied(api, widgets, {"x": 1, "y": 1}, "one").ok(201)
     again = applied(api, widgets, {"x": 1, "y": 1}, "one").ok(200)
     assert again["metadata"]["resourceVersion"] == created["metadata"]["resourceVersion"]
@@ -169,27 +158,23 @@ def test_server_side_apply_creates_updates_conflicts_and_forces(api, widgets):
     assert applied(api, widgets, {"x": 2}, "two", force="true").ok(200)["spec"] == {"x": 2, "y": 1}
 
 
-def test_server_side_apply_removes_what_is_no_longer_wanted(api, widgets):
-    """A field that its only manager leaves out is removed; one that another has set stays."""
+def test_server_side_apply_removes_omitted_fields_without_another_owner(api, widgets):
     applied(api, widgets, {"x": 1, "y": 1, "z": 1}, "one").ok(201)
     applied(api, widgets, {"y": 1}, "two").ok(200)
     assert applied(api, widgets, {"x": 1}, "one").ok(200)["spec"] == {"x": 1, "y": 1}
 
 
 def test_server_side_apply_needs_a_manager(api, widgets):
-    """Without a name it is refused."""
     api.patch(widgets.at("a"), widgets.body("a", {}), type=APPLY).refused(422, reason="Invalid")
 
 
 @pytest.mark.parametrize(("meta", "code"), [({"name": "b"}, 400), ({"namespace": "b"}, 400), ({"uid": "b"}, 422)])
 def test_patch_cannot_rename(api, widgets, meta, code):
-    """Identity does not change."""
     widgets.create("a", {"x": 1})
     api.patch(widgets.at("a"), {"metadata": meta}).refused(code)
 
 
 def test_patch_cannot_set_the_deletion_timestamp(api, widgets):
-    """Only a deletion does; removing it is ignored."""
     widgets.create("a", {"x": 1})
     patch = {"metadata": {"deletionTimestamp": "2030-01-01T00:00:00Z"}}
     api.patch(widgets.at("a"), patch).refused(422, reason="Invalid")
@@ -197,7 +182,6 @@ def test_patch_cannot_set_the_deletion_timestamp(api, widgets):
 
 
 def test_field_manager_is_recorded(api, widgets):
-    """managedFields tells who set what."""
     widgets.create("a", {"x": 1})
     meta = api.patch(widgets.at("a"), {"spec": {"y": 2}}, fieldManager="me").ok(200)["metadata"]
     fields = {entry["manager"]: entry["fieldsV1"] for entry in meta["managedFields"]}
@@ -205,8 +189,7 @@ def test_field_manager_is_recorded(api, widgets):
     assert all("f:y" not in tree.get("f:spec", {}) for manager, tree in fields.items() if manager != "me")
 
 
-def test_dry_run_answers_as_usual_and_stores_nothing(api, widgets):
-    """The codes and bodies are the usual ones; no object and no event comes of it."""
+def test_dry_run_responds_normally_and_stores_nothing(api, widgets):
     version = widgets.version()
     with widgets.watch(resourceVersion=version) as watch:
         made = api.post(widgets.path, widgets.body("a", {"x": 1}), dryRun="All").ok(201)

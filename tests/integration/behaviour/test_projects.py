@@ -1,4 +1,4 @@
-"""Resources in the style of public projects: taken, completed and refused as on the newest kube-apiserver."""
+"""Test that CRDs in the style of public projects default and validate as on the newest kube-apiserver."""
 
 import pytest
 
@@ -18,8 +18,7 @@ def projects(api):
     ("name", "number"),
     [(name, number) for name, project in LOADED.items() for number in range(len(project["objects"]))],
 )
-def test_projects(projects, name, number):
-    """A good object is stored as given, or with its defaults; a bad one is refused for exactly these causes."""
+def test_object_is_stored_or_rejected_as_recorded(projects, name, number):
     expected = dict(LOADED[name]["objects"][number])
     given = expected.pop("given")
     same(projects.judge(name, LOADED[name], given), expected, given=given)

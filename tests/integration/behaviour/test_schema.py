@@ -1,4 +1,4 @@
-"""A custom resource's schema at work."""
+"""Test validation, pruning and defaulting by a CRD's schema."""
 
 import pytest
 
@@ -20,7 +20,6 @@ import pytest
     ],
 )
 def test_violations_are_422_with_causes(api, stricts, spec, field, reason):
-    """Each violation is a cause that names the field; details.kind is the Kind."""
     status = api.post(stricts.path, stricts.body("a", spec)).refused(422, reason="Invalid")
     assert status["details"]["kind"] == "Strict" and status["details"]["name"] == "a"
     causes = [(cause["field"].lstrip(".").partition("[")[0], cause["reason"]) for cause in status["details"]["causes"]]
@@ -29,14 +28,12 @@ def test_violations_are_422_with_causes(api, stricts, spec, field, reason):
 
 
 def test_violations_by_patch_are_422(api, stricts):
-    """Updates are validated as well, and change nothing when refused."""
     before = stricts.create("a", {"size": 1})
     api.patch(stricts.at("a"), {"spec": {"size": 100}}).refused(422, reason="Invalid")
     assert stricts.get("a") == before
 
 
-def test_unknown_fields_are_pruned_and_preserved_where_told(stricts):
-    """Fields that the schema does not know are dropped at every level, but for open objects."""
+def test_unknown_fields_are_pruned_unless_preserved(stricts):
     spec = {"size": 1, "unknown": 1, "nested": {"unknown": 1, "depth": 7}, "free": {"any": {"thing": [1]}}}
     made = stricts.create("a", spec, unknown={"top": 1})
     assert made["spec"] == {
@@ -49,17 +46,13 @@ def test_unknown_fields_are_pruned_and_preserved_where_told(stricts):
 
 
 def test_defaults_are_applied_on_write(stricts):
-    """
-    Defaults are filled in on creation, inside of objects that are there, and again when a patch removes them.
-    """
     made = stricts.create("a", {"size": 1, "nested": {}})
     assert made["spec"] == {"size": 1, "mode": "fast", "nested": {"depth": 3}}
     assert stricts.patch("a", {"spec": {"mode": "slow"}})["spec"]["mode"] == "slow"
     assert stricts.patch("a", {"spec": {"mode": None}})["spec"]["mode"] == "fast"
 
 
-def test_nulls_are_dropped_but_for_nullable_fields(stricts, widgets):
-    """A null is kept where the schema says so; elsewhere the field counts as absent."""
+def test_nulls_are_dropped_unless_nullable(stricts, widgets):
     assert stricts.create("a", {"size": 1, "maybe": None, "color": None})["spec"] == {
         "size": 1,
         "maybe": None,

@@ -1,4 +1,4 @@
-"""Definitions that typed classes make: every server takes them, and judges objects as the types do."""
+"""Test that API servers accept the CRDs of typed classes, and validate objects as the models do."""
 
 import datetime
 import decimal
@@ -116,7 +116,7 @@ class Typed(opkit.Object):
 
 @pytest.fixture(scope="package")
 def typeds(api):
-    """The path of the typed resource, which the target serves."""
+    """Create the CRD of the typed resource and return its collection path."""
     opkit.reconcile(Typed, registry=(registry := opkit.Registry()))(lambda: None)
     opkit.reconcile(Older, registry=registry)(lambda: None)
     (body,) = registry.compile().definitions
@@ -135,8 +135,7 @@ GOOD = {"title": "shop", "nothing": None}
 
 
 @pytest.mark.rule("18.1")
-def test_defaults_are_those_of_the_model(api, typeds):
-    """An object that says little is completed as its model completes it."""
+def test_server_defaults_match_the_model(api, typeds):
     stored = judged(api, typeds, GOOD).ok(201)["spec"]
     assert stored == {
         "title": "shop",
@@ -172,8 +171,7 @@ def test_defaults_are_those_of_the_model(api, typeds):
         {"token": "6e2e02f9-0000-4000-8000-000000000000", "names": ["ab", "cd"]},
     ],
 )
-def test_what_fits(api, typeds, fields):
-    """What the model reads, every server takes."""
+def test_server_accepts_what_the_model_accepts(api, typeds, fields):
     Spec(**GOOD, **fields)
     judged(api, typeds, {**GOOD, **fields}).ok(201)
 
@@ -196,8 +194,7 @@ def test_what_fits(api, typeds, fields):
         {"when": "soon"},
     ],
 )
-def test_what_does_not_fit(api, typeds, fields):
-    """What the model refuses, every server refuses."""
+def test_server_rejects_what_the_model_rejects(api, typeds, fields):
     with pytest.raises(pydantic.ValidationError):
         Spec(**{**GOOD, **fields})
     assert judged(api, typeds, {**GOOD, **fields}).status == 422
@@ -208,7 +205,7 @@ def test_what_does_not_fit(api, typeds, fields):
     ("fields", "message"),
     [({"replicas": 11}, "no more replicas than the limit"), ({"names": ["a"]}, "failed rule: self.all(name")],
 )
-def test_rules(api, typeds, fields, message):
-    """They are checked by servers from 1.25 on."""
+def test_cel_rules_are_enforced(api, typeds, fields, message):
+    """This needs Kubernetes 1.25 or later."""
     answer = judged(api, typeds, {**GOOD, **fields})
     assert answer.status == 422 and message in answer.body["message"]

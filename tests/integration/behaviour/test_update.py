@@ -1,4 +1,4 @@
-"""Replacing objects: locks, no-ops, what may not change."""
+"""Test replacing objects: optimistic concurrency, no-op writes and immutable metadata."""
 
 import concurrent.futures
 
@@ -8,7 +8,6 @@ from tests.support.client import brief
 
 
 def test_noop_write_keeps_the_version_and_emits_no_event(api, stricts):
-    """A write that changes nothing answers 200 with the same version, and nobody sees an event."""
     before = stricts.create("a", {"size": 1, "nested": {}}, metadata={"labels": {"k": "v"}})
     with stricts.watch(resourceVersion=before["metadata"]["resourceVersion"]) as watch:
         writes = [
@@ -27,7 +26,6 @@ def test_noop_write_keeps_the_version_and_emits_no_event(api, stricts):
 
 
 def test_put_with_a_stale_version_is_409(api, widgets):
-    """A version is a lock."""
     before = widgets.create("a", {"x": 1})
     widgets.patch("a", {"spec": {"x": 2}})
     status = api.put(widgets.at("a"), {**before, "spec": {"x": 3}}).refused(409, reason="Conflict")
@@ -36,8 +34,7 @@ def test_put_with_a_stale_version_is_409(api, widgets):
     assert widgets.get("a")["spec"] == {"x": 2}
 
 
-def test_put_without_a_version(api, widgets, configmaps):
-    """Custom resources need one (422); built-in kinds are replaced unconditionally."""
+def test_put_without_a_version_is_422_only_for_custom_resources(api, widgets, configmaps):
     widgets.create("a", {"x": 1})
     status = api.put(widgets.at("a"), widgets.body("a", {"x": 2})).refused(422, reason="Invalid")
     assert "must be specified for an update" in status["message"]
@@ -54,15 +51,13 @@ def test_put_without_a_version(api, widgets, configmaps):
         pytest.param({"name": ""}, 400, id="no-name"),
     ],
 )
-def test_put_with_another_identity(api, widgets, meta, code):
-    """Another uid is a conflict, another name or namespace a bad request."""
+def test_put_with_another_uid_name_or_namespace_is_rejected(api, widgets, meta, code):
     body = widgets.create("a", {"x": 1})
     body["metadata"] |= meta
     api.put(widgets.at("a"), body).refused(code)
 
 
-def test_put_replaces(api, widgets):
-    """What a PUT leaves out is removed."""
+def test_put_removes_omitted_fields(api, widgets):
     body = widgets.create("a", {"x": 1, "y": 2}, metadata={"labels": {"k": "v"}, "annotations": {"n": "m"}})
     del body["metadata"]["labels"], body["spec"]["y"]
     after = api.put(widgets.at("a"), body).ok(200)
@@ -70,8 +65,7 @@ def test_put_replaces(api, widgets):
     assert after["metadata"]["annotations"] == {"n": "m"}
 
 
-def test_of_concurrent_puts_at_one_version_exactly_one_wins(api, widgets):
-    """The others are conflicts."""
+def test_only_one_concurrent_put_at_a_version_succeeds(api, widgets):
     body = widgets.create("a", {"x": 0})
 
     def put(number):
@@ -86,8 +80,7 @@ def test_of_concurrent_puts_at_one_version_exactly_one_wins(api, widgets):
     assert codes == [200, 409, 409, 409, 409]
 
 
-def test_generation_and_version_after_an_update_are_those_of_the_answer(api, widgets):
-    """What a write answers is what a read shows."""
+def test_update_response_equals_the_stored_object(api, widgets):
     widgets.create("a", {"x": 1})
     after = widgets.patch("a", {"spec": {"x": 2}})
     assert widgets.get("a") == after

@@ -1,4 +1,4 @@
-"""Schemas and objects: refused for the same causes, or stored alike, as on the newest kube-apiserver."""
+"""Test that schemas and objects are stored or rejected as recorded from the newest kube-apiserver."""
 
 import pytest
 
@@ -26,7 +26,7 @@ def answer_of(item):
 
 @pytest.fixture(autouse=True)
 def difference(request, server_class):
-    """A case that says why the simulation `differs` from a real server has to fail there, for as long as it says so."""
+    """Expect a failure on the simulated server for each test that the case names under `differs`."""
     reasons = request.node.callspec.params["case"].get("differs", {})
     reason = reasons.get(request.node.originalname.removeprefix("test_"))
     if reason and server_class is EmbeddedCluster:
@@ -40,13 +40,13 @@ def bench(api):
 
 @pytest.mark.parametrize(("topic", "number", "case"), cases(lambda case: "schema" in case))
 def test_schemas(bench, topic, number, case):
-    """A definition with the schema is taken, or refused with exactly these causes."""
+    """A CRD with the schema is accepted, or rejected with the recorded causes."""
     same(bench.judge_schema(case["schema"]), case.get("refused"), schema=case["schema"])
 
 
 @pytest.mark.parametrize(("topic", "number", "case"), cases(lambda case: "objects" in case))
 def test_objects(bench, topic, number, case):
-    """Each object is stored like this, or refused with exactly these causes."""
+    """Each object is stored as recorded, or rejected with the recorded causes."""
     for item in case["objects"]:
         answer = bench.judge_object(topic, number, item["given"])
         same(answer, answer_of(item), schema=case["schema"], given=item["given"])
@@ -54,13 +54,13 @@ def test_objects(bench, topic, number, case):
 
 @pytest.mark.parametrize(("topic", "number", "case"), cases(lambda case: "definition" in case))
 def test_definitions(bench, topic, number, case):
-    """A whole definition is taken, or refused with exactly these causes."""
+    """A whole CRD is accepted, or rejected with the recorded causes."""
     same(bench.judge_definition(case["definition"]), case.get("refused"), definition=case["definition"])
 
 
 @pytest.mark.parametrize(("topic", "number", "case"), cases(lambda case: "definition" in case and "updates" in case))
 def test_updates(bench, topic, number, case):
-    """Each change of an established definition is taken, or refused with exactly these causes."""
+    """Each update of an established CRD is accepted, or rejected with the recorded causes."""
     updates = [item["given"] for item in case["updates"]]
     for item, answer in zip(case["updates"], bench.judge_updates(case["definition"], updates), strict=True):
         same(answer, item.get("refused"), definition=case["definition"], update=item["given"])
@@ -68,14 +68,14 @@ def test_updates(bench, topic, number, case):
 
 @pytest.fixture(scope="package")
 def changes(bench):
-    """What became of all cases of changed schemas."""
+    """Return the results of all schema change cases, by topic."""
     found = {topic: [case for case in cases if "before" in case] for topic, cases in TOPICS.items()}
     return {topic: list(bench.judge_changes(cases)) for topic, cases in found.items() if cases}
 
 
 @pytest.mark.parametrize(("topic", "number", "case"), cases(lambda case: "before" in case))
 def test_changes(changes, topic, number, case):
-    """After a change of the schema, an older object is read like this, and may be updated like that."""
+    """After a schema change, an existing object is read and updated as recorded."""
     read, updated = changes[topic][number]
     context = {"before": case["before"], "after": case["after"], "object": case["object"]}
     same(read, case["read"], **context)

@@ -1,4 +1,4 @@
-"""Watches: what they show, from where, until when."""
+"""Test the events, starting points and endings of watches."""
 
 import threading
 
@@ -9,8 +9,7 @@ from tests.support.client import GROUP, TABLE, brief, types
 from .conftest import Collection
 
 
-def test_from_the_lists_version_later_changes_only_in_order(api, widgets):
-    """A watch shows what comes after the version, in order, each with its own version."""
+def test_watch_from_the_list_version_shows_later_changes_in_order(api, widgets):
     widgets.create("old", {})
     with widgets.watch(resourceVersion=widgets.version()) as watch:
         assert watch.status == 200 and watch.headers["Transfer-Encoding"] == "chunked"
@@ -25,10 +24,7 @@ def test_from_the_lists_version_later_changes_only_in_order(api, widgets):
 
 
 @pytest.mark.parametrize("query", [{}, {"resourceVersion": "0"}, {"resourceVersion": ""}])
-def test_without_a_version_all_that_exists_comes_first(api, widgets, query):
-    """
-    Without a version or with 0, existing objects are added with their own versions, then changes follow.
-    """
+def test_watch_without_a_version_starts_with_existing_objects(api, widgets, query):
     existing = [widgets.create(name, {})["metadata"]["resourceVersion"] for name in "ab"]
     with widgets.watch(**query) as watch:
         first = brief(watch.take(2))
@@ -39,7 +35,6 @@ def test_without_a_version_all_that_exists_comes_first(api, widgets, query):
 
 @pytest.mark.parametrize("value", ["true", "True", "1"])
 def test_watch_parameter_is_a_go_boolean(api, widgets, value):
-    """Clients write true in several ways."""
     widgets.create("a", {})
     with api.watch(widgets.path, watch=value) as watch:
         assert types([watch.next()]) == [("ADDED", "a")]
@@ -47,12 +42,10 @@ def test_watch_parameter_is_a_go_boolean(api, widgets, value):
 
 @pytest.mark.parametrize("value", ["false", "0"])
 def test_watch_parameter_false_lists(api, widgets, value):
-    """And false, too."""
     assert api.get(widgets.path, watch=value).ok(200)["kind"] == "WidgetList"
 
 
 def test_history_is_replayed_on_reconnect(api, widgets):
-    """A later watch from an old version shows exactly what came after it."""
     start = widgets.version()
     made = widgets.create("a", {})["metadata"]["resourceVersion"]
     widgets.patch("a", {"spec": {"x": 1}})
@@ -66,7 +59,6 @@ def test_history_is_replayed_on_reconnect(api, widgets):
 
 
 def test_no_gap_and_no_duplicate_under_concurrent_writes(api, widgets):
-    """A list and the watch from its version show each change exactly once, however fast changes come."""
     total = 60
 
     def write():
@@ -89,14 +81,12 @@ def test_no_gap_and_no_duplicate_under_concurrent_writes(api, widgets):
         writer.join()
 
 
-def test_timeout_closes_the_stream_cleanly(api, widgets):
-    """After timeoutSeconds the chunked body ends as it should."""
+def test_timeout_ends_the_watch_cleanly(api, widgets):
     with widgets.watch(resourceVersion=widgets.version(), timeoutSeconds=1) as watch:
         assert watch.next() is None
 
 
 def test_bookmark_arrives_before_the_timeout(api, widgets, configmaps):
-    """Asked for, and if anything has happened: a bookmark with a version and nothing else."""
     with widgets.watch(resourceVersion=widgets.version(), timeoutSeconds=4, allowWatchBookmarks="true") as watch:
         widgets.create("a", {})
         events = watch.rest()
@@ -109,7 +99,6 @@ def test_bookmark_arrives_before_the_timeout(api, widgets, configmaps):
 
 @pytest.mark.kube_version("==1.37")
 def test_initial_events_end_with_a_bookmark(api, widgets):
-    """Who asks for initial events gets what exists, then a bookmark that marks their end."""
     widgets.create("a", {})
     query = {
         "sendInitialEvents": "true",
@@ -123,7 +112,6 @@ def test_initial_events_end_with_a_bookmark(api, widgets):
 
 
 def test_too_old_version_is_410(api, widgets):
-    """A version that is no longer known is Expired: an error event, then the stream ends."""
     with widgets.watch(resourceVersion="1") as watch:
         assert watch.status == 200
         event = watch.next()
@@ -134,12 +122,11 @@ def test_too_old_version_is_410(api, widgets):
 
 
 def test_malformed_version_is_rejected(api, widgets):
-    """A version is a number; for a watch anything else is an error of the server's own."""
     api.get(widgets.path, watch="true", resourceVersion="nonsense").refused(500)
 
 
 def test_label_selector_entering_is_added_and_leaving_is_deleted(api, widgets):
-    """What leaves is shown as it was before, with the version of the change."""
+    """The DELETED event has the previous state with the resource version of the change."""
     with widgets.watch(labelSelector="k=in", resourceVersion=widgets.version()) as watch:
         widgets.create("other", {})
         widgets.create("a", {"x": 1}, metadata={"labels": {"k": "out"}})
@@ -156,8 +143,7 @@ def test_label_selector_entering_is_added_and_leaving_is_deleted(api, widgets):
     assert "deletionTimestamp" not in gone["metadata"]
 
 
-def test_field_selector_and_scopes(api, namespace, widgets):
-    """One object, one namespace, everything."""
+def test_watch_can_cover_one_object_one_namespace_or_all(api, namespace, widgets):
     other = Collection(api, "widgets", "Widget", "default")
     start = widgets.version()
     name = f"{namespace}-x"
@@ -175,8 +161,7 @@ def test_field_selector_and_scopes(api, namespace, widgets):
     api.delete(other.at(name)).ok(200)
 
 
-def test_table_events(api, widgets):
-    """kubectl get -w watches tables."""
+def test_watch_can_return_tables(api, widgets):
     with widgets.watch(resourceVersion=widgets.version(), accept=TABLE) as watch:
         widgets.create("a", {"size": 2})
         event = watch.next()
@@ -184,8 +169,7 @@ def test_table_events(api, widgets):
     assert event["object"]["rows"][0]["cells"] == ["a", 2]
 
 
-def test_several_watchers_all_get_every_event(api, widgets):
-    """A watcher that does not read, or has gone, harms nobody."""
+def test_idle_or_closed_watchers_do_not_affect_others(api, widgets):
     start = widgets.version()
     lazy, gone = widgets.watch(resourceVersion=start), widgets.watch(resourceVersion=start)
     gone.close()

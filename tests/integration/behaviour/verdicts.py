@@ -1,14 +1,14 @@
 """
-What a server makes of schemas and objects, to be compared with what the newest kube-apiserver said.
+Submit schemas and objects to a server, for comparison with the recorded responses of kube-apiserver.
 
-The files in `cases/` hold lists of cases, and `measure.py` writes the answers into them. A cause is "field: reason:
-message". There are cases of
+The files in `cases/` hold lists of cases, and `measure.py` records the responses in them. A cause has the form "field:
+reason: message". A case is one of:
 
-- a schema of one field, `f`: either `refused`, the causes for which no definition may have it; or `objects`, each with
-  what is given, and what is stored or why it is refused;
-- a whole `definition`, as its differences from a good one (with `versions` in short), and `updates` of it;
-- a schema `before` and `after` a change of the definition, an `object` that was stored between, how it is `read` then,
-  and `updates` of it.
+- a `schema` for one field, `f`, with either `refused` (the causes for rejecting the CRD) or `objects` (each with its
+  input, and the stored result or the causes for rejecting it);
+- a whole `definition`, given as its differences from a valid CRD (with abbreviated `versions`), and its `updates`;
+- a schema `before` and `after` a CRD change, an `object` stored before the change, how it is `read` afterwards, and its
+  `updates`.
 """
 
 import json
@@ -27,7 +27,7 @@ PROJECTS = Path(__file__).with_name("projects")
 PRESERVING = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 
-# Dates and floats are what JSON has: text, and numbers as they are written.
+# Read dates as strings, as in JSON.
 Loader = type("Loader", (yaml.CSafeLoader if hasattr(yaml, "CSafeLoader") else yaml.SafeLoader,), {})
 Loader.yaml_implicit_resolvers = {
     letter: [(tag, pattern) for tag, pattern in found if not tag.endswith(":timestamp")]
@@ -44,20 +44,20 @@ def schemas_of(cases):
 
 
 def causes_of(answer, prefix=""):
-    """Why a request was refused: its causes, without the place of the case in a larger schema; or a plain text."""
+    """Return the causes of a rejection with `prefix` removed, or the message if there are no causes."""
     body = answer.body
     causes = (body.get("details") or {}).get("causes")
     if not causes:
         return re.sub(prefix, "", body["message"])
     texts = (f"{cause['field']}: {cause['reason']}: {cause['message']}" for cause in causes)
-    # Go's maps have no order: neither have the causes. What it prints of its own structures is nobody's business.
+    # Sort, because Go's map order is random, and mask the Go structs that messages print.
     return sorted(
         re.sub(prefix, "", re.sub(r"(Invalid value: )\[?{.*}\]?", r"\1…", text, flags=re.S)) for text in texts
     )
 
 
 def same(found, expected, **context):
-    """Fail with texts that people can compare, unless both are the same."""
+    """Fail with a readable comparison unless both values are equal."""
     if found != expected:
         lines = {name: json.dumps(value, ensure_ascii=False) for name, value in context.items()}
         lines |= {"found": _lines(found), "expected": _lines(expected)}
@@ -73,10 +73,10 @@ def _lines(answer):
 
 class Bench:
     """
-    One server, and definitions that hold the schemas of cases: one for each topic, each schema in a field of its own.
+    Run cases on one server, with one CRD per topic and one field per schema.
 
-    `topics` are dictionaries of schemas. All definitions are made at once: a real server waits with the first object of
-    each until it is 2 seconds old.
+    `topics` maps each topic to its schemas. All CRDs are created up front, because kube-apiserver delays the first
+    object of a CRD until the CRD is 2 seconds old.
     """
 
     def __init__(self, api, topics):
@@ -91,13 +91,13 @@ class Bench:
             eventually(lambda path=path: self.api.get(path).status == 200)
 
     def judge_schema(self, schema):
-        """The causes for which a definition with this schema is refused; `None` if it is taken."""
+        """Return the causes for rejecting a CRD with this schema, or `None` if it is accepted."""
         answer = self.api.post(CRDS, definition_of({"case": schema}), dryRun="All")
         path = r"^spec\.(validation|versions\[0\]\.schema)\.openAPIV3Schema\.properties\[spec\]\.properties\[case\]\."
         return None if answer.status == 201 else causes_of(answer, path + r"properties\[f\]\.?")
 
     def judge_object(self, topic, name, given, **query):
-        """What is stored of an object with these fields, or the causes for which it is refused."""
+        """Return the stored fields of an object, or the causes for rejecting it."""
         path, taken = self._laid[topic]
         case = f"c{name}"
         if case not in taken:
@@ -112,7 +112,7 @@ class Bench:
         return {"refused": causes_of(answer, rf"\bspec\.{field}\.")}
 
     def judge_changes(self, cases):
-        """For each case: how its object is read after the change, and what becomes of updates."""
+        """Yield, for each case, its object as read after the schema change, and the results of its updates."""
         probe = {"before": {"type": "string"}, "after": {"type": "integer"}, "object": {"f": "a"}, "updates": ()}
         cases = {f"c{number}": case for number, case in enumerate([*cases, probe])}
         body = definition_of({name: case["before"] for name, case in cases.items()})
@@ -139,12 +139,14 @@ class Bench:
             )
 
     def judge_definition(self, differences):
-        """The causes for which a definition is refused that differs so from a good one; `None` if it is taken."""
+        """
+        Return the causes for rejecting a CRD with these differences from a valid one, or `None` if it is accepted.
+        """
         answer = self.api.post(CRDS, _whole(differences), dryRun="All")
         return None if answer.status == 201 else causes_of(answer)
 
     def judge_updates(self, differences, updates):
-        """The same for each of some changes of an established definition."""
+        """Yield the causes for rejecting each update of an established CRD, or `None` if it is accepted."""
         group = f"{unique('c')}.cases.dev"
         body = merged(_whole(differences), {"metadata": {"name": f"cases.{group}"}, "spec": {"group": group}})
         path = f"{CRDS}/{self.api.post(CRDS, body).ok(201)['metadata']['name']}"
@@ -157,10 +159,10 @@ class Bench:
 
 class Projects:
     """
-    One server with resources in the style of public projects.
+    Run CRDs in the style of public projects on one server.
 
-    The files in `projects/` hold the schema of a spec, and specs; of those that are not stored as given also what is
-    stored, or why they are refused.
+    Each file in `projects/` holds a spec schema and example specs. A spec that is not stored unchanged also has the
+    stored result or the causes for rejecting it.
     """
 
     def __init__(self, api, projects):
@@ -178,7 +180,7 @@ class Projects:
             eventually(lambda path=path: api.get(path).status == 200)
 
     def judge(self, name, project, spec):
-        """What is stored of the spec, if it is something else; or the causes for which it is refused."""
+        """Return the stored spec if it differs from the input, or the causes for rejecting it."""
         body = {
             "apiVersion": f"{project['group']}/v1",
             "kind": project["kind"],
@@ -192,7 +194,7 @@ class Projects:
 
 
 def merged(body, *patches):
-    """The body with JSON merge patches."""
+    """Return the body with JSON merge patches applied."""
     for patch in patches:
         body = dict(body)
         for key, value in patch.items():
@@ -204,13 +206,13 @@ def merged(body, *patches):
 
 
 def _whole(differences):
-    """A good definition, but for the differences."""
+    """Return a valid CRD with the differences applied."""
     good = definition("cases", "Case", group="cases.dev")
     return merged(good, _spelled_out({"versions": {"v1": {}}}), _spelled_out(differences))
 
 
 def _spelled_out(differences):
-    """Differences with versions as they are in a definition: the first one is stored."""
+    """Expand abbreviated versions to their CRD form, with the first as the storage version."""
     differences = dict(differences)
     versions = [
         {"name": name, "served": True, "storage": not number, **fields}
@@ -221,7 +223,7 @@ def _spelled_out(differences):
 
 
 def definition_of(schemas):
-    """A definition in a group of its own, with a field in the spec for each schema, which is that of its field `f`."""
+    """Return a CRD in a unique group that has each schema at `spec.NAME.f`."""
     fields = {name: {"type": "object", "properties": {"f": schema}} for name, schema in schemas.items()}
     schema = {"type": "object", "properties": {"spec": {"type": "object", "properties": fields}}}
     name = f"{unique('c')}.cases.dev"

@@ -1,4 +1,4 @@
-# The same of rules in CEL.
+# Objects that were stored before a CEL rule changed.
 - rule: A new rule
   before:
     type: object

@@ -1,4 +1,4 @@
-# Objects that were stored before a schema changed: pruned and completed when read, and judged where they change.
+# Objects stored before a schema change: pruned and defaulted on read, and validated only where they change.
 - rule: Fields that are no more are not read
   before: {type: object, properties: {a: {type: string}, b: {type: integer}}}
   after: {type: object, properties: {b: {type: integer}}}

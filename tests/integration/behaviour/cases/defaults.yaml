@@ -1,4 +1,4 @@
-# Defaults: those that a definition may have, and where they are filled in.
+# Which defaults a CRD may declare, and where they are applied.
 - rule: A default is filled in where the field is absent
   schema: {type: string, default: x}
   objects:

@@ -1,4 +1,4 @@
-# Whole definitions: names, versions and what stands beside schemas.
+# Whole CRDs: names, versions and other fields outside the schemas.
 - rule: A good one
   definition: {}
 - rule: The name is that of the resource and the group

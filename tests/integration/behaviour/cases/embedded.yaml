@@ -1,4 +1,4 @@
-# Resources within resources.
+# Embedded resources.
 - rule: An embedded resource has apiVersion and kind
   schema:
     type: object

@@ -1,4 +1,4 @@
-# Formats of numbers, and where formats mean something else than one expects. Those of strings: test_formats.py.
+# Number formats, and formats with surprising meanings. test_formats.py covers string formats.
 - rule: int32 of type integer
   schema: {type: integer, format: int32}
   objects:

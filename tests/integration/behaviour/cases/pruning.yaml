@@ -1,4 +1,4 @@
-# What is dropped of an object, and what is kept.
+# Which fields are pruned, and which are preserved.
 - rule: Unknown fields are dropped
   schema: {type: object, properties: {a: {type: string}}}
   objects:

@@ -1,4 +1,4 @@
-# Rules in CEL.
+# CEL validation rules.
 - rule: A rule with a message
   schema:
     type: string

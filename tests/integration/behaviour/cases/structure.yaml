@@ -1,4 +1,4 @@
-# What a schema may say at all: definitions are refused, before any object.
+# Structural schema rules, which reject the CRD itself.
 - rule: A field has a type
   schema: {description: any}
   refused: ['type: FieldValueRequired: Required value: must not be empty for specified object fields']

@@ -1,4 +1,4 @@
-# What of an established definition may change.
+# Allowed and rejected updates of an established CRD.
 - rule: Names and scope stay, but for short ones
   definition: {}
   updates:

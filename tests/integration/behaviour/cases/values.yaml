@@ -1,4 +1,4 @@
-# What values a schema takes: types, limits and alternatives.
+# Values that a schema accepts: types, limits and alternatives.
 - rule: A string is a string
   schema: {type: string}
   objects:

@@ -1,4 +1,4 @@
-# In the style of Argo Workflows: hardly any schema, but what is described inside is pruned.
+# In the style of Argo Workflows: mostly free-form, but nested fields with a schema are pruned.
 group: workflows.argoproj.io
 kind: Workflow
 spec:

@@ -1,4 +1,4 @@
-# In the style of Crossplane: embedded resources, lists as maps, a field that never changes.
+# In the style of Crossplane: embedded resources, map lists, an immutable field.
 group: apiextensions.crossplane.io
 kind: Composition
 scope: Cluster

@@ -1,4 +1,4 @@
-# In the style of Flux: durations by a pattern, references of some kinds, fields that may be anything.
+# In the style of Flux: duration patterns, references to certain kinds, free-form fields.
 group: helm.toolkit.fluxcd.io
 kind: HelmRelease
 spec:

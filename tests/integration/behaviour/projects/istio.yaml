@@ -1,4 +1,4 @@
-# In the style of Istio: exactly one of several fields, said with not and anyOf.
+# In the style of Istio: exactly one of several fields, expressed with not and anyOf.
 group: networking.istio.io
 kind: VirtualService
 spec:

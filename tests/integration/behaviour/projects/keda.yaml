@@ -1,4 +1,4 @@
-# In the style of KEDA: maps of strings, optional blocks, a scale of its own.
+# In the style of KEDA: string maps, optional blocks, its own scaling settings.
 group: keda.sh
 kind: ScaledObject
 spec:

@@ -1,4 +1,4 @@
-# In the style of Knative: a template of a pod, where only some fields are described.
+# In the style of Knative: a Pod template with a partial schema.
 group: serving.knative.dev
 kind: Service
 spec:

@@ -1,4 +1,4 @@
-# In the style of prometheus-operator: int-or-string, patterns of durations, required fields deep inside.
+# In the style of prometheus-operator: int-or-string, duration patterns, nested required fields.
 group: monitoring.coreos.com
 kind: PrometheusRule
 spec:

@@ -1,4 +1,4 @@
-# In the style of Strimzi: alternatives by a type field, sizes by a pattern, open configuration.
+# In the style of Strimzi: unions with a type field, size patterns, free-form configuration.
 group: kafka.strimzi.io
 kind: Kafka
 spec:

@@ -1,4 +1,4 @@
-# In the style of Tekton: templates of containers, parameters that are strings, lists or objects.
+# In the style of Tekton: container templates, parameters that are strings, lists or objects.
 group: tekton.dev
 kind: Task
 spec:
