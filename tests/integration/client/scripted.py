@@ -1,13 +1,13 @@
 """
-A scripted API server on loopback: answers what a test tells it to, byte by byte, and writes down what it was asked.
+Provide a scripted API server on loopback that sends prepared responses and records requests.
 
     async with ScriptedServer() as server:
-        server.on("GET", "/api/v1/pods", json_answer({"items": []}))          # once; the last one is repeated
-        server.on("GET", "/api/v1/pods?watch", stream(b'{"type": ...}\\n', pause(1), cut()))
-        cluster = server.cluster()
+        server.on("GET", "/api/v1/pods", json_answer({"items": []}))
+        server.on("GET", "/api/v1/pods?watch", stream(event("ADDED"), pause(1), cut()))
+        cluster = await server.cluster()
 
-An answer is a function of the request that gives a response: `json_answer`, `text_answer`, `stream`, or a test's own.
-Of several answers for one path each is given once, in order, and the last for ever.
+An `Answer` is a function from a request to a response, such as one from `json_answer`, `text_answer` or `stream`. The
+answers for one path are used in order, and the last one repeats.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Answer = Callable[[aiohttp.web.Request], Awaitable[aiohttp.web.StreamResponse]]
 
 @dataclasses.dataclass
 class Asked:
-    """A request that came in."""
+    """Hold a received request."""
 
     method: str
     path: str
@@ -42,10 +42,10 @@ class Asked:
 
 
 class ScriptedServer:
-    """The server; a context manager. Paths that have no script answer 404 in plain text."""
+    """Serve scripted responses within `async with`. Paths without a script return a plain-text 404."""
 
     def __init__(self, certificate=None):
-        """`certificate` is a folder with `tls.crt` and `tls.key`, for a server that speaks TLS."""
+        """Serve TLS if `certificate` is a directory with `tls.crt` and `tls.key`."""
         self._certificate = certificate
         self.asked = []
         self._answers = {}
@@ -71,11 +71,11 @@ class ScriptedServer:
         await self._runner.cleanup()
 
     def on(self, method, path, *answers: Answer):
-        """What to answer; `?watch` behind the path means watches only."""
+        """Add responses for a path. A `?watch` suffix matches only watches."""
         self._answers.setdefault((method, path), []).extend(answers)
 
     def requests(self, path, method="GET"):
-        """What was asked for on this path."""
+        """Return the requests received for a path."""
         return [one for one in self.asked if (one.method, one.path) == (method, path)]
 
     async def _serve(self, request):
@@ -88,13 +88,13 @@ class ScriptedServer:
         return await (answers.pop(0) if len(answers) > 1 else answers[0])(request)
 
     async def login_with_a_session(self, **_):
-        """A login handler that brings its own session, always the same."""
+        """Log in with a session owned by the login handler, the same one on every call."""
         if self._session is None:
             self._session = aiohttp.ClientSession(headers={"Authorization": "Bearer token-1"})
         return kopf.AiohttpSession(server=self.url, aiohttp_session=self._session)
 
     async def cluster(self, logins=None, **options):
-        """A cluster that is logged in to this server; closed with it."""
+        """Return a cluster that is logged in to this server and closes with it."""
 
         def login(**_):
             return kopf.ConnectionInfo(server=self.url, token="token-1")
@@ -120,7 +120,7 @@ def text_answer(text, status=200, content_type="text/plain", **headers) -> Answe
 
 
 def status_answer(status, reason="", message="", **headers) -> Answer:
-    """A Kubernetes Status, as servers send it for errors."""
+    """Respond with a Kubernetes error Status."""
     body = {
         "kind": "Status",
         "apiVersion": "v1",
@@ -133,7 +133,7 @@ def status_answer(status, reason="", message="", **headers) -> Answer:
 
 
 def stream(*steps, status=200) -> Answer:
-    """Bytes are sent as they are, each in a piece of its own; other steps are functions of the response."""
+    """Stream a response: send each bytes step as one chunk, and call other steps with the request and response."""
 
     async def answer(request):
         response = aiohttp.web.StreamResponse(status=status, headers={"Content-Type": "application/json"})
@@ -151,7 +151,7 @@ def stream(*steps, status=200) -> Answer:
 
 
 def pause(seconds):
-    """Say nothing for a while."""
+    """Return a step that sends nothing for `seconds`."""
 
     async def step(request, response):
         await asyncio.sleep(seconds)
@@ -160,7 +160,7 @@ def pause(seconds):
 
 
 def cut():
-    """Cut the connection in the middle."""
+    """Return a step that closes the connection mid-response."""
 
     async def step(request, response):
         request.transport.close()
@@ -170,24 +170,24 @@ def cut():
 
 
 def event(type_, name="a", version="1", **fields):
-    """One line of a watch."""
+    """Return one watch event as a line."""
     body = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "resourceVersion": version}, **fields}
     return (json.dumps({"type": type_, "object": body}, ensure_ascii=False) + "\n").encode()
 
 
 def error(code, message="told to fail"):
-    """An ERROR event with a Status; without a code if that is `None`."""
+    """Return an ERROR event with a Status, which has no code if `code` is `None`."""
     status = {"kind": "Status", "message": message, **({} if code is None else {"code": code})}
     return (json.dumps({"type": "ERROR", "object": status}) + "\n").encode()
 
 
 def pieces(data, size):
-    """The same bytes in pieces of this size."""
+    """Split `data` into chunks of `size` bytes."""
     return [data[start : start + size] for start in range(0, len(data), size)]
 
 
 def pod_list(*names, version="100", token="", **fields):
-    """A page of a list."""
+    """Respond with one page of a Pod list."""
     items = [{"metadata": {"name": name, "resourceVersion": "7"}} for name in names]
     meta = {"resourceVersion": version, "continue": token}
     return json_answer({"kind": "PodList", "apiVersion": "v1", "metadata": meta, "items": items, **fields})

@@ -1,4 +1,4 @@
-"""Clients of other libraries follow the operator's credentials."""
+"""Test that injected `kubernetes` and pykube clients follow the operator's credentials."""
 
 import contextlib
 import http.server
@@ -11,7 +11,7 @@ from opkit._client.injected.clients import make_client
 
 
 class Server(http.server.ThreadingHTTPServer):
-    """Answers an empty list to who has one of the good tokens; writes down the tokens that it was shown."""
+    """Return an empty list for valid tokens, and record each token received."""
 
     def __init__(self):
         self.good, self.shown, self.bodies = {"Bearer one"}, [], []
@@ -36,7 +36,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     do_POST = do_GET
 
     def log_message(self, *_):
-        """Tests are quiet."""
+        """Suppress the request log."""
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ def server():
 
 
 class Source:
-    """Credentials that change: `now` is what is there, `next` what a refusal brings."""
+    """Fake changing credentials: `now` is current, and `next` replaces it after a rejection."""
 
     def __init__(self, url, **given):
         self.url, self.helps, self.refusals = url, 0, 0
@@ -87,7 +87,7 @@ def ask_pykube(client):
 
 @pytest.fixture(params=["kubernetes", "pykube"])
 def client(request, server):
-    """Gives `source` and a function that asks the server by one and the same client."""
+    """Yield the credential source and a function that sends a request with one long-lived client."""
     source = Source(server.url)
     made = make_client(request.param, source)
     ask = {"kubernetes": ask_kubernetes, "pykube": ask_pykube}[request.param]
@@ -98,8 +98,7 @@ def client(request, server):
 
 
 @pytest.mark.rule("20.2")
-def test_a_client_takes_the_token_of_the_moment(client, server):
-    """Though it was made long before."""
+def test_client_uses_the_current_token(client, server):
     source, ask = client
     for token in ("one", "two", "three"):
         source.now = source.make(token=token)
@@ -109,8 +108,7 @@ def test_a_client_takes_the_token_of_the_moment(client, server):
 
 
 @pytest.mark.rule("20.2")
-def test_a_client_that_is_refused_is_sent_again_with_another_token(client, server):
-    """Before the operator itself has noticed anything."""
+def test_rejected_request_is_retried_with_a_new_token(client, server):
     source, ask = client
     assert ask() == 0
     server.good, source.next = {"Bearer two"}, source.make(token="two")
@@ -119,24 +117,21 @@ def test_a_client_that_is_refused_is_sent_again_with_another_token(client, serve
     assert (source.refusals, source.helps) == (1, 1)
 
 
-def test_a_client_without_other_credentials_tells_the_refusal(client, server):
-    """In its own way, and once for each request."""
+def test_client_reports_401_if_there_are_no_new_credentials(client, server):
     source, ask = client
     server.good = set()
     assert ask() in (401, 201)
     assert server.shown == ["Bearer one"] and source.helps == 0
 
 
-def test_another_scheme_than_bearer_is_kept(client, server):
-    """A login handler may give any."""
+def test_non_bearer_scheme_is_kept(client, server):
     source, ask = client
     source.now = source.make(scheme="Basic", token="dTpw")
     server.good = {"Basic dTpw"}
     assert ask() == 0
 
 
-def test_a_write_that_is_refused_is_sent_again_whole(server):
-    """With its body."""
+def test_rejected_write_is_retried_with_its_body(server):
     from kubernetes.client import CoreV1Api
 
     source = Source(server.url)
@@ -148,8 +143,8 @@ def test_a_write_that_is_refused_is_sent_again_whole(server):
     api.rest_client.pool_manager.clear()
 
 
-def test_what_connects_by_itself_asks_for_the_token_first(server):
-    """As `kubernetes.stream` does, which opens a web socket."""
+def test_auth_settings_return_the_current_token(server):
+    """`kubernetes.stream` uses them to open its own WebSocket."""
     source = Source(server.url)
     api = make_client("kubernetes", source)
     source.now = source.make(token="two")
@@ -157,8 +152,7 @@ def test_what_connects_by_itself_asks_for_the_token_first(server):
 
 
 @pytest.mark.parametrize("library", ["kubernetes", "pykube"])
-def test_a_certificate_that_is_replaced_is_where_the_client_reads_it(server, library):
-    """In the same file, for its owner only; connections with the old one are forgotten."""
+def test_rotated_certificate_is_written_to_the_clients_file(server, library):
     pem = "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n"
     source = Source(server.url, certificate_data=pem.format("old"), private_key_data=pem.format("key"))
     made = make_client(library, source)

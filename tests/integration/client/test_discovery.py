@@ -1,4 +1,4 @@
-"""Discovery: what a server serves of what is asked for, with all the odd entries that servers have."""
+"""Test resolving resources through discovery, including unusual entries."""
 
 import asyncio
 
@@ -16,7 +16,7 @@ def resource(plural, kind, verbs=("list", "watch", "get"), **fields):
 
 
 def serve(server, groups, core=()):
-    """Answer discovery: groups are {group: {version: [resources] or a status}}, the first version preferred."""
+    """Serve discovery for {group: {version: [resources] or a status code}}. The first version is preferred."""
     server.on("GET", "/api", json_answer({"versions": ["v1"]}))
     server.on("GET", "/api/v1", json_answer({"resources": list(core)}))
     listed = []
@@ -32,7 +32,7 @@ def serve(server, groups, core=()):
 
 @pytest.fixture
 def resolve(monkeypatch):
-    """Resolve words against a scripted discovery."""
+    """Return a function that resolves a resource name against scripted discovery."""
     monkeypatch.setitem(connection.Connection.request.__kwdefaults__, "backoffs", ())
 
     def run(words, groups, core=()):
@@ -48,41 +48,35 @@ def resolve(monkeypatch):
 
 
 @pytest.mark.rule("14.1")
-def test_a_kind_that_only_another_version_serves_is_found_there(resolve):
-    """The preferred version of the group does not have it."""
+def test_kind_served_only_in_a_non_preferred_version_is_found(resolve):
     groups = {"e.io": {"v1": [resource("gadgets", "Gadget")], "v1alpha1": [resource("widgets", "Widget")]}}
     assert resolve(("e.io", "widgets"), groups).version == "v1alpha1"
 
 
 @pytest.mark.rule("14.1")
-def test_the_preferred_version_is_taken_where_it_serves_the_kind(resolve):
-    """Never two versions of one kind."""
+def test_preferred_version_wins_if_it_serves_the_kind(resolve):
     groups = {"e.io": {"v2": [resource("widgets", "Widget")], "v1": [resource("widgets", "Widget")]}}
     assert resolve(("widgets",), groups).version == "v2"
 
 
 @pytest.mark.rule("14.1")
-def test_an_explicit_version_is_used_as_it_is(resolve):
-    """Whatever is preferred."""
+def test_explicit_version_overrides_the_preferred_one(resolve):
     groups = {"e.io": {"v2": [resource("widgets", "Widget")], "v1": [resource("widgets", "Widget")]}}
     assert resolve(("e.io/v1", "widgets"), groups).version == "v1"
 
 
-def test_a_group_that_cannot_be_discovered_is_skipped(resolve, caplog):
-    """A broken aggregated API: the rest works, and it is told."""
+def test_broken_group_is_logged_and_skipped(resolve, caplog):
     groups = {"broken.io": {"v1": 503}, "e.io": {"v1": [resource("widgets", "Widget")]}}
     assert resolve(("widgets",), groups).group == "e.io"
     assert "broken.io" in caplog.text
 
 
-def test_what_nobody_serves_is_not_found(resolve):
-    """With a word on definitions."""
+def test_unserved_resource_raises_not_found_and_mentions_the_crd(resolve):
     with pytest.raises(NotFound, match="CustomResourceDefinition"):
         resolve(("gizmos",), {"e.io": {"v1": [resource("widgets", "Widget")]}})
 
 
-def test_what_can_mean_two_things_is_told(resolve):
-    """Name the group."""
+def test_ambiguous_name_error_asks_for_the_group(resolve):
     groups = {name: {"v1": [resource("widgets", "Widget")]} for name in ("a.io", "b.io")}
     with pytest.raises(ApiError, match="group and version"):
         resolve(("widgets",), groups)
@@ -101,13 +95,11 @@ def test_what_can_mean_two_things_is_told(resolve):
     ],
     ids=["no verbs", "empty verbs", "no singular", "only a subresource", "nulls", "no name", "nothing"],
 )
-def test_odd_entries_do_not_keep_the_others_from_being_found(resolve, odd):
-    """Of servers that nobody tests."""
+def test_malformed_entries_do_not_hide_other_resources(resolve, odd):
     assert resolve(("widgets",), {"e.io": {"v1": [odd, resource("widgets", "Widget")]}}).plural == "widgets"
 
 
-def test_subresources_are_known(resolve):
-    """So that the status goes where it belongs."""
+def test_subresources_are_discovered(resolve):
     found = resolve(
         ("widgets",), {"e.io": {"v1": [resource("widgets", "Widget"), resource("widgets/status", "Widget")]}}
     )
@@ -115,8 +107,7 @@ def test_subresources_are_known(resolve):
 
 
 @pytest.mark.parametrize("verbs, served", [(("list", "watch"), True), (("list",), False), (("create",), False)])
-def test_only_what_can_be_listed_and_watched_is_served(monkeypatch, caplog, verbs, served):
-    """Else it is told, once."""
+def test_resource_without_list_and_watch_verbs_is_logged_and_skipped(monkeypatch, caplog, verbs, served):
 
     async def main():
         async with asyncio.timeout(20), ScriptedServer() as server:

@@ -1,4 +1,4 @@
-"""Writes leave this process only while it may write, and arrive then or never."""
+"""Test that writes are sent only while this process is the leader, and never arrive late."""
 
 import asyncio
 import socket
@@ -23,7 +23,7 @@ BODY = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}
 
 
 class Lead:
-    """Whether this process leads."""
+    """Fake the leadership check."""
 
     is_held = True
 
@@ -43,7 +43,7 @@ LOOPS = ["asyncio", "uvloop"] if find_spec("uvloop") else ["asyncio"]
 
 @pytest.fixture(params=LOOPS)
 def run(request):
-    """Run a coroutine, in each kind of loop."""
+    """Return a function that runs a coroutine, once for each event loop implementation."""
     factory = import_module(request.param).new_event_loop
 
     def run(coroutine):
@@ -55,7 +55,7 @@ def run(request):
 
 @pytest.fixture(params=[False, True], ids=["plain", "tls"])
 def certificate(request, write_pair, tmp_path):
-    """A folder with a certificate, or `None` for a server without."""
+    """Return a directory with a certificate, or `None` for plain HTTP."""
     if not request.param:
         return None
     write_pair(tmp_path)
@@ -63,7 +63,7 @@ def certificate(request, write_pair, tmp_path):
 
 
 def scripted(certificate=None):
-    """A server that takes everything."""
+    """Return a server that accepts all requests."""
     server = ScriptedServer(certificate)
     for method in ("POST", "PUT", "PATCH", "DELETE"):
         server.on(method, PATH, json_answer(BODY))
@@ -73,11 +73,11 @@ def scripted(certificate=None):
 
 
 @pytest.fixture(params=["credentials", "session"])
-def by_road(request):
+def through_proxy(request):
     """Log in through the fault proxy, with credentials or with a session."""
 
-    def by_road(server, road, certificate):
-        url = server.url.replace(str(server.port), str(road.port))
+    def through_proxy(server, proxy, certificate):
+        url = server.url.replace(str(server.port), str(proxy.port))
         ca = str(certificate / "tls.crt") if certificate else None
         info = kopf.ConnectionInfo(server=url, token="t", ca_path=ca)
 
@@ -89,7 +89,7 @@ def by_road(request):
 
         return [login]
 
-    return by_road
+    return through_proxy
 
 
 async def has_come(event):
@@ -98,23 +98,23 @@ async def has_come(event):
 
 @pytest.mark.rule("11.7")
 @pytest.mark.parametrize("is_fenced", [True, False])
-def test_a_write_under_way_does_not_arrive_after_the_partition(run, lead, certificate, by_road, is_fenced):
-    """Once it is given up: else the kernel would deliver it, when somebody else has led for long."""
+def test_cancelled_write_does_not_arrive_after_a_partition_heals(run, lead, certificate, through_proxy, is_fenced):
+    """Without the fence, the kernel would deliver it long after another replica became leader."""
 
     async def main():
         async with scripted(certificate) as server:
-            with Road(server.port) as road:
+            with Road(server.port) as proxy:
                 cluster = await server.cluster(
-                    by_road(server, road, certificate), fence=lead.check if is_fenced else None, retries=()
+                    through_proxy(server, proxy, certificate), fence=lead.check if is_fenced else None, retries=()
                 )
                 await cluster.get(CONFIGMAPS, "a", "n")
-                road.cut()
+                proxy.cut()
                 write = asyncio.create_task(cluster.create(CONFIGMAPS, BODY, "n"))
-                await has_come(road.held)
+                await has_come(proxy.held)
                 write.cancel()
                 await asyncio.wait({write})
-                await asyncio.sleep(0.05)  # TLS closes in a few turns
-                road.heal()
+                await asyncio.sleep(0.05)  # closing TLS takes a few loop iterations
+                proxy.heal()
                 await cluster.get(CONFIGMAPS, "a", "n")
                 await asyncio.sleep(0.1)
             return [one.method for one in server.asked]
@@ -122,19 +122,18 @@ def test_a_write_under_way_does_not_arrive_after_the_partition(run, lead, certif
     assert run(main()).count("POST") == (0 if is_fenced else 1)
 
 
-def test_a_write_that_waits_for_its_connection_is_not_sent_without_the_lead(run, lead, by_road, write_pair, tmp_path):
-    """It was allowed when it was asked for, and TLS takes its time."""
+def test_write_is_dropped_if_leadership_ends_during_the_tls_handshake(run, lead, through_proxy, write_pair, tmp_path):
     write_pair(tmp_path)
 
     async def main():
         async with scripted(tmp_path) as server:
-            with Road(server.port) as road:
-                cluster = await server.cluster(by_road(server, road, tmp_path), fence=lead.check, retries=())
-                road.cut()
+            with Road(server.port) as proxy:
+                cluster = await server.cluster(through_proxy(server, proxy, tmp_path), fence=lead.check, retries=())
+                proxy.cut()
                 write = asyncio.create_task(cluster.create(CONFIGMAPS, BODY, "n"))
-                await has_come(road.held)
+                await has_come(proxy.held)
                 lead.is_held = False
-                road.heal()
+                proxy.heal()
                 with pytest.raises(Forbidden):
                     await write
                 await cluster.get(CONFIGMAPS, "a", "n")
@@ -143,8 +142,7 @@ def test_a_write_that_waits_for_its_connection_is_not_sent_without_the_lead(run,
     assert run(main()) == ["GET"]
 
 
-def test_a_write_behind_others_is_not_sent_without_the_lead(run, lead):
-    """Where connections are few, it may wait for its turn for long. The connection serves others."""
+def test_write_is_dropped_if_leadership_ends_while_it_waits_for_the_pool(run, lead):
 
     async def main():
         async with scripted() as server:
@@ -204,8 +202,7 @@ def test_no_byte_of_a_write_is_sent_after_leadership_ends(run, lead, iterations)
     run(main())
 
 
-def test_reads_pass_the_fence(run, lead):
-    """A standby knows everything. Writes are refused each by itself, and not tried again."""
+def test_standby_can_read_but_not_write(run, lead):
     lead.is_held = False
 
     async def main():
@@ -227,8 +224,8 @@ def test_reads_pass_the_fence(run, lead):
 
 
 @pytest.mark.rule("16.5")
-def test_questions_pass_the_fence_though_they_are_posted(run, lead):
-    """Whose a token is, and who may do what: nothing changes by that. What is only named like one is a write."""
+def test_token_and_access_reviews_bypass_the_fence(run, lead):
+    """They are POST requests but change nothing. A custom resource with the same name is fenced."""
     lead.is_held = False
     reviews = [
         Resource("authentication.k8s.io", "v1", "tokenreviews", kind="TokenReview", namespaced=False),
@@ -279,8 +276,7 @@ def pykube_verbs(client):
 
 
 @pytest.mark.parametrize(("library", "verbs"), [("kubernetes", kubernetes_verbs), ("pykube", pykube_verbs)])
-def test_clients_of_other_libraries_ask_the_fence(lead, library, verbs):
-    """Before everything but a read: opkit has made them."""
+def test_injected_clients_are_fenced(lead, library, verbs):
 
     async def main():
         async with scripted() as server:

@@ -1,4 +1,4 @@
-"""What is left of connections when their client has gone."""
+"""Test that closing the client closes its connections."""
 
 import asyncio
 import contextlib
@@ -21,8 +21,8 @@ def is_open(transport, port):
     return transport._sock is not None and peer is not None and peer[1] == port
 
 
-def test_what_goes_by_tls_ends_with_its_client_whatever_the_server_does(write_pair, tmp_path):
-    """Else it would outlive the loop: a server that is busy, or gone, does not say goodbye."""
+def test_tls_connections_close_even_if_the_server_does_not_respond(write_pair, tmp_path):
+    """Otherwise they would outlive the event loop, waiting for the server's close_notify."""
     write_pair(tmp_path)
 
     has_begun = threading.Event()
@@ -35,24 +35,24 @@ def test_what_goes_by_tls_ends_with_its_client_whatever_the_server_does(write_pa
             server.on("GET", "/api/v1/pods?watch", stream(event("ADDED", "a", "2"), pause(10)))
             server.on("GET", "/api/v1/namespaces/n/pods/a", json_answer({"metadata": {"name": "a"}}))
             server.on("GET", "/api/v1/namespaces/n/pods/half", stream(b"{", begin, pause(10)))
-            with Road(server.port) as road:
-                url, ca = f"https://127.0.0.1:{road.port}", str(tmp_path / "tls.crt")
+            with Road(server.port) as proxy:
+                url, ca = f"https://127.0.0.1:{proxy.port}", str(tmp_path / "tls.crt")
                 cluster = await server.cluster([lambda **_: kopf.ConnectionInfo(server=url, token="t", ca_path=ca)])
                 async with contextlib.aclosing(cluster.watch(WatchScope(PODS), since="1")) as watch:
                     await anext(watch)
                     await cluster.get(PODS, "a", "n")
                     reading = asyncio.create_task(cluster.get(PODS, "half", "n"))
                     await asyncio.to_thread(has_begun.wait, 5)
-                    road.cut()
+                    proxy.cut()
                 asked = [asyncio.create_task(cluster.get(PODS, "a", "n")), reading]
-                await asyncio.to_thread(road.held.wait, 5)
+                await asyncio.to_thread(proxy.held.wait, 5)
                 for task in asked:
                     task.cancel()
                 await asyncio.wait(asked)
                 await cluster.close()
                 found = [one for one in gc.get_objects() if type(one) is _SelectorSocketTransport]
-                left = [one for one in found if is_open(one, road.port)]
-                road.heal()
+                left = [one for one in found if is_open(one, proxy.port)]
+                proxy.heal()
                 return left
 
     assert asyncio.run(main()) == []

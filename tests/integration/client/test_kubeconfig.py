@@ -1,4 +1,4 @@
-"""Kubeconfig files: merged, resolved and read as kubectl does."""
+"""Test that kubeconfig files are merged, resolved and read as kubectl does."""
 
 import asyncio
 import base64
@@ -20,7 +20,7 @@ from opkit.errors import CredentialsError
 
 @pytest.fixture
 def write(tmp_path, monkeypatch):
-    """Writes files and names them in KUBECONFIG, in their order."""
+    """Return a function that writes kubeconfig files and lists them in KUBECONFIG in order."""
 
     def write(**files):
         paths = []
@@ -36,7 +36,7 @@ def write(tmp_path, monkeypatch):
     return write
 
 
-# Self-signed, and its key thrown away.
+# Self-signed; the private key was discarded.
 AUTHORITY = """-----BEGIN CERTIFICATE-----
 MIIBdTCCARugAwIBAgIUBippaWFvfov4akuXNLPsSB7D1MUwCgYIKoZIzj0EAwIw
 DzENMAsGA1UEAwwEdGVzdDAgFw0yNjEyMDEwMjM5MTlaGA8yMTI2MTEwNzAyMzkx
@@ -62,7 +62,6 @@ def config(user=None, cluster=None, context="c"):
 
 @pytest.mark.rule("20.4")
 def test_files_are_merged_and_the_first_value_of_a_name_wins(write):
-    """The context of one file may name the cluster of another; a missing file is skipped, a null is empty."""
     second = config(cluster={"server": "https://two"})
     write(a={"current-context": "c", "clusters": None}, missing=None, b=config(), c=second)
     found = kubeconfig.load()
@@ -70,8 +69,7 @@ def test_files_are_merged_and_the_first_value_of_a_name_wins(write):
 
 
 @pytest.mark.rule("20.4")
-def test_relative_paths_start_at_their_own_file(write):
-    """Each file's certificates lie beside that file."""
+def test_relative_paths_resolve_against_their_own_file(write):
     folder = write(
         a={"current-context": "c"},
         b=config({"client-certificate": "me.crt", "client-key": "keys/me.key"}, {"certificate-authority": "ca.crt"}),
@@ -86,23 +84,20 @@ def test_relative_paths_start_at_their_own_file(write):
 
 
 @pytest.mark.rule("21.1")
-def test_one_scheme_only(write):
-    """With a token, name and password are left out."""
+def test_token_takes_precedence_over_basic_auth(write):
     write(a=config({"token": "t", "username": "u", "password": "p"}))
     found = kubeconfig.load()
     assert (found.token, found.username, found.password) == ("t", None, None)
 
 
 @pytest.mark.rule("21.1")
-def test_a_user_without_anything_is_anonymous(write):
-    """An empty user entry is no error."""
+def test_empty_user_entry_is_anonymous(write):
     write(a=config({}))
     found = kubeconfig.load()
     assert (found.token, found.username) == (None, None)
 
 
 def test_a_token_file_is_read_each_time(write):
-    """A token that rotates is found where it is."""
     folder = write(a=config({"tokenFile": "token"}))
     for token in ("one", "two"):
         (folder / "a" / "token").write_text(f"{token}\n")
@@ -122,8 +117,7 @@ def test_a_token_file_is_read_each_time(write):
         pytest.param(config({"tokenFile": "nowhere"}), "can't be read", id="no-token-file"),
     ],
 )
-def test_what_is_wrong_is_told_with_the_files_name(write, content, expected):
-    """One line that names the file, and shows nothing of what is in it."""
+def test_error_names_the_file_without_showing_its_content(write, content, expected):
     folder = write(a=content)
     with pytest.raises(CredentialsError, match=expected) as caught:
         kubeconfig.load()
@@ -132,13 +126,12 @@ def test_what_is_wrong_is_told_with_the_files_name(write, content, expected):
 
 
 def test_no_secret_in_the_repr(write):
-    """Credentials show their server only."""
     write(a=config())
     assert repr(kubeconfig.load()) == "<credentials for https://one>"
 
 
 def plugin(tmp_path, body):
-    """A credential plugin that prints this."""
+    """Return the exec entry of a credential plugin that runs `body`."""
     script = tmp_path / "plugin.py"
     script.write_text(f"import os, json\n{body}\n")
     script.chmod(script.stat().st_mode | stat.S_IXUSR)
@@ -146,8 +139,8 @@ def plugin(tmp_path, body):
 
 
 @pytest.mark.rule("20.3")
-def test_a_credential_plugin_gives_a_certificate_and_its_expiry(write, tmp_path):
-    """It is told what is asked for, and what it gives is used a little shorter than it is valid."""
+def test_credential_plugin_provides_a_certificate_and_its_expiry(write, tmp_path):
+    """The credentials are treated as expired slightly early."""
     status = {"clientCertificateData": "CERT", "clientKeyData": "KEY", "expirationTimestamp": "2030-01-01T00:00:10Z"}
     body = (
         "assert json.loads(os.environ['KUBERNETES_EXEC_INFO'])['kind'] == 'ExecCredential'\n"
@@ -168,8 +161,8 @@ def test_a_credential_plugin_gives_a_certificate_and_its_expiry(write, tmp_path)
         pytest.param("print('[]')", "did not print an ExecCredential", id="other-json"),
     ],
 )
-def test_a_plugin_that_fails_is_named_and_its_words_are_not(write, tmp_path, body, expected):
-    """What a plugin prints may be the secret itself."""
+def test_failed_plugin_is_named_but_its_output_is_hidden(write, tmp_path, body, expected):
+    """The output may contain the secret."""
     write(a=config({"exec": plugin(tmp_path, body)}))
     with pytest.raises(CredentialsError, match=expected) as caught:
         kubeconfig.load()
@@ -185,15 +178,13 @@ def test_impersonation_needs_a_user(write, user):
 
 
 @pytest.mark.rule("20.3")
-def test_a_plugin_that_is_not_there(write):
-    """A missing command is told by its name."""
+def test_missing_plugin_is_named_in_the_error(write):
     write(a=config({"exec": {"command": "no-such-plugin"}}))
     with pytest.raises(CredentialsError, match="no-such-plugin can't be run"):
         kubeconfig.load()
 
 
 def test_an_auth_provider_is_left_to_the_client_libraries(write):
-    """Only they know how to log in by it."""
     write(a=config({"auth-provider": {"name": "oidc"}}))
     assert kubeconfig.needs_another_client()
 
@@ -256,8 +247,8 @@ def with_plugin(**fields):
         ),
     ],
 )
-def test_a_field_of_another_type_is_refused(write, content, expected):
-    """Nothing is guessed: `"false"` would be taken for true. The line names file and field."""
+def test_field_of_the_wrong_type_is_rejected(write, content, expected):
+    """Values aren't coerced, because the string "false" would become true."""
     folder = write(a=content)
     with pytest.raises(CredentialsError, match=expected) as caught:
         kubeconfig.load()
@@ -336,8 +327,7 @@ def test_a_field_of_another_type_is_refused(write, content, expected):
         pytest.param("", "has no current-context", id="empty"),
     ],
 )
-def test_what_can_not_be_used_is_named(write, content, expected):
-    """File, field and, where it is one, path; never what is in it."""
+def test_unusable_entry_is_named_in_the_error(write, content, expected):
     write(a=content)
     with pytest.raises(CredentialsError, match=expected) as caught:
         kubeconfig.load()
@@ -345,8 +335,7 @@ def test_what_can_not_be_used_is_named(write, content, expected):
 
 
 @pytest.mark.rule("20.4")
-def test_the_file_of_the_entry_is_named(write):
-    """Of several files that one in which it is wrong."""
+def test_error_names_the_file_that_has_the_bad_entry(write):
     folder = write(a={"current-context": "c"}, b=config({"client-certificate": "/nope"}))
     with pytest.raises(CredentialsError, match="client-certificate") as caught:
         kubeconfig.load()
@@ -363,14 +352,12 @@ def test_the_file_of_the_entry_is_named(write):
     ],
     ids=["plain", "authority", "insecure", "address"],
 )
-def test_a_server_without_a_scheme(write, cluster, expected):
-    """It is HTTPS if anything is said of TLS, as for kubectl."""
+def test_server_without_a_scheme_uses_https_if_tls_is_configured(write, cluster, expected):
     write(a=config(cluster=cluster))
     assert kubeconfig.load().server == expected
 
 
-def test_data_wins_over_the_file_of_the_same_thing(write):
-    """And that file is not even looked for; line breaks in the data mean nothing."""
+def test_inline_data_takes_precedence_over_a_file(write):
     cut = IN_BASE64[:40] + "\n" + IN_BASE64[40:]
     write(
         a=config(
@@ -388,16 +375,15 @@ def test_data_wins_over_the_file_of_the_same_thing(write):
     assert (found.ca_data, found.certificate_data, found.key_data) == (cut, cut, cut)
 
 
-def test_the_token_of_the_file_wins(write):
-    """It is the one that rotates; the other one is for when there is no file."""
+def test_token_file_takes_precedence_over_an_inline_token(write):
+    """The file is the one that rotates."""
     folder = write(a=config({"tokenFile": "token", "token": "stale"}))
     assert kubeconfig.load().token == "stale"
     (folder / "a" / "token").write_text("fresh\n")
     assert kubeconfig.load().token == "fresh"
 
 
-def test_a_file_in_json(write):
-    """JSON is YAML; a mark of the byte order and further documents mean nothing."""
+def test_json_kubeconfig_is_read(write):
     write(a=json.dumps(config()))
     assert kubeconfig.load().token == "secret-token"
 
@@ -405,14 +391,12 @@ def test_a_file_in_json(write):
 @pytest.mark.parametrize(
     "change", [lambda text: "\ufeff" + text, lambda text: f"{text}---\na: b\n"], ids=["mark", "two"]
 )
-def test_what_is_around_the_first_document_means_nothing(write, change):
-    """As for kubectl."""
+def test_byte_order_mark_and_extra_documents_are_ignored(write, change):
     write(a=change(yaml.safe_dump(config())))
     assert kubeconfig.load().token == "secret-token"
 
 
-def test_a_file_and_a_context_that_are_named(write, monkeypatch):
-    """They win over the variable and over what the file calls current."""
+def test_explicit_path_and_context_override_the_defaults(write, monkeypatch):
     folder = write(a=config(), b=config(cluster={"server": "https://two"}, context="other"))
     monkeypatch.setenv("KUBECONFIG", str(folder / "a" / "config"))
     assert kubeconfig.load(path=folder / "b" / "config", context="c").server == "https://two"
@@ -426,8 +410,7 @@ def test_a_file_and_a_context_that_are_named(write, monkeypatch):
             kubeconfig.load(path=path, context=context)
 
 
-def test_an_operator_takes_a_file_and_a_context(write, monkeypatch):
-    """What there is to be found is not asked then."""
+def test_operator_accepts_a_kubeconfig_and_a_context(write, monkeypatch):
     folder = write(a=config(), b=config(context="other"))
     monkeypatch.setenv("KUBECONFIG", str(folder / "a" / "config"))
     registry = opkit.Registry()
@@ -452,27 +435,26 @@ V1, V1BETA1 = "client.authentication.k8s.io/v1", "client.authentication.k8s.io/v
 
 @pytest.fixture
 def ask(write, tmp_path):
-    """Run a plugin that writes down what it is asked and prints this status; what it was asked, and what came of it."""
+    """Return a function that loads credentials through a plugin, and returns the plugin's input and the result."""
 
     def ask(status=None, cluster=None, version=V1, answer=None, **fields):
-        told = tmp_path / "told"
+        exec_info = tmp_path / "told"
         printed = {"apiVersion": version, "kind": "ExecCredential", "status": status or {"token": "t"}}
         body = (
-            f"open({str(told)!r}, 'w').write(os.environ['KUBERNETES_EXEC_INFO'])\n"
+            f"open({str(exec_info)!r}, 'w').write(os.environ['KUBERNETES_EXEC_INFO'])\n"
             f"print({json.dumps(json.dumps(answer or printed))})"
         )
         entry = {**plugin(tmp_path, body), "apiVersion": version, "interactiveMode": "Never", **fields}
         write(a=config({"exec": entry}, cluster))
         found = kubeconfig.load()
-        return json.loads(told.read_text()), found
+        return json.loads(exec_info.read_text()), found
 
     return ask
 
 
 @pytest.mark.rule("20.3")
-def test_a_plugin_is_told_of_its_cluster_if_it_is_to_be(ask):
-    """What it needs for a connection of its own, and the settings that are meant for it."""
-    told, _ = ask(
+def test_provide_cluster_info_passes_the_cluster_to_the_plugin(ask):
+    exec_info, _ = ask(
         provideClusterInfo=True,
         cluster={
             "certificate-authority-data": IN_BASE64,
@@ -484,7 +466,7 @@ def test_a_plugin_is_told_of_its_cluster_if_it_is_to_be(ask):
             ],
         },
     )
-    assert told == {
+    assert exec_info == {
         "apiVersion": V1,
         "kind": "ExecCredential",
         "spec": {
@@ -500,30 +482,26 @@ def test_a_plugin_is_told_of_its_cluster_if_it_is_to_be(ask):
     }
 
 
-def test_a_plugin_gets_the_authority_of_a_file_as_data(ask, tmp_path):
-    """It would not know where that file lies."""
+def test_plugin_receives_the_ca_file_as_data(ask, tmp_path):
     (tmp_path / "ca.crt").write_text(AUTHORITY)
-    told, _ = ask(provideClusterInfo=True, cluster={"certificate-authority": "../ca.crt"})
-    assert told["spec"]["cluster"]["certificate-authority-data"] == IN_BASE64
+    exec_info, _ = ask(provideClusterInfo=True, cluster={"certificate-authority": "../ca.crt"})
+    assert exec_info["spec"]["cluster"]["certificate-authority-data"] == IN_BASE64
 
 
-def test_a_plugin_is_told_that_nothing_is_verified(ask):
-    """So that it does not verify either."""
-    told, _ = ask(provideClusterInfo=True, cluster={"insecure-skip-tls-verify": True}, version=V1BETA1)
-    assert told["spec"]["cluster"]["insecure-skip-tls-verify"] is True and told["apiVersion"] == V1BETA1
+def test_plugin_receives_insecure_skip_tls_verify(ask):
+    exec_info, _ = ask(provideClusterInfo=True, cluster={"insecure-skip-tls-verify": True}, version=V1BETA1)
+    assert exec_info["spec"]["cluster"]["insecure-skip-tls-verify"] is True and exec_info["apiVersion"] == V1BETA1
 
 
-def test_a_plugin_is_told_nothing_of_its_cluster_otherwise(ask):
-    """Only if the kubeconfig says so."""
-    told, found = ask()
-    assert told["spec"] == {"interactive": False}
+def test_plugin_receives_no_cluster_info_by_default(ask):
+    exec_info, found = ask()
+    assert exec_info["spec"] == {"interactive": False}
     assert (found.token, found.from_plugin) == ("t", True)
 
 
 @pytest.mark.rule("20.3")
 @pytest.mark.parametrize("command, found", [("./plug", True), ("sub/../plug", True), ("plug", False)])
-def test_where_a_plugin_is_looked_for(write, monkeypatch, command, found):
-    """A path starts at the kubeconfig's folder, wherever the process is; a bare name is looked up in PATH."""
+def test_plugin_path_is_relative_to_the_kubeconfig_and_a_name_uses_path(write, monkeypatch, command, found):
     folder = write(a=with_plugin(command=command))
     (folder / "a" / "sub").mkdir()
     script = folder / "a" / "plug"
@@ -558,8 +536,7 @@ def test_where_a_plugin_is_looked_for(write, monkeypatch, command, found):
         pytest.param({"command": "nul\0"}, "can't be run", id="nul"),
     ],
 )
-def test_a_plugin_that_can_not_be_asked_is_told(write, monkeypatch, fields, expected):
-    """In one line, with its hint how to install it."""
+def test_plugin_that_cannot_run_is_reported_in_one_line(write, monkeypatch, fields, expected):
     monkeypatch.setattr(credential_plugin.sys, "stdin", SimpleNamespace(isatty=lambda: False, closed=False))
     write(a=with_plugin(**fields))
     with pytest.raises(CredentialsError, match=expected) as caught:
@@ -567,8 +544,7 @@ def test_a_plugin_that_can_not_be_asked_is_told(write, monkeypatch, fields, expe
     assert "\n" not in str(caught.value)
 
 
-def test_the_older_version_needs_no_word_on_the_terminal(ask):
-    """Only v1 wants to know whether a user may be asked."""
+def test_v1beta1_plugin_needs_no_interactive_mode(ask):
     _, found = ask(version=V1BETA1, interactiveMode=None)
     assert found.token == "t"
 
@@ -586,15 +562,13 @@ def test_the_older_version_needs_no_word_on_the_terminal(ask):
         ),
     ],
 )
-def test_what_a_plugin_may_not_print(ask, answer, expected):
-    """It is told, and not shown."""
+def test_invalid_plugin_output_is_rejected_without_being_shown(ask, answer, expected):
     with pytest.raises(CredentialsError, match=expected) as caught:
         ask(answer=answer)
     assert "secret" not in str(caught.value)
 
 
-def test_an_extension_that_is_no_json_is_told(write):
-    """YAML can say more than that: here, a thing that holds itself."""
+def test_recursive_extension_is_rejected(write):
     text = yaml.safe_dump(with_plugin(provideClusterInfo=True))
     extension = "extensions: [{name: client.authentication.k8s.io/exec, extension: &x {y: *x}}]"
     write(a=text.replace("    server: https://one", f"    server: https://one\n    {extension}"))
@@ -603,23 +577,21 @@ def test_an_extension_that_is_no_json_is_told(write):
 
 
 @pytest.mark.parametrize("text", ["[" * 5000, "a: 2020-13-45", "\0", "a: !!python/object:os.system x", "? [a]\n: b"])
-def test_whatever_is_in_a_file_is_no_accident(write, text):
-    """Deep, odd, or dangerous: it is told in one line."""
+def test_malformed_yaml_is_reported_in_one_line(write, text):
     write(a=text)
     with pytest.raises(CredentialsError, match=r"^the kubeconfig \S+/config[^\n]+$"):
         kubeconfig.load()
 
 
 @pytest.mark.parametrize("own", [{"token": "mine"}, {"username": "me", "password": "p"}], ids=["token", "name"])
-def test_a_user_that_names_itself_is_not_asked_to_by_a_plugin(write, own):
-    """As for kubectl."""
+def test_plugin_is_not_run_if_the_user_has_static_credentials(write, own):
+    """This matches kubectl."""
     write(a=config({**own, "exec": {"command": "no-such-plugin"}}))
     found = kubeconfig.load()
     assert (found.token, found.username) == (own.get("token"), own.get("username"))
 
 
-def test_a_stamp_without_a_zone_is_utc(ask):
-    """Whatever the zone of this machine."""
+def test_naive_expiration_timestamp_is_utc(ask):
     _, found = ask(status={"token": "t", "expirationTimestamp": "2030-01-01T00:00:10.123456789"})
     assert found.expiration.utcoffset() == datetime.timedelta(0)
 
@@ -630,8 +602,8 @@ ENCRYPTED = ["-----BEGIN ENCRYPTED PRIVATE KEY-----\nMIIB", "-----BEGIN RSA PRIV
 @pytest.mark.rule("20.4")
 @pytest.mark.parametrize("key", ENCRYPTED, ids=["pkcs8", "traditional"])
 @pytest.mark.parametrize("place", ["file", "data", "plugin"])
-def test_a_key_that_needs_a_password_is_refused(write, tmp_path, place, key):
-    """Else the password is asked for at the terminal, and the whole operator waits for it."""
+def test_encrypted_private_key_is_rejected(write, tmp_path, place, key):
+    """Otherwise the operator would block on a password prompt."""
     (tmp_path / "key").write_text(key)
     user = {"client-certificate-data": IN_BASE64}
     if place == "file":

@@ -1,4 +1,4 @@
-"""The operator and its injected clients connect wherever kubectl does, in the same way."""
+"""Test that the operator and its injected clients connect in the same way as kubectl."""
 
 import asyncio
 import base64

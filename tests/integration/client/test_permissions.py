@@ -1,4 +1,4 @@
-"""What a refusal says: the verb, the resource and the rule that is missing."""
+"""Test that a 403 error names the verb, the resource and the missing RBAC rule."""
 
 import asyncio
 
@@ -30,19 +30,21 @@ def said(message, method="patch", path=SHOP, **request):
     ids=["older", "newer", "nothing"],
 )
 def test_an_apply_without_create_names_both_verbs(message):
-    """Whatever the server says of it: older ones say nothing at all."""
-    told = said(message, media_type=APPLY)
-    assert "apply needs both patch and create (create is missing)" in told
-    assert told.endswith(
+    """Older servers don't name the missing verb."""
+    explanation = said(message, media_type=APPLY)
+    assert "apply needs both patch and create (create is missing)" in explanation
+    assert explanation.endswith(
         "add to a Role in the namespace shop: {apiGroups: [example.com], resources: [webapps], verbs: [patch, create]}"
     )
-    assert "\n" not in told and "forbidden:;" not in told
+    assert "\n" not in explanation and "forbidden:;" not in explanation
 
 
 def test_an_apply_without_patch_names_both_verbs():
-    """So that the next refusal is not the other half of this one."""
-    told = said(f'{USER} patch resource "webapps" in API group "example.com" in the namespace "shop"', media_type=APPLY)
-    assert "(patch is missing)" in told and "verbs: [patch, create]" in told
+    """Otherwise granting one verb would only lead to a 403 for the other."""
+    explanation = said(
+        f'{USER} patch resource "webapps" in API group "example.com" in the namespace "shop"', media_type=APPLY
+    )
+    assert "(patch is missing)" in explanation and "verbs: [patch, create]" in explanation
 
 
 def rule(verbs, resource, group='""', where="a Role in the namespace n"):
@@ -68,38 +70,38 @@ def rule(verbs, resource, group='""', where="a Role in the namespace n"):
         ("patch", "/apis/g.io/v1/things/a", {}, rule("patch", "things", "g.io", "a ClusterRole")),
     ],
 )
-def test_each_request_has_its_rule(method, path, params, expected):
-    """By its path alone, where the server says nothing; and in one line."""
+def test_rule_is_derived_from_the_method_and_path(method, path, params, expected):
     assert said('things "a" is forbidden: ', method, path, params=params).endswith(f"is forbidden; {expected}")
 
 
-def test_the_status_needs_patch_alone():
-    """Also if it is applied: it can't be made."""
-    told = said('webapps "a" is forbidden: ', path=f"{SHOP}/status", media_type=APPLY)
-    assert "resources: [webapps/status], verbs: [patch]" in told and "create" not in told
+def test_applying_a_status_needs_only_patch():
+    explanation = said('webapps "a" is forbidden: ', path=f"{SHOP}/status", media_type=APPLY)
+    assert "resources: [webapps/status], verbs: [patch]" in explanation and "create" not in explanation
 
 
-def test_what_the_server_says_is_believed_before_the_path():
-    """It may want another right than the request's own."""
-    told = said(f'x is forbidden: {USER} list resource "pods/log" in API group "" at the cluster scope')
-    assert told.endswith(rule("list", "pods/log", where="a ClusterRole"))
+def test_server_message_takes_precedence_over_the_path():
+    explanation = said(f'x is forbidden: {USER} list resource "pods/log" in API group "" at the cluster scope')
+    assert explanation.endswith(rule("list", "pods/log", where="a ClusterRole"))
 
 
-def test_a_path_that_is_no_resource():
-    """Its rule is of another kind."""
-    told = said(f'forbidden: {USER} get path "/metrics"', "get", "/metrics")
-    assert told.endswith("add to a ClusterRole: {nonResourceURLs: [/metrics], verbs: [get]}")
+def test_non_resource_path_gets_a_non_resource_url_rule():
+    explanation = said(f'forbidden: {USER} get path "/metrics"', "get", "/metrics")
+    assert explanation.endswith("add to a ClusterRole: {nonResourceURLs: [/metrics], verbs: [get]}")
 
 
-def test_an_owner_whose_deletion_is_blocked():
-    """What is refused is a reference to it; the server does not say to whom."""
+def test_block_owner_deletion_needs_update_on_the_owners_finalizers():
     owner = {"apiVersion": "example.com/v1", "kind": "WebApp", "name": "a", "uid": "u", "blockOwnerDeletion": True}
     message = (
         'services "a" is forbidden: cannot set blockOwnerDeletion if an ownerReference refers to a resource you '
         "can't set finalizers on: , <nil>"
     )
-    told = said(message, "post", "/api/v1/namespaces/n/services", payload={"metadata": {"ownerReferences": [owner]}})
-    assert "{apiGroups: [example.com], resources: [PLURAL/finalizers], verbs: [update]}" in told and "WebApp" in told
+    explanation = said(
+        message, "post", "/api/v1/namespaces/n/services", payload={"metadata": {"ownerReferences": [owner]}}
+    )
+    assert (
+        "{apiGroups: [example.com], resources: [PLURAL/finalizers], verbs: [update]}" in explanation
+        and "WebApp" in explanation
+    )
     for odd in (None, [], {}, {"metadata": None}, {"metadata": {"ownerReferences": [1]}}):
         assert "[PLURAL/finalizers]" in said(message, payload=odd)
 
@@ -114,8 +116,7 @@ def test_an_owner_whose_deletion_is_blocked():
     ],
     ids=["terminating", "quota", "webhook", "security"],
 )
-def test_what_is_no_matter_of_rights_is_left_as_it_is(message):
-    """No rule would help."""
+def test_403_unrelated_to_rbac_is_unchanged(message):
     error = Forbidden(message)
     assert explained(error, "post", "/api/v1/namespaces/n/pods", media_type=APPLY) is error
 
@@ -123,19 +124,16 @@ def test_what_is_no_matter_of_rights_is_left_as_it_is(message):
 @pytest.mark.parametrize(
     "error", [ApiError("x", status=500), ApiError("x", status=401), Forbidden("", reason="NotLeading")]
 )
-def test_other_errors_are_left_as_they_are(error):
-    """Also a refusal of opkit's own."""
+def test_other_errors_are_unchanged(error):
     assert explained(error, "get", "/api/v1/pods") is error
 
 
-def test_a_refusal_keeps_its_details():
-    """For whoever reads them."""
+def test_explained_error_keeps_its_details():
     error = explained(Forbidden("", details={"name": "a"}), "get", "/api/v1/pods")
     assert isinstance(error, Forbidden) and error.details == {"name": "a"} and error.status == 403
 
 
-def test_the_client_explains_what_is_refused():
-    """What a handler gets, and the log."""
+def test_client_adds_the_missing_rule_to_a_403():
 
     async def main():
         async with asyncio.timeout(20), ScriptedServer() as server:
@@ -146,8 +144,8 @@ def test_the_client_explains_what_is_refused():
                 await cluster.apply(Resource("", "v1", "configmaps", kind="ConfigMap"), "shop", "n", {}, manager="me")
             return str(caught.value), len(server.asked)
 
-    told, times = asyncio.run(main())
-    assert told == (
+    explanation, times = asyncio.run(main())
+    assert explanation == (
         '403 Forbidden: configmaps "shop" is forbidden; apply needs both patch and create (create is missing): add to '
         'a Role in the namespace n: {apiGroups: [""], resources: [configmaps], verbs: [patch, create]}'
     )

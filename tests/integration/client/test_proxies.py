@@ -1,4 +1,4 @@
-"""Proxies: what can be used of those that are named, and which of the environment's are meant."""
+"""Test proxy URL validation and the proxy environment variables."""
 
 import asyncio
 
@@ -15,8 +15,7 @@ from tests.integration.client.scripted import ScriptedServer, json_answer
 
 
 @pytest.mark.parametrize("url", ["http://p", "https://p:3128", "http://user:secret@p:1/", "http://[::1]:1"])
-def test_a_proxy_that_can_be_used(url):
-    """HTTP, with or without TLS."""
+def test_http_and_https_proxies_are_accepted(url):
     assert checked_proxy(url, "it") == url
 
 
@@ -40,16 +39,14 @@ def test_a_proxy_that_can_be_used(url):
         ("http://p:1\n", "is not the address of a proxy"),
     ],
 )
-def test_a_proxy_that_can_not_be_used_is_refused(url, expected):
-    """In one line that says where it is written; a password is not shown."""
+def test_unsupported_proxy_is_rejected_without_its_password(url, expected):
     with pytest.raises(CredentialsError, match=expected) as caught:
         checked_proxy(url, "it")
     assert str(caught.value).startswith("it ") and "secret" not in str(caught.value)
 
 
 @pytest.mark.parametrize("url", ["socks5://127.0.0.1:1080", "localhost:3128"])
-def test_the_proxy_of_a_kubeconfig_is_checked_before_anything_is_sent(tmp_path, url):
-    """The line names file and field."""
+def test_kubeconfig_proxy_is_validated_on_load(tmp_path, url):
     cluster = {"server": "https://one", "proxy-url": url}
     config = {
         "current-context": "c",
@@ -61,8 +58,7 @@ def test_the_proxy_of_a_kubeconfig_is_checked_before_anything_is_sent(tmp_path, 
         kubeconfig.load(path=tmp_path / "config")
 
 
-def test_the_proxy_of_a_login_handler_is_checked():
-    """It would be spoken HTTP to for ever."""
+def test_login_handler_proxy_is_validated():
 
     async def main():
         info = kopf.ConnectionInfo(server="https://one", proxy_url="socks5://p")
@@ -88,8 +84,8 @@ def test_the_proxy_of_a_login_handler_is_checked():
         ("https://[::1]:1", {"HTTPS_PROXY": "http://p:1"}, None),
     ],
 )
-def test_the_environments_proxy(server, environment, expected):
-    """As Go reads it: by the server's scheme; never for this machine."""
+def test_proxy_variable_is_chosen_by_scheme_and_skipped_for_loopback(server, environment, expected):
+    """This matches Go."""
     assert proxy_of_environment(server, environment) == expected
 
 
@@ -111,8 +107,7 @@ def test_the_environments_proxy(server, environment, expected):
         ("10.0.0.0/8", False),
     ],
 )
-def test_who_is_reached_without_the_proxy_by_name(left_out, is_meant):
-    """A name means what is below it too; with a port only that one."""
+def test_no_proxy_matches_domains_subdomains_and_ports(left_out, is_meant):
     environment = {"HTTPS_PROXY": "http://p:1", "NO_PROXY": left_out}
     assert (proxy_of_environment("https://api.example.com:6443", environment) is None) == is_meant
 
@@ -133,21 +128,18 @@ def test_who_is_reached_without_the_proxy_by_name(left_out, is_meant):
         ("https://api", "443:443", False),
     ],
 )
-def test_who_is_reached_without_the_proxy_by_address(server, left_out, is_meant):
-    """Addresses and networks."""
+def test_no_proxy_matches_addresses_and_networks(server, left_out, is_meant):
     environment = {"HTTPS_PROXY": "http://p:1", "no_proxy": left_out}
     assert (proxy_of_environment(server, environment) is None) == is_meant
 
 
-def test_a_proxy_of_the_environment_that_can_not_be_used_is_refused():
-    """The line names the variable."""
+def test_unsupported_proxy_variable_is_named_in_the_error():
     with pytest.raises(CredentialsError, match="the variable HTTPS_PROXY names a socks5 proxy"):
         proxy_of_environment("https://api", {"HTTPS_PROXY": "socks5://p"})
 
 
 @pytest.mark.parametrize("is_trusted", [True, False])
-def test_the_environment_is_asked_if_the_settings_trust_it(monkeypatch, is_trusted):
-    """`settings.kopf.networking.trust_env`; what a kubeconfig names wins."""
+def test_proxy_variables_apply_only_with_trust_env(monkeypatch, is_trusted):
     monkeypatch.setenv("HTTPS_PROXY", "http://p:1")
     monkeypatch.setenv("NO_PROXY", "10.0.0.0/8")
 
@@ -159,8 +151,7 @@ def test_the_environment_is_asked_if_the_settings_trust_it(monkeypatch, is_trust
     assert proxy(server="https://api", proxy_url="http://own:1") == "http://own:1"
 
 
-def test_requests_go_by_the_proxy():
-    """It is asked for the whole address."""
+def test_requests_go_through_the_proxy():
 
     async def main():
         async with asyncio.timeout(20), ScriptedServer() as proxy:

@@ -1,4 +1,4 @@
-"""opkit's protocol over HTTP, against a server that misbehaves on demand."""
+"""Test the HTTP client against a server that misbehaves on demand."""
 
 import asyncio
 import datetime
@@ -46,9 +46,9 @@ SCOPE = WatchScope(PODS)
 @pytest.fixture(params=["credentials", "session"])
 def served(request, monkeypatch):
     """
-    Run `test(server, cluster)` with a scripted server; the tries of one request come without a pause.
+    Return a function that runs `test(server, cluster)` against a scripted server, with no retry delays.
 
-    Once with a session that opkit creates, and once with the session of a login handler: both must do the same.
+    Each test runs with a session that opkit creates, and with a session from a login handler.
     """
     monkeypatch.setitem(connection.Connection.request.__kwdefaults__, "backoffs", (0.0, 0.0, 0.0))
     monkeypatch.setattr(connection, "_LOGIN_PAUSE", 0.0)
@@ -68,7 +68,7 @@ def served(request, monkeypatch):
 
 @pytest.fixture
 def watched(served):
-    """What a watch of the scripted answer gives: marks and events in one row; an error that ends it comes last."""
+    """Return a function that watches a scripted response and returns its marks and events, followed by any error."""
 
     def run(*steps, since="5", status=None, patience=None):
         async def test(server, cluster):
@@ -82,7 +82,7 @@ def watched(served):
 
 
 async def take(cluster, **options):
-    """Everything that one watch yields, and what it raises."""
+    """Return everything that one watch yields, followed by the error that it raises."""
     taken = []
     try:
         async for batch in cluster.watch(SCOPE, **options):
@@ -100,8 +100,7 @@ def names(taken):
 
 
 @pytest.mark.rule("1.16")
-def test_all_pages_of_a_list_are_one_list(served):
-    """Five objects by two, with the same selection; an empty token ends it."""
+def test_list_follows_continue_tokens_through_all_pages(served):
 
     async def test(server, cluster):
         server.on("GET", PATH, pod_list("a", "b", token="t1"), pod_list("c", "d", token="t2"), pod_list("e"))
@@ -122,8 +121,7 @@ def test_all_pages_of_a_list_are_one_list(served):
         pytest.param([], [f"t{number}" for number in range(9)], id="holds-nothing"),
     ],
 )
-def test_pages_without_an_end_are_a_failure(served, monkeypatch, items, tokens):
-    """They would be asked for again and again without a pause."""
+def test_endless_pagination_is_an_error(served, monkeypatch, items, tokens):
     monkeypatch.setattr("opkit._client.remote._MAX_EMPTY_PAGES", 3)
 
     async def test(server, cluster):
@@ -136,8 +134,7 @@ def test_pages_without_an_end_are_a_failure(served, monkeypatch, items, tokens):
     assert status == 502 and asked <= 5
 
 
-def test_the_next_page_is_on_its_way_while_one_is_worked_on(served):
-    """The server needs time for it: with its help the list takes as long as the slower of both."""
+def test_next_page_is_prefetched(served):
 
     async def test(server, cluster):
         server.on("GET", PATH, pod_list("a", token="t1"), pod_list("b"))
@@ -153,8 +150,7 @@ def test_the_next_page_is_on_its_way_while_one_is_worked_on(served):
     assert served(test) == [None, "t1"]
 
 
-def test_a_list_that_is_not_read_to_its_end_leaves_nothing_behind(served):
-    """The page on its way is given up, and its failure is nobody's business any more."""
+def test_abandoned_list_cancels_its_prefetch(served):
 
     async def test(server, cluster):
         server.on("GET", PATH, pod_list("a", token="t1"), status_answer(410, "Expired"))
@@ -168,8 +164,8 @@ def test_a_list_that_is_not_read_to_its_end_leaves_nothing_behind(served):
     assert served(test) == []
 
 
-def test_the_items_of_a_list_say_what_they_are(served):
-    """Built-in lists name the kind only once."""
+def test_list_items_get_api_version_and_kind(served):
+    """Lists of built-in kinds omit them from the items."""
 
     async def test(server, cluster):
         server.on("GET", PATH, pod_list("a"))
@@ -181,8 +177,7 @@ def test_the_items_of_a_list_say_what_they_are(served):
 
 @pytest.mark.rule("1.13")
 @pytest.mark.parametrize("fields", [{"items": None}, {"items": []}], ids=["null", "empty"])
-def test_items_that_are_null_are_an_empty_list(served, fields):
-    """And the list is complete."""
+def test_null_items_are_an_empty_list(served, fields):
 
     async def test(server, cluster):
         server.on("GET", PATH, pod_list(**fields))
@@ -194,8 +189,8 @@ def test_items_that_are_null_are_an_empty_list(served, fields):
     assert taken == [Mark.BEGIN_LIST, Mark.END_LIST, ("BOOKMARK", {"metadata": {"resourceVersion": "100"}})]
 
 
-def test_a_watch_lists_first_and_goes_on_from_the_version_of_the_list(served):
-    """Never from that of its last item, which can be much older."""
+def test_watch_starts_from_the_version_of_the_list(served):
+    """The version of the last item can be much older."""
 
     async def test(server, cluster):
         server.on("GET", PATH, pod_list("a", "z", version="900"))
@@ -216,8 +211,8 @@ def test_a_watch_lists_first_and_goes_on_from_the_version_of_the_list(served):
 
 
 @pytest.mark.rule("1.16")
-def test_a_watch_goes_on_from_the_version_of_the_first_page(served):
-    """Some servers read each page anew: what changed between the first and the last is in neither."""
+def test_watch_starts_from_the_version_of_the_first_page(served):
+    """Some servers read each page at a new version, so changes between pages would be missed."""
 
     async def test(server, cluster):
         pages = [pod_list("a", token="t1", version="10"), pod_list("b", token="t2", version="15"), pod_list("c")]
@@ -230,8 +225,8 @@ def test_a_watch_goes_on_from_the_version_of_the_first_page(served):
     assert meta["resourceVersion"] == "10" and versions[-1] == "10"
 
 
-def test_a_path_that_the_server_does_not_know_renews_what_is_known(served):
-    """A version that was withdrawn is found in another one; an object that is not there renews nothing."""
+def test_404_for_an_unknown_path_refreshes_discovery(served):
+    """A 404 for a missing object does not."""
 
     def prepare(server):
         for version in ("v1", "v2"):
@@ -260,8 +255,8 @@ def test_a_path_that_the_server_does_not_know_renews_what_is_known(served):
     assert served(test, prepare) == ["v1", "v1", "v2"]
 
 
-def test_a_cached_list_is_asked_for_at_any_version(served):
-    """Only its first page: the token of the others holds the version, and servers refuse both together."""
+def test_cached_list_sends_resource_version_0_on_the_first_page_only(served):
+    """Servers reject a resource version together with a continue token."""
 
     async def test(server, cluster):
         server.on("GET", PATH, pod_list("a", token="t1"), pod_list("b"))
@@ -275,8 +270,8 @@ def test_a_cached_list_is_asked_for_at_any_version(served):
 
 
 @pytest.mark.rule("1.16")
-def test_a_list_that_comes_at_once_is_given_in_parts(served):
-    """A server's cache knows no pages; what is complete is worked on while the rest is on its way."""
+def test_unpaginated_list_is_yielded_in_batches(served):
+    """The watch cache of the API server ignores the page size."""
     names_ = [f"pod-{number}" for number in range(20_000)]
 
     async def test(server, cluster):
@@ -292,8 +287,7 @@ def test_a_list_that_comes_at_once_is_given_in_parts(served):
 
 
 @pytest.mark.parametrize("is_kept", [True, False])
-def test_managed_fields_are_there_for_who_wants_them(served, is_kept):
-    """The list before a watch omits them while it is decoded; a handler's list keeps them."""
+def test_managed_fields_are_dropped_from_the_initial_list_unless_kept(served, is_kept):
     managed = [{"manager": "kubectl", "fieldsV1": {"f:spec": {}}}]
     pods = [{"metadata": {"managedFields": managed, "name": f"pod-{number}"}} for number in range(5_000)]
     change = json.dumps({"type": "MODIFIED", "object": pods[0]}, separators=(",", ":"))
@@ -307,12 +301,11 @@ def test_managed_fields_are_there_for_who_wants_them(served, is_kept):
     shown, found = served(test, keep_managed_fields=is_kept)
     assert len(shown) == 5_001 and all(raw["metadata"]["managedFields"] == managed for raw in found)
     has = ["managedFields" in meta for meta in shown]
-    # The last part of a list is decoded as a whole: it is short.
+    # The short tail of a list is decoded as a whole.
     assert all(has) if is_kept else not has[0] and sum(has) < 2_500
 
 
-def test_others_get_their_turns_while_a_list_arrives(served):
-    """Else what is to be done with its objects would pile up until it is over."""
+def test_large_list_yields_to_other_tasks(served):
 
     async def test(server, cluster):
         server.on("GET", PATH, pod_list(*(f"pod-{number}" for number in range(20_000))))
@@ -352,8 +345,8 @@ def test_others_get_their_turns_while_a_list_arrives(served):
         pytest.param(stream(b'{"items":[{"metadata":{"name":"a"}},', cut()), 0, id="cut"),
     ],
 )
-def test_a_list_that_is_none_is_an_error(served, answer, status):
-    """And it ends without the mark: nothing counts as gone."""
+def test_invalid_list_raises_without_the_end_mark(served, answer, status):
+    """The end mark would make the missing objects count as deleted."""
 
     async def test(server, cluster):
         server.on("GET", PATH, answer)
@@ -364,8 +357,7 @@ def test_a_list_that_is_none_is_an_error(served, answer, status):
 
 
 @pytest.mark.rule("1.16")
-def test_an_expired_token_ends_a_list_without_its_end_mark(served):
-    """410 at the second page: nothing is taken for a complete list; the next one starts at the first page."""
+def test_expired_continue_token_ends_the_list_without_the_end_mark(served):
 
     async def test(server, cluster):
         server.on("GET", PATH, pod_list("a", token="t1"), status_answer(410, "Expired"), pod_list("a", "b"))
@@ -378,8 +370,7 @@ def test_an_expired_token_ends_a_list_without_its_end_mark(served):
     assert names(second)[:4] == [Mark.BEGIN_LIST, ("LISTED", "a"), ("LISTED", "b"), Mark.END_LIST]
 
 
-def test_a_list_for_a_handler_starts_over_when_its_token_expires(served):
-    """The handler does not have to know of pages."""
+def test_handler_list_restarts_when_its_continue_token_expires(served):
 
     async def test(server, cluster):
         server.on("GET", PATH, pod_list("a", token="t1"), status_answer(410, "Expired"), pod_list("a", "b"))
@@ -388,14 +379,14 @@ def test_a_list_for_a_handler_starts_over_when_its_token_expires(served):
     assert served(test) == ["a", "b"]
 
 
-# Lines.
+# Splitting watch responses into events.
 
 TEXT = "漢字 😀 \u2028 \u0085 é"
 
 
 @pytest.mark.parametrize("size", [1, 2, 3, 7, 2047, 4097])
-def test_characters_cut_by_chunk_borders_are_whole(watched, size):
-    """Lines are cut at line feeds in bytes, and at nothing else that some call a line's end."""
+def test_multibyte_characters_survive_chunk_boundaries(watched, size):
+    """Only line feeds end an event, not Unicode line separators."""
     line = event("ADDED", "a", note=TEXT)
     taken = watched(*pieces(line + event("MODIFIED", "b", note=TEXT), size))
     assert [raw["note"] for _, raw in taken] == [TEXT, TEXT]
@@ -403,21 +394,18 @@ def test_characters_cut_by_chunk_borders_are_whole(watched, size):
 
 @pytest.mark.rule("1.13")
 @pytest.mark.parametrize("size", [16 * 2**10, 64 * 2**10, 128 * 2**10 + 1, 512 * 2**10 - 1, 2**20])
-def test_lines_of_any_length_arrive(watched, size):
-    """Objects can be megabytes; the small one behind it arrives too."""
+def test_large_events_are_delivered(watched, size):
     taken = watched(*pieces(event("ADDED", "big", data="x" * size), 40_970), event("ADDED", "small"))
     assert names(taken) == [("ADDED", "big"), ("ADDED", "small")]
     assert len(taken[0][1]["data"]) == size
 
 
 @pytest.mark.rule("1.13")
-def test_a_fragment_at_the_end_is_thrown_away(watched):
-    """The connection was cut in the middle of an object: it comes again."""
+def test_incomplete_last_event_is_discarded(watched):
     assert names(watched(event("ADDED", "a"), event("ADDED", "b")[:30])) == [("ADDED", "a")]
 
 
 def test_many_events_in_one_chunk_are_one_batch(served):
-    """What arrives together is given together."""
 
     async def test(server, cluster):
         server.on("GET", PATH + "?watch", stream(b"".join(event("ADDED", str(n)) for n in range(20))))
@@ -476,7 +464,7 @@ def test_lists_and_watch_events_pass_through_kopf(served, mocker):
 
 
 @pytest.mark.parametrize("blank", [b"\n", b"\n\n", b"  \n", b"\r\n"], ids=repr)
-def test_blank_lines_mean_nothing(watched, blank):
+def test_blank_lines_are_ignored(watched, blank):
     """Some proxies send them to keep a connection alive."""
     assert names(watched(event("ADDED", "a"), blank, event("ADDED", "b"))) == [("ADDED", "a"), ("ADDED", "b")]
 
@@ -484,24 +472,21 @@ def test_blank_lines_mean_nothing(watched, blank):
 @pytest.mark.parametrize(
     "line", [b"<html>\n", b"[]\n", b"1\n", b"null\n", b'{"type": "ADDED"}\n', b"\xff\xfe\n"], ids=repr
 )
-def test_a_line_that_is_no_event_is_a_cut(watched, line):
-    """Somebody in between has damaged the stream."""
+def test_invalid_event_line_raises_unreachable(watched, line):
     assert isinstance(watched(line)[-1], Unreachable)
 
 
-def test_an_unknown_type_of_event_is_ignored(watched, caplog):
-    """Servers learn new ones."""
+def test_unknown_event_type_is_logged_and_ignored(watched, caplog):
     assert names(watched(event("SYNC", "a"), event("ADDED", "b"))) == [("ADDED", "b")]
     assert "SYNC" in caplog.text
 
 
-# Errors of watches.
+# Watch errors.
 
 
 @pytest.mark.rule("1.9")
 @pytest.mark.parametrize("shape", ["http", "event"])
-def test_410_is_the_same_in_both_shapes(watched, shape):
-    """HTTP 410, or HTTP 200 and an ERROR event: the version is too old."""
+def test_410_is_raised_from_an_http_status_or_an_error_event(watched, shape):
     if shape == "http":
         taken = watched(status_answer(410, "Gone", "too old"), status=410)
     else:
@@ -511,15 +496,14 @@ def test_410_is_the_same_in_both_shapes(watched, shape):
 
 
 @pytest.mark.parametrize("code, status", [(500, 500), (504, 504), (None, 500)], ids=str)
-def test_an_error_in_the_stream_is_an_error(watched, code, status):
-    """With another code, or none at all; the Status is never taken for an object."""
+def test_error_event_raises_an_api_error(watched, code, status):
     taken = watched(error(code, "etcd is slow"))
     assert taken[-1].status == status and "etcd is slow" in str(taken[-1])
 
 
 @pytest.mark.parametrize("status", [403, 404, 500, 503])
-def test_a_refused_watch_is_tried_once(served, status):
-    """What comes next is the stream's business, with its backoff."""
+def test_rejected_watch_is_not_retried_by_the_client(served, status):
+    """The reflector retries with its own backoff."""
 
     async def test(server, cluster):
         server.on("GET", PATH + "?watch", status_answer(status))
@@ -529,23 +513,21 @@ def test_a_refused_watch_is_tried_once(served, status):
     assert failure.status == status and len(asked) == 1
 
 
-def test_a_cut_connection_is_an_error(watched):
-    """What came before it counts."""
+def test_dropped_connection_raises_after_the_earlier_events(watched):
     taken = watched(event("ADDED", "a"), cut())
     assert names(taken[:1]) == [("ADDED", "a")] and isinstance(taken[-1], Unreachable)
 
 
 @pytest.mark.rule("1.11")
 @pytest.mark.parametrize("steps", [(pause(5),), (event("ADDED", "a"), pause(5))], ids=["at once", "later"])
-def test_silence_beyond_patience_is_an_error(watched, steps):
-    """A half-open connection: nothing comes any more."""
+def test_silent_watch_times_out(watched, steps):
+    """This detects half-open connections."""
     taken = watched(*steps, patience=0.2)
     assert isinstance(taken[-1], Unreachable) and "silent" in str(taken[-1])
 
 
 @pytest.mark.rule("10.7")
-def test_a_watch_that_waits_for_its_headers_can_be_stopped(served):
-    """The server accepts it and says nothing."""
+def test_watch_waiting_for_headers_can_be_cancelled(served):
 
     async def test(server, cluster):
         asked = asyncio.Event()
@@ -564,8 +546,7 @@ def test_a_watch_that_waits_for_its_headers_can_be_stopped(served):
     assert served(test)
 
 
-def test_the_time_for_a_request_is_that_of_the_settings(served):
-    """`settings.kopf.networking.request_timeout`."""
+def test_request_timeout_comes_from_the_kopf_settings(served):
     settings = Settings()
     settings.kopf.networking.request_timeout = 0.1
 
@@ -577,8 +558,7 @@ def test_the_time_for_a_request_is_that_of_the_settings(served):
     served(test, settings=settings.touched_kopf, retries=())
 
 
-def test_nobody_at_the_other_end_is_an_error(served):
-    """The port is closed."""
+def test_refused_connection_raises_unreachable(served):
 
     async def test(server, cluster):
         await server._runner.cleanup()
@@ -588,7 +568,7 @@ def test_nobody_at_the_other_end_is_an_error(served):
     served(test)
 
 
-# Errors of requests.
+# Request errors.
 
 
 @pytest.mark.parametrize(
@@ -604,8 +584,7 @@ def test_nobody_at_the_other_end_is_an_error(served):
     ],
     ids=["404 text", "502 html", "empty", "list", "string", "no status", "status"],
 )
-def test_errors_in_any_shape_are_api_errors(served, answer, status, words):
-    """Also those that come from a proxy, or in plain text."""
+def test_error_responses_of_any_format_are_api_errors(served, answer, status, words):
 
     async def test(server, cluster):
         server.on("GET", PATH + "/a", answer)
@@ -617,8 +596,8 @@ def test_errors_in_any_shape_are_api_errors(served, answer, status, words):
     assert failure.status == status and words in str(failure)
 
 
-def test_an_answer_that_is_not_json_is_an_api_error(served):
-    """A login page of a proxy, with status 200."""
+def test_non_json_200_response_is_an_api_error(served):
+    """A proxy's login page looks like this."""
 
     async def test(server, cluster):
         server.on("GET", "/api/v1/namespaces/default/pods/a", text_answer("<html>", 200, "text/html"))
@@ -636,8 +615,8 @@ def test_an_answer_that_is_not_json_is_an_api_error(served):
         pytest.param(["s3cret"], "of the type list", id="array"),
     ],
 )
-def test_an_answer_that_is_no_list_is_told_as_what_it_is(served, answer, said):
-    """By its shape alone: its values may be secret."""
+def test_non_list_response_is_described_without_its_values(served, answer, said):
+    """The values may be secret."""
 
     async def test(server, cluster):
         server.on("GET", PATH, json_answer(answer))
@@ -648,8 +627,7 @@ def test_an_answer_that_is_no_list_is_told_as_what_it_is(served, answer, said):
     assert "s3cret" not in str(error) and "JSON" not in str(error)
 
 
-def test_not_found_is_an_error_of_its_own(served):
-    """The classes of errors are the statuses'."""
+def test_404_raises_not_found(served):
 
     async def test(server, cluster):
         server.on("GET", "/api/v1/namespaces/default/pods/a", status_answer(404, "NotFound"))
@@ -660,8 +638,7 @@ def test_not_found_is_an_error_of_its_own(served):
 
 
 @pytest.mark.parametrize("status", [500, 502, 503, 504])
-def test_a_short_failure_is_overcome_by_trying_again(served, status):
-    """A server that restarts, or a proxy that waits for it."""
+def test_transient_server_error_is_retried(served, status):
 
     async def test(server, cluster):
         server.on(
@@ -690,7 +667,7 @@ VERBS = {
 
 @pytest.fixture
 def sent(served):
-    """How often a request is sent that is answered like this for ever, and what came of it."""
+    """Return a function that returns the number of attempts and the final status for a repeating response."""
 
     def sent(verb, answer):
         async def test(server, cluster):
@@ -714,8 +691,7 @@ def sent(served):
 @pytest.mark.rule("20.6")
 @pytest.mark.parametrize("status", [400, 401, 403, 404, 405, 409, 413, 415, 422])
 @pytest.mark.parametrize("verb", VERBS)
-def test_what_is_refused_for_good_is_sent_once(sent, verb, status):
-    """The same request would be refused again; who waits for other rights comes back by the retry policy."""
+def test_client_error_is_not_retried(sent, verb, status):
     assert sent(verb, status_answer(status)) == (1, status)
 
 
@@ -724,13 +700,12 @@ def test_what_is_refused_for_good_is_sent_once(sent, verb, status):
     "verb, times",
     [("get", 4), ("list", 4), ("replace", 4), ("patch", 4), ("apply", 4), ("delete", 4), ("create", 1), ("watch", 1)],
 )
-def test_what_may_pass_is_sent_again(sent, verb, times, status):
-    """But a create, which may have been carried out, and a watch, which its stream begins again."""
+def test_transient_error_is_retried_except_for_create_and_watch(sent, verb, times, status):
+    """A create may already have been applied, and the reflector restarts a watch."""
     assert sent(verb, status_answer(status)) == (times, status)
 
 
-def test_a_create_whose_answer_is_lost_is_not_sent_again(sent):
-    """It may have been carried out."""
+def test_create_with_a_lost_response_is_not_retried(sent):
 
     async def answer(request):
         request.transport.close()
@@ -739,8 +714,8 @@ def test_a_create_whose_answer_is_lost_is_not_sent_again(sent):
     assert sent("create", answer) == (1, 0)
 
 
-def test_a_create_is_not_repeated(served):
-    """A lost answer would turn into AlreadyExists."""
+def test_create_is_not_retried_after_a_500(served):
+    """If the first attempt was applied, a retry would fail with AlreadyExists."""
 
     async def test(server, cluster):
         server.on("POST", "/api/v1/namespaces/default/pods", status_answer(500))
@@ -752,8 +727,7 @@ def test_a_create_is_not_repeated(served):
 
 
 @pytest.mark.parametrize("header, body", [("0", None), (None, 0)], ids=["header", "body"])
-def test_429_is_waited_for_and_tried_again(served, header, body):
-    """As the server says, in the header or in the Status, also where the body is not JSON."""
+def test_429_is_retried(served, header, body):
 
     async def test(server, cluster):
         busy = text_answer("Too many requests", 429, **({"Retry_After": header} if header else {}))
@@ -766,8 +740,7 @@ def test_429_is_waited_for_and_tried_again(served, header, body):
 
 
 @pytest.mark.parametrize("shape", ["seconds", "body", "date"])
-def test_429_that_remains_says_how_long_to_wait(served, shape):
-    """For whoever tries again later; an HTTP date is a time to wait as well."""
+def test_persistent_429_carries_retry_after(served, shape):
     date = email.utils.formatdate(time.time() + 100, usegmt=True)
     answer = {
         "seconds": text_answer("Too many requests", 429, Retry_After="100"),
@@ -784,8 +757,7 @@ def test_429_that_remains_says_how_long_to_wait(served, shape):
 
 
 @pytest.mark.parametrize("details", [{"retryAfterSeconds": "soon"}, {"retryAfterSeconds": None}, [1], "odd"], ids=repr)
-def test_429_with_odd_details_is_a_429(sent, details):
-    """Proxies answer as they like; the code of the answer counts then."""
+def test_429_with_a_malformed_status_is_still_a_429(sent, details):
     body = {"kind": "Status", "code": "429", "reason": ["odd"], "message": {"odd": 1}, "details": details}
     assert sent("get", json_answer(body, 429)) == (4, 429)
 
@@ -794,8 +766,7 @@ def test_429_with_odd_details_is_a_429(sent, details):
 
 
 @pytest.mark.rule("10.4")
-def test_401_leads_to_a_new_login(served):
-    """The token has changed meanwhile; the request is repeated with the new one."""
+def test_401_triggers_a_new_login_and_a_retry(served):
     logins = []
 
     async def test(server, cluster):
@@ -820,8 +791,7 @@ def test_401_leads_to_a_new_login(served):
     assert asyncio.run(main())["metadata"]["name"] == "a" and len(logins) == 2
 
 
-def test_a_login_handler_is_called_with_what_it_asks_for():
-    """It need not end in `**_`, as kopf wants it."""
+def test_login_handler_needs_no_kwargs():
 
     async def main():
         async with asyncio.timeout(20), ScriptedServer() as server:
@@ -836,8 +806,7 @@ def test_a_login_handler_is_called_with_what_it_asks_for():
 
 
 @pytest.mark.rule("20.2")
-def test_many_requests_that_meet_401_make_one_login(served):
-    """The others wait for it and are repeated."""
+def test_concurrent_401s_cause_one_login(served):
     logins = []
 
     async def main():
@@ -859,8 +828,7 @@ def test_many_requests_that_meet_401_make_one_login(served):
     assert len(asyncio.run(main())) == 50 and len(logins) == 2
 
 
-def test_credentials_that_stay_wrong_are_an_error_and_later_ones_work(served):
-    """401 is told, and the next login may bring better ones."""
+def test_persistent_401_raises_and_later_credentials_work(served):
     good = []
 
     async def main():
@@ -890,7 +858,7 @@ def test_credentials_that_stay_wrong_are_an_error_and_later_ones_work(served):
 
 @pytest.fixture
 def kubeconfig(tmp_path, monkeypatch):
-    """A kubeconfig for this server whose token stands in a file; that file."""
+    """Return a function that writes a kubeconfig for a server and returns the path of its token file."""
     token = tmp_path / "token"
 
     def write(server, **user):
@@ -908,7 +876,7 @@ def kubeconfig(tmp_path, monkeypatch):
 
 
 def only(good):
-    """Answers who has one of these tokens; one of them must be the current one."""
+    """Respond with 401 unless the request has a token in `good`."""
 
     async def answer(request):
         right = request.headers.get("Authorization", "").removeprefix("Bearer ") in good
@@ -918,7 +886,7 @@ def only(good):
 
 
 def connected(test, **options):
-    """Run `test(server, cluster)` with the credentials that are found; `before(server)` puts them there."""
+    """Return a coroutine function that calls `before(server)` to set up credentials, then `test(server, cluster)`."""
 
     async def main(before):
         async with asyncio.timeout(20), ScriptedServer() as server:
@@ -934,8 +902,7 @@ def connected(test, **options):
 
 
 @pytest.mark.rule("20.2")
-def test_a_token_file_that_changes_is_read_before_the_server_refuses(kubeconfig):
-    """Rotation costs no refused request."""
+def test_rotated_token_file_is_read_before_any_401(kubeconfig):
     good, seen = {"one"}, []
 
     def before(server):
@@ -954,8 +921,7 @@ def test_a_token_file_that_changes_is_read_before_the_server_refuses(kubeconfig)
     assert seen == ["Bearer one", "Bearer two", "Bearer three"]
 
 
-def test_whom_to_trust_is_read_again_after_a_connection_has_failed(tmp_path, write_pair):
-    """As when a server comes back with a certificate of another authority."""
+def test_ca_file_is_reread_after_a_connection_failure(tmp_path, write_pair):
     old, new = write_pair(tmp_path / "old"), write_pair(tmp_path / "new")
     authority = tmp_path / "ca.crt"
     authority.write_text(old)
@@ -981,8 +947,7 @@ def test_whom_to_trust_is_read_again_after_a_connection_has_failed(tmp_path, wri
     assert asyncio.run(main()) == {"metadata": {"name": "a"}}
 
 
-def test_a_token_in_the_kubeconfig_that_changes_is_found_after_a_refusal(kubeconfig):
-    """Somebody has logged in anew; the request that was refused is sent again."""
+def test_changed_kubeconfig_token_is_used_after_a_401(kubeconfig):
     good = {"one"}
 
     def before(server):
@@ -999,8 +964,8 @@ def test_a_token_in_the_kubeconfig_that_changes_is_found_after_a_refusal(kubecon
     assert asyncio.run(connected(test)(before))["metadata"]["name"] == "a"
 
 
-def test_a_kubeconfig_that_leads_elsewhere_later_is_not_followed(kubeconfig, caplog):
-    """Who switches his context to another cluster must not take a running operator along."""
+def test_kubeconfig_switched_to_another_server_is_ignored(kubeconfig, caplog):
+    """Switching the kubectl context must not move a running operator to another cluster."""
 
     def before(server):
         kubeconfig(server, token="one")
@@ -1021,8 +986,7 @@ def test_a_kubeconfig_that_leads_elsewhere_later_is_not_followed(kubeconfig, cap
 
 @pytest.mark.rule("20.3")
 @pytest.mark.parametrize("seconds", [3600, 5, -60])
-def test_a_plugin_whose_token_expires_at_once_is_used(kubeconfig, tmp_path, seconds):
-    """Also one whose clock is behind; it is asked again when the server refuses what it gave, and not before."""
+def test_plugin_token_near_or_past_expiry_is_used_until_rejected(kubeconfig, tmp_path, seconds):
     stamp = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=seconds)).isoformat()
     status = json.dumps({"status": {"token": "TOKEN", "expirationTimestamp": stamp}})
     script = tmp_path / "plug"
@@ -1056,8 +1020,8 @@ def test_a_plugin_whose_token_expires_at_once_is_used(kubeconfig, tmp_path, seco
     assert asyncio.run(connected(test)(before)) <= 4
 
 
-def test_a_plugin_that_hangs_does_not_hold_up_the_exit(kubeconfig, tmp_path):
-    """It may wait for a person."""
+def test_hanging_plugin_does_not_block_exit(kubeconfig, tmp_path):
+    """A plugin may be waiting for user input."""
     script = tmp_path / "plug"
     script.write_text(f"#!/bin/sh\necho $$ > {tmp_path}/pid\nexec sleep 120\n")
     script.chmod(0o755)
@@ -1076,12 +1040,11 @@ def test_a_plugin_that_hangs_does_not_hold_up_the_exit(kubeconfig, tmp_path):
     started = time.monotonic()
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     took = time.monotonic() - started
-    os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)  # it ran, and would for long
+    os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)  # the plugin is still running
     assert "TimeoutError" in done.stderr and took < 60
 
 
-def test_a_watch_goes_on_while_the_token_is_replaced(kubeconfig):
-    """Its connection is closed when it has ended, and not before."""
+def test_open_watch_survives_a_token_rotation(kubeconfig):
 
     def before(server):
         kubeconfig(server).write_text("one")
@@ -1101,8 +1064,8 @@ def test_a_watch_goes_on_while_the_token_is_replaced(kubeconfig):
 
 
 @pytest.mark.rule("20.2")
-def test_a_service_account_is_read_again(monkeypatch, tmp_path):
-    """The kubelet writes a new token every hour."""
+def test_service_account_token_is_reread(monkeypatch, tmp_path):
+    """The kubelet rotates it every hour."""
     token = tmp_path / "token"
     token.write_text("one\n")
     good = {"one"}
@@ -1123,8 +1086,7 @@ def test_a_service_account_is_read_again(monkeypatch, tmp_path):
     assert asyncio.run(connected(test)(before)) == ["Bearer one", "Bearer two"]
 
 
-def test_a_kubeconfig_that_is_named_comes_first(kubeconfig, monkeypatch, tmp_path):
-    """Before a login handler, a service account, and the variable."""
+def test_explicit_kubeconfig_takes_precedence_over_other_logins(kubeconfig, monkeypatch, tmp_path):
 
     def before(server):
         kubeconfig(server, token="named")
@@ -1140,8 +1102,7 @@ def test_a_kubeconfig_that_is_named_comes_first(kubeconfig, monkeypatch, tmp_pat
     assert asyncio.run(connected(test, **options)(before))["metadata"]["name"] == "a"
 
 
-def test_what_can_not_be_used_for_tls_is_told_at_the_start():
-    """In one line, and never with the content."""
+def test_invalid_tls_data_is_reported_at_startup_without_its_content():
     pem = "-----BEGIN CERTIFICATE-----\nc2VjcmV0\n-----END CERTIFICATE-----\n"
 
     async def main(**given):
@@ -1152,11 +1113,11 @@ def test_what_can_not_be_used_for_tls_is_told_at_the_start():
         return str(caught.value)
 
     assert "certificate authority" in asyncio.run(main(ca_data=pem))
-    told = asyncio.run(main(certificate_data=pem, private_key_data=pem))
-    assert "client certificate with its key" in told and "c2VjcmV0" not in told and "\n" not in told
+    message = asyncio.run(main(certificate_data=pem, private_key_data=pem))
+    assert "client certificate with its key" in message and "c2VjcmV0" not in message and "\n" not in message
 
 
-# Writer.
+# Writes.
 
 
 @pytest.mark.parametrize(
@@ -1167,8 +1128,7 @@ def test_what_can_not_be_used_for_tls_is_told_at_the_start():
         ("strategic", "application/strategic-merge-patch+json"),
     ],
 )
-def test_each_patch_says_what_it_is(served, kind, media):
-    """A content type that is wrong would be another change."""
+def test_each_patch_type_has_its_content_type(served, kind, media):
 
     async def test(server, cluster):
         path = "/api/v1/namespaces/default/pods/a/status"
@@ -1180,8 +1140,7 @@ def test_each_patch_says_what_it_is(served, kind, media):
     assert asked.headers["Content-Type"] == media and asked.json() == {"status": {}}
 
 
-def test_a_delete_can_mean_just_one_object(served):
-    """By its UID."""
+def test_delete_sends_a_uid_precondition(served):
 
     async def test(server, cluster):
         path = "/api/v1/namespaces/default/pods/a"
@@ -1196,8 +1155,8 @@ def test_a_delete_can_mean_just_one_object(served):
     ("options", "policy"),
     [({}, "Background"), ({"propagation": "foreground"}, "Foreground"), ({"propagation": "orphan"}, "Orphan")],
 )
-def test_the_propagation_is_always_sent(served, options, policy):
-    """What a server does without it differs by kind: Jobs would leave their Pods behind."""
+def test_propagation_policy_is_always_sent(served, options, policy):
+    """The server's default differs by kind: Jobs would orphan their Pods."""
 
     async def test(server, cluster):
         path = "/api/v1/namespaces/default/pods/a"
@@ -1208,8 +1167,7 @@ def test_the_propagation_is_always_sent(served, options, policy):
     assert served(test)["propagationPolicy"] == policy
 
 
-def test_an_apply_is_in_the_operators_name(served):
-    """With `force` only when that is asked for."""
+def test_apply_sends_the_field_manager_and_force(served):
 
     async def test(server, cluster):
         path = "/api/v1/namespaces/default/pods/a"
@@ -1250,8 +1208,8 @@ def test_a_list_is_not_paged_after_its_continue_token_expired(served, is_watch):
 
 
 @pytest.mark.rule("1.11")
-def test_the_server_is_asked_to_end_a_watch_before_silence_counts_as_a_failure(served):
-    """The API promises no bookmarks. The accepted request is a sign of life as well."""
+def test_watch_timeout_is_shorter_than_the_silence_timeout(served):
+    """The API doesn't guarantee bookmarks, so an accepted request also counts as activity."""
 
     async def test(server, cluster):
         server.on("GET", PATH + "?watch", stream())

@@ -1,4 +1,4 @@
-"""One object that can't be decoded is reported and skipped, is not treated as deleted, and does not stop its kind."""
+"""Test that an undecodable object is logged and skipped, isn't treated as deleted, and doesn't stop its watch."""
 
 import asyncio
 import json
@@ -91,7 +91,7 @@ def bad(request):
 
 
 @pytest.mark.parametrize("others", [1, 3000], ids=["small list", "streamed list"])
-def test_it_is_skipped_in_a_list(bad, others, caplog):
+def test_undecodable_object_is_skipped_in_a_list(bad, others, caplog):
     names = [f"good-{number}" for number in range(others)]
     calls, lists = run([listed(item("bad", 1, bad), *(item(name, 1) for name in names))], [stream(*LAST)])
     assert set(calls) == {*names, "last"} and lists == 1
@@ -99,31 +99,30 @@ def test_it_is_skipped_in_a_list(bad, others, caplog):
 
 
 @pytest.mark.rule("1.12")
-def test_the_events_around_it_arrive_on_the_same_connection(bad):
+def test_other_events_arrive_on_the_same_connection(bad):
     events = line("ADDED", "a", 11) + line("ADDED", "bad", 12, bad) + line("ADDED", "b", 13)
     assert run([listed()], [stream(events, *LAST), stream(pause(30))]) == (["a", "b", "last"], 1)
 
 
 @pytest.mark.rule("1.12")
-def test_it_is_not_deleted_by_a_relist_and_is_reconciled_once_it_is_fixed(bad):
+def test_undecodable_object_survives_a_relist_and_is_reconciled_once_fixed(bad):
     lists = [listed(item("one", 1)), listed(item("one", 2, bad))]
     watches = [stream(pause(0.2), EXPIRED), stream(pause(0.2), line("MODIFIED", "one", 11, b"1"), *LAST)]
     assert run(lists, watches) == (["one", "one", "last"], 2)
 
 
-def test_its_outdated_state_is_not_reconciled(bad, caplog):
+def test_stale_cached_state_is_not_reconciled(bad, caplog):
     watches = [stream(pause(0.2), line("MODIFIED", "one", 11, bad), pause(1.5), *LAST)]
     assert run([listed(item("one", 1))], watches, requeue_after=1) == (["one", "last"], 1)
     assert "422 Undecodable: it " in caplog.text
 
 
-def test_its_deletion_is_handled(bad):
+def test_deletion_of_an_undecodable_object_is_handled(bad):
     events = line("MODIFIED", "one", 11, bad), line("DELETED", "one", 12, bad)
     assert run([listed(item("one", 1))], [stream(pause(0.2), *events, *LAST)]) == (["one", "deleted one", "last"], 1)
 
 
-def test_no_depth_stops_the_kind():
-    """Some objects are shallow enough to be decoded, and too deep to be copied or compared."""
+def test_no_nesting_depth_stops_the_watch():
     depths = [*range(100, 1100, 45), *range(930, 1000, 3), 1500, 9000]
     lists = [listed(*(item(f"listed-{number}", 1, nested(depth)) for number, depth in enumerate(depths)))]
     events = [
