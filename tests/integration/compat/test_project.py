@@ -26,11 +26,11 @@ def permissions(role):
     return {one for rule in rules for one in itertools.product(rule["apiGroups"], rule["resources"], rule["verbs"])}
 
 
-def test_its_tests_pass(project):
+def test_released_projects_tests_pass(project):
     assert "passed" in run_module("pytest", cwd=project)
 
 
-def test_it_runs(project):
+def test_released_project_runs(project):
     options = ["--embedded", "--apply=config/crds", "--apply=sample.yaml", "--until-idle"]
     assert "success" in run_module("opkit", "run", *options, cwd=project)
 
