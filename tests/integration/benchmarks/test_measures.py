@@ -1,4 +1,4 @@
-"""The arithmetic of rounds, ratios and goals."""
+"""Test the statistics of rounds, ratios and goals."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from benchmarks.measures import Goal, Row, Spread, percentile
 
 
 def row(*goals: Goal, **values: list[float]) -> Row:
-    """A row with one quantity, `cpu`, of the peers given."""
+    """Return a row with `cpu` values for the given peers."""
     made = Row("start", "a title", goals)
     for peer, rounds in values.items():
         for value in rounds:
@@ -16,19 +16,18 @@ def row(*goals: Goal, **values: list[float]) -> Row:
     return made
 
 
-def test_a_spread_is_the_median_between_the_ends() -> None:
-    """The middle value counts, not the mean, which one slow round would move."""
+def test_spread_is_the_median_minimum_and_maximum() -> None:
+    """One slow round would distort the mean."""
     assert Spread.of([1.0, 100.0, 2.0]) == Spread(2.0, 1.0, 100.0)
 
 
-def test_a_spread_of_nothing_is_refused() -> None:
-    """No values are a mistake of the row, not a zero."""
+def test_spread_of_no_values_is_an_error() -> None:
     with pytest.raises(ValueError, match="nothing"):
         Spread.of([])
 
 
-def test_a_ratio_is_taken_round_by_round() -> None:
-    """A machine that was slow for a round slowed both: the ratio of the medians would be 2/10 here."""
+def test_ratio_is_computed_per_round() -> None:
+    """A slow round affects both peers. The ratio of the medians would be 2/10 here."""
     made = row(opkit=[1.0, 2.0, 6.0], kopf=[2.0, 10.0, 12.0])
     assert made.ratio("cpu", "kopf") == Spread(0.5, 0.2, 0.5)
 
@@ -41,13 +40,11 @@ def test_a_ratio_is_taken_round_by_round() -> None:
         pytest.param(row(opkit=[1.0], kopf=[0.0]), id="nothing-to-divide-by"),
     ],
 )
-def test_without_both_values_there_is_no_ratio(made: Row) -> None:
-    """What was not measured is not judged."""
+def test_ratio_is_none_without_both_values(made: Row) -> None:
     assert made.ratio("cpu", "kopf") is None
 
 
-def test_a_round_that_only_one_peer_had_is_left_out() -> None:
-    """Only values that were taken side by side are compared."""
+def test_unpaired_round_is_ignored() -> None:
     assert row(opkit=[1.0, 50.0], kopf=[2.0]).ratio("cpu", "kopf") == Spread(0.5, 0.5, 0.5)
 
 
@@ -62,14 +59,12 @@ def test_a_round_that_only_one_peer_had_is_left_out() -> None:
         pytest.param(Goal("cpu", 2.0), False, id="absolute-and-missed"),
     ],
 )
-def test_a_goal_is_judged_by_the_median(goal: Goal, met: bool) -> None:
-    """Of opkit's own values, or of its ratios to a peer."""
+def test_goal_is_evaluated_on_the_median(goal: Goal, met: bool) -> None:
     made = row(goal, opkit=[1.0, 3.0, 4.0], kopf=[2.0, 6.0, 8.0])
     assert [verdict for _goal, _reached, verdict in made.verdicts()] == [met]
 
 
-def test_a_goal_without_values_is_not_judged() -> None:
-    """A row that was run without the peer says nothing about it."""
+def test_goal_without_values_is_not_evaluated() -> None:
     assert row(Goal("cpu", 0.5, "kopf"), opkit=[1.0]).verdicts() == []
 
 
@@ -82,19 +77,16 @@ def test_a_goal_without_values_is_not_judged() -> None:
         pytest.param(0, 1, id="least"),
     ],
 )
-def test_a_percentile_is_a_value_that_was_measured(percent: float, value: float) -> None:
-    """Nearest rank: nothing is interpolated."""
+def test_percentile_uses_the_nearest_rank(percent: float, value: float) -> None:
     assert percentile([float(number) for number in range(100, 0, -1)], percent) == value
 
 
-def test_a_percentile_of_nothing_is_refused() -> None:
-    """As for a spread."""
+def test_percentile_of_no_values_is_an_error() -> None:
     with pytest.raises(ValueError, match="nothing"):
         percentile([], 50)
 
 
-def test_a_row_is_plain_data() -> None:
-    """What goes into the JSON file holds every round, and the verdicts."""
+def test_row_serializes_all_rounds_and_goals() -> None:
     data = row(Goal("cpu", 0.6, "kopf"), opkit=[1.0, 2.0], kopf=[2.0, 4.0]).as_dict()
     assert data["measures"][0] == {"peer": "opkit", "quantity": "cpu", "unit": "s", "values": [1.0, 2.0]}
     assert data["goals"] == [{"goal": "cpu at most 0.6 of kopf", "reached": 0.5, "met": True}]

@@ -1,4 +1,4 @@
-"""The sizes of measurements."""
+"""Test the benchmark options."""
 
 from __future__ import annotations
 
@@ -17,13 +17,11 @@ from benchmarks.options import Options
         pytest.param(Options(full=True), 7, 7, id="given"),
     ],
 )
-def test_a_size_is_what_was_given_or_the_rows_own(options: Options, given: int | None, size: int) -> None:
-    """A quick look by default; `--full` takes the goals' sizes; a number on the command line beats both."""
+def test_explicit_size_overrides_the_quick_and_full_sizes(options: Options, given: int | None, size: int) -> None:
     assert options.size(10, 1000, given) == size
 
 
 def test_opkit_is_always_measured() -> None:
-    """Choosing peers leaves out others, never the subject."""
     assert Options(peers=("kopf on.event",)).chosen("kopf raw stream", "kopf on.event") == ("opkit", "kopf on.event")
 
 
@@ -36,5 +34,5 @@ def test_opkit_is_always_measured() -> None:
     ],
 )
 def test_only_opkit_is_profiled(options: Options, peer: str, profile: Path | None) -> None:
-    """A profile slows its process, so peers run without."""
+    """Profiling slows a process down."""
     assert options.profile_of("start", peer) == profile

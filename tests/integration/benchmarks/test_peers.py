@@ -1,4 +1,4 @@
-"""The peers that opkit is measured against: each of them works."""
+"""Test that each peer that opkit is compared with works."""
 
 import asyncio
 
@@ -10,7 +10,6 @@ from benchmarks.server import serving
 
 @pytest.mark.parametrize("peer", PEERS)
 def test_each_peer_handles_an_object(peer, monkeypatch):
-    """Or there would be nothing to compare with."""
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
 
     async def main():

@@ -1,4 +1,4 @@
-"""What is printed of a row."""
+"""Test the printed benchmark table."""
 
 from __future__ import annotations
 
@@ -19,13 +19,11 @@ from benchmarks.table import number, render
         pytest.param(123456.7, "123,457", id="large"),
     ],
 )
-def test_numbers_have_three_digits_that_count(value: float, text: str) -> None:
-    """More would pretend to an exactness that no round has."""
+def test_numbers_have_three_significant_digits(value: float, text: str) -> None:
     assert number(value) == text
 
 
-def test_a_table_shows_peers_in_terms_of_opkit() -> None:
-    """opkit's own line has no ratio; each peer's has one, with its spread."""
+def test_table_shows_the_ratio_to_opkit_for_each_peer() -> None:
     row = Row("start", "a title", [Goal("cpu", 0.4, "kopf")])
     for ours, theirs in ((1.0, 4.0), (2.0, 4.0)):
         row.add("opkit", "cpu", "s", ours)
@@ -39,8 +37,7 @@ def test_a_table_shows_peers_in_terms_of_opkit() -> None:
     assert lines[-1] == "- a note"
 
 
-def test_all_lines_of_a_table_are_equally_long() -> None:
-    """A person reads it as it is printed, not only rendered."""
+def test_table_columns_are_aligned() -> None:
     row = Row("start", "a title")
     row.add("opkit", "cpu", "s", 1.0)
     row.add("a peer with a long name", "wall", "s", 123.0)

@@ -1,4 +1,4 @@
-"""The row of operators that do real work: when an object is finished, and what a machine without a tool is told."""
+"""Test the benchmark of operators that do real work."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from benchmarks.server import serving
 
 
 def widget(name: str, generation: int | None) -> dict[str, Any]:
-    """As a watch shows it, with the status that an operator wrote for this generation."""
+    """Return a widget whose status reports this observed generation."""
     status = {} if generation is None else {"status": {"observedGeneration": generation}}
     return {"metadata": {"name": name}, **status}
 
@@ -30,16 +30,14 @@ async def shown(*bodies: dict[str, Any]) -> AsyncGenerator[dict[str, Any]]:
         yield body
 
 
-def test_all_objects_are_finished_once_each_has_its_status() -> None:
-    """One that is written twice counts once, and a status of an earlier generation does not count."""
+def test_object_is_finished_once_its_status_has_the_current_generation() -> None:
     rest = shown(widget("b", None), widget("a", 2), widget("a", 2), widget("b", 1), widget("b", 2), widget("c", 2))
     assert asyncio.run(finished(rest, 2, generation=2)) > 0
     with pytest.raises(RuntimeError, match="ended"):
         asyncio.run(finished(shown(widget("a", 2), widget("a", 2), widget("b", 1)), 2, generation=2))
 
 
-def test_a_peer_without_its_tool_is_left_out(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Most people who measure opkit have no Go."""
+def test_peer_without_its_build_tool_is_skipped(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(NotBuilt, match="there is no go"):
         asyncio.run(made("controller-runtime", tmp_path))
@@ -53,13 +51,11 @@ def test_a_peer_without_its_tool_is_left_out(monkeypatch: pytest.MonkeyPatch, tm
         pytest.param("\n", "it does not say why"),
     ],
 )
-def test_a_failed_build_is_told_in_one_line(output: str, line: str) -> None:
-    """It goes into a note of the row."""
+def test_failed_build_is_summarized_in_one_line(output: str, line: str) -> None:
     assert reason(output) == line
 
 
-def test_a_peer_that_ends_is_not_waited_for(tmp_path: Path) -> None:
-    """What it was to bring about would never come."""
+def test_peer_that_exits_early_raises(tmp_path: Path) -> None:
 
     async def main() -> None:
         command = (sys.executable, "-c", "raise SystemExit(3)")
@@ -70,8 +66,7 @@ def test_a_peer_that_ends_is_not_waited_for(tmp_path: Path) -> None:
         asyncio.run(main())
 
 
-def test_operators_in_python_do_their_work(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Both phases, with a ConfigMap for each object as it is now, or the row would fail."""
+def test_python_operators_complete_both_phases(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
     monkeypatch.setattr("benchmarks.rows.work._REST", 0)
 
