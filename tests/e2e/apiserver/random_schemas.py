@@ -1,8 +1,7 @@
 """
-Random structural schemas, most of them valid, and values for them, most of them nearly so.
+Generate random structural schemas, mostly valid, and values that mostly fit them.
 
-By hand rather than with Hypothesis, which repeats three of four schemas and takes longer to make them than two servers
-take to judge them.
+Hypothesis isn't used: it repeats three of four schemas, and generates them more slowly than two servers validate them.
 """
 
 import copy
@@ -16,7 +15,7 @@ VALUES = {
     "boolean": [True, False],
 }
 
-# Each limit with what it may be.
+# Each constraint with its candidate values.
 OF_INTEGERS = {
     "minimum": [0, 1, 2],
     "maximum": [1, 3],
@@ -52,7 +51,7 @@ OTHERS = {
 SIMPLE = ["string", "string", "integer", "integer", "number", "boolean", *OTHERS]
 NESTED = ["object", "object", "list", "set", "map-list", "map"]
 
-# What breaks a schema in most places.
+# Changes that make most schemas invalid.
 FAULTS = [
     {"type": None},
     {"type": "text"},
@@ -82,13 +81,13 @@ FAULTS = [
 
 
 class Maker:
-    """Makes them by the dice of a `random.Random`."""
+    """Generate schemas and values from a `random.Random`."""
 
     def __init__(self, random):
         self.random = random
 
     def field(self):
-        """A schema, one in six broken in one place, and some values for it."""
+        """Return a schema and values for it. One schema in six has an injected fault."""
         schema = self.schema(2)
         if self._once_in(6):
             place = self.random.choice(list(places(schema)))
@@ -98,7 +97,7 @@ class Maker:
         return schema, [self.value(schema) for _ in range(5)]
 
     def change(self):
-        """A schema before and after a change, and values for it: each is the one before, changed in some place."""
+        """Return a schema before and after a change, with an initial value and variations of it."""
         before = self.schema(2)
         after = copy.deepcopy(before)
         place = self.random.choice(list(places(after)))
@@ -111,7 +110,7 @@ class Maker:
         return [before, after], values
 
     def _altered(self, value, other):
-        """The value, with some parts from the other."""
+        """Return `value` with some parts taken from `other`."""
         if isinstance(value, dict) and isinstance(other, dict) and not self._once_in(6):
             names = {*value, *other}
             picked = {name: self._altered(value.get(name), other.get(name)) for name in sorted(names)}
@@ -121,7 +120,7 @@ class Maker:
         return copy.deepcopy(self.random.choice([value, value, other]))
 
     def schema(self, depth):
-        """A schema with at most so many levels below it."""
+        """Return a schema with at most `depth` nested levels."""
         kind = self.random.choice([*SIMPLE, *NESTED, *NESTED] if depth else SIMPLE)
         if kind == "object":
             made = self._object(depth)
@@ -142,7 +141,7 @@ class Maker:
         return made
 
     def value(self, schema):
-        """A value that nearly fits."""
+        """Return a value that probably fits the schema."""
         if self._once_in(12):
             return self._one(ANYTHING)
         kind = schema.get("type")
@@ -171,7 +170,7 @@ class Maker:
         return made | (PRESERVE if self._once_in(4) else {})
 
     def _branch(self, fields):
-        """What an alternative may say of an object: which field there is, or what is in it."""
+        """Return a branch of an alternative that requires or constrains one field."""
         name = self._one(sorted(fields))
         kind = fields[name].get("type")
         limits = {"properties": {name: self._limits(kind, 1)}} if kind in LIMITS else {}
@@ -192,7 +191,7 @@ class Maker:
         return {name: self._one(LIMITS[kind][name]) for name in names}
 
     def _alternatives(self, branch):
-        """Now and then one of allOf, anyOf, oneOf and not."""
+        """Occasionally return one of allOf, anyOf, oneOf and not."""
         if not self._once_in(5):
             return {}
         name = self._one(["allOf", "anyOf", "oneOf", "not"])
@@ -206,7 +205,7 @@ class Maker:
 
 
 def places(schema):
-    """The schema and all below it."""
+    """Yield the schema and all nested schemas."""
     yield schema
     for child in schema.get("properties", {}).values():
         yield from places(child)
@@ -216,7 +215,7 @@ def places(schema):
 
 
 def smaller(value):
-    """The value with something left out, the largest parts first."""
+    """Yield copies of the value with one part removed, largest parts first."""
     if isinstance(value, dict):
         yield from (child for child in value.values() if isinstance(child, dict))
         yield from ({key: child for key, child in value.items() if key != left_out} for left_out in value)

@@ -1,7 +1,7 @@
 """
-Thousands of bodies of built-in kinds, each with one field that is odd or missing: two servers, one verdict.
+Compare the embedded server with a real one on thousands of built-in objects, each with one mutated field.
 
-The fields are those that the types have, so a rule that nobody has thought of shows here.
+The fields come from the type table, so this finds validation rules that no other test covers.
 """
 
 import copy
@@ -29,8 +29,7 @@ ODD = {
 }
 MISSING = object()
 
-# What the simulation lets through and a real server refuses, or the other way round. The first ones are questions about
-# other objects, or about how a cluster is set up.
+# Known differences between the servers. The first ones depend on other objects or on the cluster's configuration.
 KNOWN = {
     "core.v1.PodSpec.preemptionPolicy",
     "core.v1.PodSpec.priority",
@@ -45,18 +44,18 @@ KNOWN = {
     "core.v1.ResourceFieldSelector.divisor",
     "core.v1.SecurityContext.procMount",
     "storage.v1.StorageClass.allowedTopologies",
-    # These count, or don't count, for the generation.
+    # These differ in whether they increment the generation.
     "discovery.v1.Endpoint.deprecatedTopology",
     "scheduling.v1.PriorityClass.description",
     "scheduling.v1.PriorityClass.globalDefault",
 }
 
-# These are made up by each server.
+# Each server generates its own values for these.
 _OWN = re.compile(r"uid|clusterIP|[nN]odePort|Timestamp|Time$|managedFields|resourceVersion|finalizers")
 
 
 def structs(type, value, path):
-    """Each object in a body, with its type and its place."""
+    """Yield each struct in a body with its type and path."""
     if type.startswith("[]"):
         for index, item in enumerate(value or ()):
             yield from structs(type[2:], item, [*path, index])
@@ -68,7 +67,7 @@ def structs(type, value, path):
 
 
 def odd(field):
-    """Values for a field: good ones, and those that might be wrong."""
+    """Return valid and possibly invalid values for a field."""
     inner = field.type.removeprefix("[]").removeprefix("{}")
     values = [*field.enum, *ODD.get(inner, [{}])]
     if field.type.startswith("[]"):
@@ -79,7 +78,7 @@ def odd(field):
 
 
 def mutated(body):
-    """The name of a field, and the body with something else there."""
+    """Yield each field's name with a copy of the body in which that field is changed."""
     type = kind_type(body["apiVersion"], body["kind"]).name
     for struct, value, path in list(structs(type, body, [])):
         for name, field in named(struct).fields.items():
@@ -99,14 +98,14 @@ def mutated(body):
 
 
 def shown(value):
-    """What of an answer two servers have to agree on."""
+    """Return the parts of a response on which both servers must agree."""
     if isinstance(value, dict):
         return {key: shown(item) for key, item in value.items() if not _OWN.search(key)}
     return [shown(item) for item in value] if isinstance(value, list) else value
 
 
 def difference(ours, theirs):
-    """What two answers don't agree on; nothing if they do."""
+    """Describe how two responses differ, or return an empty string."""
     if ours.status != theirs.status:
         return f"{ours!r:.400} instead of {theirs!r:.400}"
     if ours.status < 300 and shown(ours.body) != shown(theirs.body):
@@ -115,7 +114,7 @@ def difference(ours, theirs):
 
 
 def compare(body, send):
-    """Send the body, and all that can be made of it. Fails with a line for each field that makes a difference."""
+    """Send the body and all its mutations, and fail with one line for each field on which the servers differ."""
     different = {}
     for name, changed in [("as it is", body), *mutated(body)]:
         if name not in KNOWN and name not in different and (found := difference(*send(changed))):
@@ -124,15 +123,13 @@ def compare(body, send):
 
 
 @pytest.mark.parametrize("body", builtin_bodies.ALL, ids=lambda body: body["kind"])
-def test_creation(embedded, newest, body):
-    """The same status, and the same is stored."""
+def test_create_matches_the_real_server(embedded, newest, body):
     path = path_of(body)
     compare(body, lambda changed: [api.post(path, changed, dryRun="All") for api in (embedded, newest)])
 
 
 @pytest.mark.parametrize("body", builtin_bodies.ALL, ids=lambda body: body["kind"])
-def test_replacement(embedded, newest, body):
-    """What may change, and what may not."""
+def test_replace_matches_the_real_server(embedded, newest, body):
     path, name = path_of(body), unique("mutated")
     body = {**body, "metadata": {"name": name}}
     versions = {api: api.post(path, body).ok(201)["metadata"]["resourceVersion"] for api in (embedded, newest)}

@@ -1,4 +1,4 @@
-"""What people type: kubectl works on the embedded server."""
+"""Test kubectl against the embedded server."""
 
 import json
 import os
@@ -12,7 +12,7 @@ import yaml
 
 @pytest.fixture
 def kubectl(server, tmp_path):
-    """Run kubectl against the server; gives what it prints, and fails the test if it fails."""
+    """Return a function that runs kubectl, checks its exit code and returns its output."""
 
     def run(*args, check=True, text=None):
         environment = {**os.environ, "KUBECONFIG": str(server.kubeconfig), "HOME": str(tmp_path)}
@@ -27,15 +27,14 @@ def kubectl(server, tmp_path):
 
 @pytest.fixture
 def shop(kubectl, files):
-    """The definition and one object are there."""
+    """Apply the CRD and one object, and return the object's manifest path."""
     kubectl("apply", "-f", str(files / "crd.yaml"))
     kubectl("apply", "-f", str(files / "shop.yaml"))
     return files / "shop.yaml"
 
 
 @pytest.mark.usefixtures("shop")
-def test_get_in_all_its_shapes(kubectl):
-    """get prints tables, YAML and JSON, and selects."""
+def test_get_supports_output_formats_and_selectors(kubectl):
     assert kubectl("get", "shops").split() == ["NAME", "SIZE", "corner", "1"]
     assert "red" in kubectl("get", "sh", "-o", "wide")
     assert yaml.safe_load(kubectl("get", "shop", "corner", "-o", "yaml"))["spec"] == {
@@ -51,7 +50,6 @@ def test_get_in_all_its_shapes(kubectl):
 
 @pytest.mark.usefixtures("shop")
 def test_get_watch_shows_changes(kubectl, server):
-    """get -w goes on to print what changes."""
     command = ["kubectl", "--kubeconfig", str(server.kubeconfig), "get", "shops", "-w"]
     watching = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, stderr=subprocess.STDOUT)
     try:
@@ -65,22 +63,19 @@ def test_get_watch_shows_changes(kubectl, server):
 
 
 @pytest.mark.usefixtures("shop")
-def test_describe(kubectl):
-    """describe shows the object and looks for its events."""
+def test_describe_shows_the_object_and_its_events(kubectl):
     text = kubectl("describe", "shop", "corner")
     assert "Name:         corner" in text and "Events:" in text
 
 
-def test_apply_says_what_it_did(kubectl, shop):
-    """apply creates, leaves alone, and changes by what the file says."""
+def test_apply_reports_unchanged_and_configured(kubectl, shop):
     assert "unchanged" in kubectl("apply", "-f", str(shop))
     shop.write_text(shop.read_text().replace("size: 1, color: red", "size: 2"))
     assert "configured" in kubectl("apply", "-f", str(shop))
     assert json.loads(kubectl("get", "shop", "corner", "-o", "json"))["spec"] == {"size": 2}
 
 
-def test_server_side_apply(kubectl, shop):
-    """apply --server-side tells of conflicts, and can force."""
+def test_server_side_apply_reports_and_forces_conflicts(kubectl, shop):
     kubectl("patch", "shop", "corner", "--type=merge", "-p", '{"spec": {"size": 5}}')
     assert "conflict" in kubectl("apply", "--server-side", "-f", str(shop), check=False)
     assert "serverside-applied" in kubectl("apply", "--server-side", "--force-conflicts", "-f", str(shop))
@@ -94,14 +89,12 @@ def test_server_side_apply(kubectl, shop):
     ],
 )
 @pytest.mark.usefixtures("shop")
-def test_patch(kubectl, type, patch):
-    """Patches of custom resources."""
+def test_patch_updates_a_custom_resource(kubectl, type, patch):
     assert "patched" in kubectl("patch", "shop", "corner", f"--type={type}", "-p", patch)
     assert kubectl("get", "shop", "corner", "-o", "jsonpath={.spec.size}") == "9"
 
 
 def test_deployment_is_created_patched_scaled_and_deleted(kubectl):
-    """A built-in kind: protobuf creation, strategic patch, scale, deletion."""
     kubectl("create", "deployment", "web", "--image=example/one:1")
     patch = '{"spec": {"template": {"spec": {"containers": [{"name": "one", "image": "example/one:2"}]}}}}'
     kubectl("patch", "deployment", "web", "-p", patch)
@@ -113,8 +106,7 @@ def test_deployment_is_created_patched_scaled_and_deleted(kubectl):
 
 
 @pytest.mark.usefixtures("shop")
-def test_label_and_annotate(kubectl):
-    """Metadata by hand."""
+def test_label_and_annotate_update_metadata(kubectl):
     kubectl("label", "shop", "corner", "new=label")
     kubectl("annotate", "shop", "corner", "new=note")
     meta = json.loads(kubectl("get", "shop", "corner", "-o", "json"))["metadata"]
@@ -123,7 +115,6 @@ def test_label_and_annotate(kubectl):
 
 @pytest.mark.usefixtures("shop")
 def test_delete_waits_for_finalizers(kubectl):
-    """delete returns when the object is gone."""
     kubectl("patch", "shop", "corner", "--type=merge", "-p", '{"metadata": {"finalizers": ["example.com/x"]}}')
 
     def release():
@@ -140,7 +131,6 @@ def test_delete_waits_for_finalizers(kubectl):
 
 @pytest.mark.usefixtures("shop")
 def test_wait_for_a_condition(kubectl):
-    """wait sees conditions of definitions and of custom resources."""
     kubectl("wait", "--for=condition=Established", "crd/shops.example.com", "--timeout=10s")
     patch = '{"status": {"conditions": [{"type": "Ready", "status": "True"}]}}'
     kubectl("patch", "shop", "corner", "--type=merge", "--subresource=status", "-p", patch)
@@ -148,8 +138,7 @@ def test_wait_for_a_condition(kubectl):
 
 
 @pytest.mark.usefixtures("shop")
-def test_discovery_and_explanation(kubectl):
-    """api-resources lists, explain reads the schema."""
+def test_api_resources_and_explain_show_the_crd(kubectl):
     assert "shops" in kubectl("api-resources", "--api-group=example.com")
     assert "How large it is." in kubectl("explain", "shops.spec")
     assert "KIND:       Deployment" in kubectl("explain", "deployments")
@@ -166,27 +155,24 @@ def test_discovery_and_explanation(kubectl):
         pytest.param(("rolebinding", "made", "--role=made", "--user=me"), id="rolebinding"),
     ],
 )
-def test_create(kubectl, args):
-    """create sends protobuf."""
+def test_create_works_for_built_in_kinds(kubectl, args):
+    """`kubectl create` sends protobuf."""
     assert "created" in kubectl("create", *args)
     assert "made" in kubectl("get", args[0], "made")
 
 
-def test_auth_can_i(kubectl):
-    """Whoever has the token may do everything."""
+def test_auth_can_i_allows_everything(kubectl):
     assert kubectl("auth", "can-i", "create", "deployments").strip() == "yes"
 
 
-def test_namespace_is_emptied_and_goes(kubectl):
-    """With garbage collection a namespace takes all with it."""
+def test_namespace_with_objects_can_be_deleted(kubectl):
     kubectl("create", "namespace", "short")
     kubectl("create", "configmap", "made", "-n", "short")
     kubectl("delete", "namespace", "short", "--timeout=20s")
     assert "NotFound" in kubectl("get", "namespace", "short", check=False)
 
 
-def test_edit(kubectl, shop, tmp_path, monkeypatch):
-    """edit is a GET, an editor, and a patch."""
+def test_edit_updates_the_object(kubectl, shop, tmp_path, monkeypatch):
     monkeypatch.setenv("KUBE_EDITOR", "sed -i s/red/green/")
     assert os.environ["KUBE_EDITOR"]
     assert "edited" in kubectl("edit", "shop", "corner")
@@ -194,8 +180,7 @@ def test_edit(kubectl, shop, tmp_path, monkeypatch):
 
 
 @pytest.mark.usefixtures("shop")
-def test_events_say_what_they_are_about(kubectl, tmp_path):
-    """The kind, and the name."""
+def test_get_events_shows_the_involved_object(kubectl, tmp_path):
     event = {
         "apiVersion": "v1",
         "kind": "Event",

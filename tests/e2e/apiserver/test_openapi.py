@@ -12,7 +12,7 @@ IGNORED = ("description", "default", "enum", "x-kubernetes-unions", "x-kubernete
 
 
 def outline(value, key=""):
-    """What counts of a schema: neither texts nor what is said twice."""
+    """Return a schema without descriptions and redundant keywords."""
     if isinstance(value, dict):
         kept = {name: outline(item, name) for name, item in value.items() if key == "properties" or name not in IGNORED}
         kept = {name: item for name, item in kept.items() if item not in ("atomic", "granular")}
@@ -24,8 +24,7 @@ def outline(value, key=""):
 
 @pytest.mark.kube_version("==1.37")
 @pytest.mark.parametrize("path", ["api/v1", "apis/apps/v1", "apis/apiextensions.k8s.io/v1", "apis/batch/v1"])
-def test_built_in_schemas_are_those_of_a_real_server(kube, path):
-    """Their fields, types, and how lists are merged."""
+def test_built_in_schemas_match_the_real_server(kube, path):
     api = Api(kube.url, kube.token, kube.certificate)
     try:
         real = json.loads(api.get(f"/openapi/v3/{path}").text)["components"]["schemas"]

@@ -39,7 +39,7 @@ LEASE = {"metadata": {"name": "l"}, "spec": {"acquireTime": "2026-01-02T03:04:05
 
 
 def without_zeros(value):
-    """Protobuf does not tell what was left out from what is empty."""
+    """Remove zero values, because protobuf doesn't distinguish them from absent fields."""
     if isinstance(value, dict):
         return {key: kept for key, item in value.items() if (kept := without_zeros(item)) not in ({}, [], None, "", 0)}
     return [without_zeros(item) for item in value] if isinstance(value, list) else value
@@ -55,11 +55,10 @@ def without_zeros(value):
         pytest.param("/api/v1/namespaces/default/services", {"metadata": {"name": "kubernetes"}}, id="service"),
     ],
 )
-def test_what_a_real_server_writes_is_read_as_its_json(kube, path, made):
-    """The same object in both forms."""
+def test_protobuf_response_decodes_to_the_same_object_as_json(kube, path, made):
     api = Api(kube.url, kube.token, kube.certificate)
     try:
-        api.post(path, made)  # or it is there already
+        api.post(path, made)  # it may already exist
         item = f"{path}/{made['metadata']['name']}"
         api.get(item).ok()
         connection = api.connect()

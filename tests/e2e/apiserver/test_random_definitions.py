@@ -1,7 +1,7 @@
 """
-Random definitions and objects, and changes of both: the simulation and the newest kube-apiserver say the same of each.
+Compare the embedded server with the newest kube-apiserver on random CRDs, objects and schema changes.
 
-The seeds are always the same, unless `RANDOM_DEFINITIONS=N` names the first one.
+The seeds are fixed; `RANDOM_DEFINITIONS=N` sets the first one.
 """
 
 import itertools
@@ -18,15 +18,15 @@ from tests.support.client import JSON_PATCH, eventually, unique
 from .random_schemas import Maker, smaller
 
 FIRST = int(os.environ.get("RANDOM_DEFINITIONS", "0"))
-# Rounds of a test, schemas of a round, and about how often a difference is made smaller.
+# Rounds per test, schemas per round, and the approximate limit on shrinking attempts.
 ROUNDS, FIELDS, ATTEMPTS = 20, 8, 300
 
 
 class Stage:
     """
-    One server with one definition, whose schemas change from round to round.
+    Hold one CRD on one server, and replace its schemas each round.
 
-    To establish a definition takes seconds; to change one takes milliseconds.
+    Establishing a CRD takes seconds, while changing one takes milliseconds.
     """
 
     def __init__(self, api):
@@ -42,9 +42,9 @@ class Stage:
 
     def judge(self, fields):
         """
-        What the server says of each schema, and of objects with each of its values if it takes it.
+        Return the responses to each schema and, if it is accepted, to an object with each of its values.
 
-        For each field there are pairs of the values that matter and an answer.
+        The result for each field is a list of (relevant values, response) pairs.
         """
         verdicts = [self._judge_schema(schema) for schema, _ in fields]
         taken = {n for n, verdict in enumerate(verdicts) if verdict["status"] == 201}
@@ -55,7 +55,7 @@ class Stage:
         ]
 
     def judge_changes(self, fields):
-        """What it says of schemas before and after a change, of an object from before, and of updates afterwards."""
+        """Return the responses to the schemas before and after a change, to an existing object, and to its updates."""
         verdicts = [[(values[:1], self._judge_schema(schema)) for schema in schemas] for schemas, values in fields]
         taken = {n for n, found in enumerate(verdicts) if all(verdict["status"] == 201 for _, verdict in found)}
         name = unique("a")
@@ -78,7 +78,7 @@ class Stage:
         return _brief(self.api.post(CRDS, definition_of({"x": schema}), dryRun="All"))
 
     def _define(self, schemas):
-        # Only with the new schemas a field of this name is kept.
+        # The marker field is kept only once the new schemas are in effect.
         marker = next(self._numbers)
         body = definition_of({**schemas, f"x{marker}": {"type": "string"}})
         # A merge patch would lose the nulls in defaults.
@@ -103,9 +103,9 @@ def stages(embedded, newest):
 
 
 def difference(judges, fields, like=None):
-    """The first schema, values and answers in which the servers differ, in the way of `like`; `None` without any."""
+    """Return the first (schema, values, ours, theirs) that differs in the way of `like`, or `None`."""
     for (schema, _), simulated, real in zip(fields, *(judge(fields) for judge in judges), strict=True):
-        # If one server refuses what the other takes, there is no more to compare.
+        # If only one server rejects a schema, the lists have different lengths.
         for (values, ours), (_, theirs) in zip(simulated, real, strict=False):
             if ours != theirs and like in (None, _way(ours, theirs)):
                 return schema, values, ours, theirs
@@ -113,17 +113,17 @@ def difference(judges, fields, like=None):
 
 
 def _way(*answers):
-    """Of what kind a difference is: the codes and the reasons, whatever the fields."""
+    """Classify a difference by its status codes and reasons, ignoring field names."""
     return [(answer.get("status"), set(re.findall(r"FieldValue\w+", str(answer.get("refused"))))) for answer in answers]
 
 
 def _less(whole):
-    """Smaller ones; of a pair or a list of values, those with smaller members."""
+    """Yield smaller variants; for a pair or list of values, only those of the same length."""
     return (less for less in smaller(whole) if isinstance(whole, dict) or len(less) == len(whole))
 
 
 def smallest(judges, found):
-    """What is left of a difference when no part can be left out any more, or after enough attempts."""
+    """Shrink a difference until no part can be removed or the attempts run out."""
     way, attempts = _way(*found[2:]), 0
     while attempts < ATTEMPTS:
         schema, values = found[:2]
@@ -146,8 +146,7 @@ def compare(judges, rounds):
 
 @pytest.mark.kube_version("==1.37")
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + 5))
-def test_both_servers_say_the_same(stages, seed):
-    """Of definitions and of objects: the status, which fields are wrong and why, and what is stored."""
+def test_random_schemas_and_objects_match_the_real_server(stages, seed):
     maker = Maker(random.Random(seed))
     rounds = ([maker.field() for _ in range(FIELDS)] for _ in range(ROUNDS))
     compare([stage.judge for stage in stages], rounds)
@@ -155,8 +154,7 @@ def test_both_servers_say_the_same(stages, seed):
 
 @pytest.mark.kube_version("==1.37")
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + 2))
-def test_both_servers_follow_changes_alike(stages, seed):
-    """Of objects that are older than their schema: how they are read, and which updates are taken."""
+def test_random_schema_changes_match_the_real_server(stages, seed):
     maker = Maker(random.Random(seed))
     rounds = ([maker.change() for _ in range(FIELDS)] for _ in range(ROUNDS))
     compare([stage.judge_changes for stage in stages], rounds)
