@@ -1,7 +1,7 @@
 """
-A real PostgreSQL, that tests may stop, kill, freeze and set back.
+Run a real PostgreSQL server that tests can stop, kill, freeze and roll back.
 
-Uses this machine's programs, or those that `prepare.py` has unpacked.
+It uses the installed binaries, or those that `prepare.py` has unpacked.
 """
 
 import contextlib
@@ -22,26 +22,26 @@ from tests.support.client import eventually
 
 PASSWORD = "nobody-may-see"
 
-# What tests need in seconds, not in minutes; and no statistics, which a new table does not have.
+# Skip fsync for speed, and keep tables without statistics, like new ones.
 SETTINGS = {"fsync": "off", "autovacuum": "off"}
 
 
 def programs(folder):
-    """The folder with `initdb`, `pg_ctl` and `psql`; those that are out of packages are put into this one."""
+    """Return the directory with `initdb`, `pg_ctl` and `psql`, copying unpacked packages into `folder` if needed."""
     if found := installed_postgres():
         return found
-    # The server's user may not look into the folder that keeps them.
+    # The server's user may not be able to read the package directory.
     shutil.copytree(unpacked("postgresql"), folder / "package", symlinks=True)
     return next(folder.glob("package/usr/lib/postgresql/*/bin"))
 
 
 class PostgresServer:
-    """A server on a free port of loopback, which it keeps when it is started again."""
+    """Manage a server on a free loopback port, which stays the same across restarts."""
 
     def __init__(self, folder):
         self._folder = folder
         self._data = folder / "data"
-        # It refuses to run as root.
+        # PostgreSQL refuses to run as root.
         names = {user.pw_name: user for user in pwd.getpwall()}
         self._user = None if os.getuid() else names.get("postgres") or names["nobody"]
         self._bin = programs(folder)
@@ -128,29 +128,29 @@ class PostgresServer:
         return (self._data / "postmaster.pid").exists()
 
     def processes(self):
-        """The server's own process, and then those that it has started."""
+        """Return the PID of the postmaster, followed by those of its children."""
         first = (self._data / "postmaster.pid").read_text().split()[0]
         return [int(pid) for pid in [first, *Path(f"/proc/{first}/task/{first}/children").read_text().split()]]
 
     def signal(self, number):
         for pid in self.processes():
-            # Some end by themselves.
+            # Some processes exit on their own.
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, number)
 
     def kill(self):
-        """End it with no chance to write anything."""
+        """Kill the server without letting it write anything."""
         processes = self.processes()
         self.signal(signal.SIGKILL)
         while any(_lives(pid) for pid in processes):
             time.sleep(0.01)
-        # Its number may soon be another process's.
+        # The PID may soon be reused.
         (self._data / "postmaster.pid").unlink()
         (self._folder / f".s.PGSQL.{self._port}.lock").unlink()
 
     @contextlib.contextmanager
     def frozen(self):
-        """It does not answer, and nobody is told."""
+        """Suspend the server, leaving its connections open."""
         self.signal(signal.SIGSTOP)
         try:
             yield
@@ -158,7 +158,7 @@ class PostgresServer:
             self.signal(signal.SIGCONT)
 
     def execute(self, statement, database="postgres"):
-        """Run SQL as its owner; what it prints."""
+        """Run SQL as the superuser and return its output."""
         where = ["-h", "127.0.0.1", "-p", self._port, "-U", "opkit", "-d", database]
         return self._run(self._bin / "psql", "-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", *where, "-c", statement)
 
@@ -171,7 +171,7 @@ class PostgresServer:
         return (self._folder / "log").read_text()
 
     def save(self, is_running=True):
-        """Keep a copy of its files as they are now, or as they are when it is stopped."""
+        """Copy the data directory, while the server is running or stopped."""
         if is_running:
             self.execute("CHECKPOINT")
         else:
@@ -182,7 +182,7 @@ class PostgresServer:
             self.start()
 
     def set_back(self):
-        """Start it again with that copy, as if everything since then had never reached the disk."""
+        """Restart from the saved copy, as if later writes had never reached the disk."""
         self.kill()
         self._run("rm", "-r", self._data)
         self._run("cp", "-a", self._folder / "copy", self._data)
@@ -199,7 +199,7 @@ def _lives(pid):
 
 @contextlib.contextmanager
 def postgres_server():
-    """A running server; nothing of it is left afterwards."""
+    """Yield a running server, and remove it afterwards."""
     with tempfile.TemporaryDirectory(prefix="opkit-") as folder:
         server = PostgresServer(Path(folder))
         server.create()

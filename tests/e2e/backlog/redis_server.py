@@ -1,7 +1,7 @@
 """
-A real Redis, in a folder of its own.
+Run a real Redis server in its own directory.
 
-Uses this machine's program, or the one that `prepare.py` has unpacked.
+It uses the installed binary, or the one that `prepare.py` has unpacked.
 """
 
 import contextlib
@@ -18,7 +18,7 @@ from tests.support.client import eventually
 
 
 def program():
-    """The server's program, and what its environment needs."""
+    """Return the server binary and the environment variables that it needs."""
     if found := shutil.which("redis-server"):
         return found, {}
     package = unpacked("redis-server")
@@ -27,7 +27,7 @@ def program():
 
 
 class RedisServer:
-    """A server that can be stopped, killed, frozen and started again, at the same address."""
+    """Manage a server that can be stopped, killed, frozen and restarted at the same address."""
 
     def __init__(self, folder, *options):
         self._folder, self._options = folder, options
@@ -36,7 +36,7 @@ class RedisServer:
         self.url = f"redis://127.0.0.1:{self.port}"
 
     def start(self):
-        """Start it with what its folder holds, and wait until it answers."""
+        """Start the server with its saved data, and wait until it responds."""
         command, environment = program()
         settings = {"port": self.port, "bind": "127.0.0.1", "dir": self._folder, "save": ""}
         settings |= {"appendonly": "yes", "appendfsync": "everysec"}
@@ -58,30 +58,30 @@ class RedisServer:
             return False
 
     def ask(self, *command):
-        """What it answers to a command."""
+        """Run a command and return its reply."""
         with redis.Redis(port=self.port) as client:
             return client.execute_command(*command)
 
     def stop(self, how=signal.SIGTERM):
-        """End it in good order, or not."""
+        """Stop the server with this signal."""
         self._process.send_signal(how)
         self._process.wait(30)
 
     @contextlib.contextmanager
     def frozen(self):
-        """It keeps its connections, and does nothing."""
+        """Suspend the server, leaving its connections open."""
         self._process.send_signal(signal.SIGSTOP)
         try:
             yield
         finally:
             self._process.send_signal(signal.SIGCONT)
 
-    def decision_log(self):
-        """The file that it writes each change to."""
+    def append_only_file(self):
+        """Return the path of the append-only file."""
         return next(self._folder.rglob("*.incr.aof"), self._folder / "appendonly.aof")
 
     def end(self):
-        """Leave nothing, whatever state it is in."""
+        """Kill the server, whatever its state."""
         if self._process is not None:
             self._process.kill()
             self._process.wait(30)
@@ -89,7 +89,7 @@ class RedisServer:
 
 @contextlib.contextmanager
 def redis_server(folder, *options):
-    """A server that ends with the block."""
+    """Yield a running server, and kill it afterwards."""
     server = RedisServer(folder, *options)
     try:
         server.start()

@@ -1,4 +1,4 @@
-"""Processes whose clocks differ share a queue, and die in it: only the engine's clock counts."""
+"""Test that a shared queue uses only the backend's clock, with workers that have clock skew and crash."""
 
 import asyncio
 import os
@@ -14,7 +14,7 @@ from opkit.testing._conformance.backlogs import KIND, WEB, entry, take
 from tests.e2e.backlog.postgres_server import postgres_server
 from tests.e2e.backlog.redis_server import redis_server
 
-# A worker on another machine, whose clocks are two minutes ahead. It puts something back for later, and dies.
+# A worker whose clocks are two minutes ahead. It requeues one entry with a delay and dies holding the other.
 STRANGER = """
 import time
 for name in ("time", "monotonic", "time_ns", "monotonic_ns"):
@@ -47,8 +47,7 @@ def url(request, tmp_path):
 
 
 @pytest.mark.rule("19.9")
-def test_clocks_may_differ_and_workers_die(url):
-    """What is due in a second is due in a second, and what a killed worker had comes back when its time is over."""
+def test_delays_and_claim_expiry_ignore_the_workers_clock(url):
 
     async def follow():
         backlog = from_url(url, name="clocks")

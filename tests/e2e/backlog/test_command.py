@@ -1,4 +1,4 @@
-"""`opkit backlog`: what waits in a shared queue, for people and programs."""
+"""Test `opkit backlog`, which shows the contents of a shared queue."""
 
 import asyncio
 import json
@@ -37,7 +37,7 @@ def ask(tmp_path):
         yield ask
 
 
-def test_what_waits_and_who_has_what(ask):
+def test_output_shows_waiting_and_claimed_entries(ask):
     text = ask()
     rows = [" ".join(line.split()) for line in text.splitlines()]
     assert "webapps.example.com web 1 1 0" in rows
@@ -47,8 +47,7 @@ def test_what_waits_and_who_has_what(ask):
     assert any(row.startswith("webapps default/later web in ") and row.endswith(" 3 RETRY") for row in rows)
 
 
-def test_some_of_it(ask):
-    """By resource with or without its group, name and namespace; what nobody waits for is no failure."""
+def test_entries_can_be_filtered_by_resource_name_and_namespace(ask):
     (later,) = json.loads(ask("webapps", "later", "-n", "other,default", "--json"))["entries"]
     assert (later["uid"], later["attempt"], later["holder"]) == ("later", 3, None)
     assert 3500 < later["due_in"] <= 3600
@@ -57,8 +56,7 @@ def test_some_of_it(ask):
     assert ask("deployments") == "The queue is empty.\n"
 
 
-def test_a_controller_that_is_gone_can_be_forgotten(ask):
-    """What a worker has stays with it."""
+def test_forget_deletes_a_controllers_unclaimed_entries(ask):
     found = json.loads(ask("--forget", AUDIT, "--json"))
     assert [(one["name"], one["holder"]) for one in found["entries"]] == [
         ("old", "pod-1_0a"),
@@ -67,8 +65,7 @@ def test_a_controller_that_is_gone_can_be_forgotten(ask):
     ]
 
 
-def test_only_what_was_chosen_is_forgotten(ask):
-    """By resource, name and namespace, as it is shown."""
+def test_forget_respects_the_filters(ask):
 
     def left():
         return sorted(one["name"] for one in json.loads(ask("--json"))["entries"] if one["holder"] is None)
@@ -81,7 +78,7 @@ def test_only_what_was_chosen_is_forgotten(ask):
     assert left() == [name for name in before if name != "lost"]
 
 
-def test_a_queue_has_to_be_named():
+def test_missing_queue_url_is_a_usage_error():
     result = CliRunner().invoke(main, ["backlog"], env={"OPKIT_QUEUE": ""})
     assert result.exit_code == 2
     assert "pass --queue URL or set OPKIT_QUEUE" in result.output

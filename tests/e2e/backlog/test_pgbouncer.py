@@ -8,7 +8,7 @@ from opkit.backlog import BacklogError, BacklogUnavailable, postgres
 from opkit.testing import BacklogConformance
 from opkit.testing._conformance.backlogs import entry, take, two_clients, uids_of
 from tests.e2e.backlog.postgres_server import PASSWORD, postgres_server
-from tests.e2e.backlog.test_postgres import patiently
+from tests.e2e.backlog.test_postgres import retrying
 
 
 @pytest.fixture(scope="module")
@@ -36,7 +36,7 @@ class TestSessionMode(BacklogConformance):
         await one.put([entry("a")])
         self.server.stop()
         self.server.start()
-        assert uids_of(await patiently(take, other)) == ["a"]
+        assert uids_of(await retrying(take, other)) == ["a"]
 
 
 @pytest.mark.parametrize("mode", ["transaction", "statement"])

@@ -1,4 +1,4 @@
-"""The shared queue in PostgreSQL: what every engine has to keep, and what only this one shows."""
+"""Test the PostgreSQL backend of the shared queue: the conformance suite and backend-specific behavior."""
 
 import asyncio
 import json
@@ -49,11 +49,11 @@ class PostgresSuite(BacklogSuite):
 
 
 class TestPostgresBacklog(PostgresSuite, BacklogConformance):
-    """The suite."""
+    """Run the conformance suite."""
 
 
-async def patiently(call, *arguments):
-    """Call it as the operator does: again, while the server is away."""
+async def retrying(call, *arguments):
+    """Call a function, retrying while the server is unavailable, as the operator does."""
     async with asyncio.timeout(30):
         while True:
             try:
@@ -63,21 +63,20 @@ async def patiently(call, *arguments):
 
 
 async def another_identity(client, before):
-    """Wait until the data are others."""
+    """Wait until the queue's identity differs from `before`."""
 
     async def ask():
-        return [found for found in [await patiently(client.identity)] if found != before]
+        return [found for found in [await retrying(client.identity)] if found != before]
 
     await eventually(ask)
 
 
 class TestFailures(PostgresSuite):
-    """What happens to servers, and what their clients see of it."""
+    """Test what clients see when the server fails."""
 
     @pytest.mark.rule("19.2")
     @two_clients
-    async def test_a_restart_loses_nothing(self, one, other):
-        """Neither entries nor holds. While it is away it says so, and who waits does not wait on in ignorance."""
+    async def test_restart_keeps_entries_and_claims_and_wakes_waiters(self, one, other):
         await one.put([entry("a", -1.0), entry("b")])
         (hold,) = await take(one, 1)
         identity = await other.identity()
@@ -90,45 +89,43 @@ class TestFailures(PostgresSuite):
             with pytest.raises(BacklogUnavailable, match=r"PostgreSQL at 127.0.0.1:\d+ can't be reached: "):
                 await call
         self.server.start()
-        await patiently(one.put, [entry("a"), entry("c")])
-        assert uids_of(await patiently(take, other)) == ["c"]
+        await retrying(one.put, [entry("a"), entry("c")])
+        assert uids_of(await retrying(take, other)) == ["c"]
         assert await one.extend([hold], LONG) == []
         assert await one.identity() == await other.identity() != identity
 
     @two_clients
-    async def test_a_crash_gives_no_object_twice(self, one, other):
-        """Though only one connection dies, by which the server loses what it has not written yet."""
+    async def test_crash_never_hands_out_an_object_twice(self, one, other):
+        """Killing one backend process makes PostgreSQL lose its unwritten data."""
         for uid in "abc":
             await one.put([entry(uid)])
             identity = await one.identity()
             (hold,) = await take(one)
             connections = "SELECT min(pid) FROM pg_stat_activity WHERE application_name = 'opkit'"
             os.kill(int(self.server.execute(connections)), signal.SIGKILL)
-            # The others live on until the server has seen it.
+            # The other connections work until the server notices the crash.
             await another_identity(other, identity)
-            assert await patiently(take, other) == []
-            assert await patiently(one.extend, [hold], LONG) == []
+            assert await retrying(take, other) == []
+            assert await retrying(one.extend, [hold], LONG) == []
 
     @two_clients
-    async def test_a_server_that_was_set_back_is_another(self, one, other):
-        """Whether its older files were copied while it ran or not. Tokens rise on, and old ones have no effect."""
+    async def test_restored_backup_changes_the_identity_and_invalidates_old_tokens(self, one, other):
         for number, is_running in enumerate((True, False)):
             kept, lost = f"kept-{number}", f"lost-{number}"
-            await patiently(one.put, [entry(kept)])
+            await retrying(one.put, [entry(kept)])
             self.server.save(is_running)
-            identity = await patiently(one.identity)
-            (hold,) = await patiently(take, one)
-            await patiently(other.put, [entry(lost)])
+            identity = await retrying(one.identity)
+            (hold,) = await retrying(take, one)
+            await retrying(other.put, [entry(lost)])
             self.server.set_back()
-            assert await patiently(one.identity) == await patiently(other.identity) != identity
+            assert await retrying(one.identity) == await retrying(other.identity) != identity
             (again,) = await take(other)
             assert again.entry.request.key == kept
             assert again.token > hold.token
             assert await one.done([End(hold, entry(kept))]) == [hold]
 
     @two_clients
-    async def test_who_empties_it_makes_another_one(self, one, other):
-        """By whatever statement. It works on."""
+    async def test_emptying_the_tables_changes_the_identity(self, one, other):
         emptied = ("TRUNCATE {}.entries", "DELETE FROM {}.entries", "DELETE FROM {}.holds")
         for statement in (*emptied, "DROP TABLE {}.holds", "DROP SCHEMA {} CASCADE"):
             identity = await one.identity()
@@ -138,20 +135,19 @@ class TestFailures(PostgresSuite):
             assert uids_of(await take(other)) == [statement]
 
     @two_clients
-    async def test_a_frozen_server_is_away(self, one, other):
-        """For all who ask, and for those who only listen; until it goes on."""
+    async def test_frozen_server_times_out_as_unavailable(self, one, other):
         with patch.object(postgres_connections, "TIMEOUT", 0.3), patch.object(statements, "SILENCE", 0.1):
             with self.server.frozen():
                 for call in (one.put([entry("a")]), one.identity(), one.wait(KIND, WEB, HOUR), take(other)):
                     with pytest.raises(BacklogUnavailable, match=r"did not respond within 0\.3 s"):
                         async with asyncio.timeout(10):
                             await call
-        await patiently(one.put, [entry("a")])
-        assert uids_of(await patiently(take, other)) == ["a"]
+        await retrying(one.put, [entry("a")])
+        assert uids_of(await retrying(take, other)) == ["a"]
 
     @two_clients
-    async def test_a_word_of_a_stranger_may_be_news(self, one, other):
-        """Another program, or an opkit to come, may use the same channel."""
+    async def test_unknown_notification_wakes_waiters(self, one, other):
+        """Another program or a later opkit version may use the same channel."""
         assert await take(one) == []
         waiting = asyncio.create_task(one.wait(KIND, WEB, HOUR))
         await asyncio.sleep(0.05)
@@ -160,8 +156,7 @@ class TestFailures(PostgresSuite):
             await waiting
 
     @two_clients
-    async def test_batches_do_not_lock_each_other_out(self, one, other):
-        """In whatever order their entries are."""
+    async def test_concurrent_batches_do_not_deadlock(self, one, other):
         entries = [entry(f"u{number}", controller=controller) for number in range(50) for controller in (WEB, AUDIT)]
 
         async def work(client, order):
@@ -176,8 +171,7 @@ class TestFailures(PostgresSuite):
         assert "deadlock" not in self.server.log()
 
     @two_clients
-    async def test_a_deadlock_is_no_failure(self, one, other):
-        """Someone else's program can make one: what it has ended is done again."""
+    async def test_deadlock_with_another_client_is_retried(self, one, other):
         await one.put([entry("a", HOUR), entry("b", HOUR)])
         stranger = await asyncpg.connect(self.server.url(), server_settings={"deadlock_timeout": "1h"})
         try:
@@ -209,8 +203,8 @@ CALLS = {
 
 class TestPlans(PostgresSuite):
     @two_clients
-    async def test_many_entries_cost_nothing(self, one, other):
-        """Though a plan was made when there were none, and is kept."""
+    async def test_cached_query_plans_stay_cheap_with_many_entries(self, one, other):
+        """The plans were made while the tables were empty."""
         settings = {**statements.SETTINGS, "search_path": self.name}
         connection = await asyncpg.connect(self.server.url(), server_settings=settings)
         await connection.execute("ANALYZE entries; ANALYZE holds")
@@ -229,11 +223,10 @@ class TestPlans(PostgresSuite):
 
 
 class TestOpening(PostgresSuite):
-    """Who may use a server, and what is said to the others."""
+    """Test opening a queue, and the errors when that fails."""
 
     @two_clients
-    async def test_many_may_open_a_new_one(self, one, other):
-        """At the same moment."""
+    async def test_many_clients_can_create_a_queue_concurrently(self, one, other):
         clients = [postgres(self.server.url(), name=f'{self.name} "new"') for _ in range(8)]
         await asyncio.gather(*(client.open() for client in clients))
         await clients[0].put([entry("a")])
@@ -242,8 +235,7 @@ class TestOpening(PostgresSuite):
         await asyncio.gather(*(client.close() for client in clients))
 
     @two_clients
-    async def test_its_user_needs_no_right_to_make_tables(self, one, other):
-        """If they are there."""
+    async def test_existing_queue_needs_no_create_privilege(self, one, other):
         self.server.execute(
             f"CREATE ROLE worker LOGIN PASSWORD '{PASSWORD}'; GRANT USAGE ON SCHEMA {self.name} TO worker;"
             f"GRANT ALL ON ALL TABLES IN SCHEMA {self.name} TO worker;"
@@ -268,8 +260,7 @@ class TestOpening(PostgresSuite):
             ({}, "pg_opkit", 'unacceptable schema name "pg_opkit"'),
         ],
     )
-    def test_a_refusal_says_what_to_do(self, url, name, words):
-        """In one line, and without the password."""
+    def test_open_error_gives_the_fix_in_one_line_without_the_password(self, url, name, words):
         self.server.execute(
             f"DROP ROLE IF EXISTS guest; CREATE ROLE guest LOGIN PASSWORD '{PASSWORD}';"
             "CREATE SCHEMA IF NOT EXISTS newer; CREATE TABLE IF NOT EXISTS newer.layout AS SELECT 99 AS version"
@@ -290,21 +281,19 @@ class TestOpening(PostgresSuite):
         assert "\n" not in text and "wrong" not in text and PASSWORD not in text
 
     @two_clients
-    async def test_an_old_server_is_refused(self, one, other):
-        """It says which one is needed."""
+    async def test_old_server_version_is_rejected(self, one, other):
         version = asyncpg.types.ServerVersion(12, 22, 0, "final", 0)
         with patch.object(asyncpg.Connection, "get_server_version", lambda _: version):
             with pytest.raises(BacklogError, match="is PostgreSQL 12: the queue needs 13 or newer"):
                 await postgres(self.server.url(), name=self.name).open()
 
-    def test_names_that_no_schema_can_have(self):
+    def test_invalid_schema_name_is_rejected(self):
         for name in ("", "x" * 64):
             with pytest.raises(BacklogError, match="must have 1 to 63 bytes"):
                 postgres(self.server.url(), name=name)
 
 
-def test_the_driver_is_an_extra(monkeypatch):
-    """Who has not installed it is told how."""
+def test_missing_driver_error_says_what_to_install(monkeypatch):
     monkeypatch.setitem(sys.modules, "asyncpg", None)
     monkeypatch.delitem(sys.modules, "opkit._workqueue.backends.postgres.connections")
     with pytest.raises(BacklogError, match=r"needs asyncpg: pip install asyncpg"):

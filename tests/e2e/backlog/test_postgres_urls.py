@@ -49,7 +49,7 @@ async def use(url):
         "postgresql://{login}@:{port}/postgres?host={folder}",
     ],
 )
-def test_urls(server, url):
+def test_libpq_url_forms_connect(server, url):
     names = {"url": server.url(), "login": f"opkit:{PASSWORD}", "folder": quote(str(server.folder), safe="")}
     with socket.create_server(("127.0.0.1", 0)) as silent:
         asyncio.run(use(url.format(**names, port=server.port, closed=free_port(), silent=silent.getsockname()[1])))
@@ -76,7 +76,7 @@ def test_a_read_only_host_is_skipped(server):
         asyncio.run(use(server.url().replace("@", f"@127.0.0.1:{read_only.port},")))
 
 
-def test_tls(write_pair, tmp_path, monkeypatch):
+def test_tls_modes_verify_as_requested(write_pair, tmp_path, monkeypatch):
     with postgres_server() as server:
         url, data = server.url(), server.folder / "data"
         with pytest.raises(BacklogError, match="rejected SSL"):

@@ -1,4 +1,4 @@
-"""The shared queue in Redis: the suite, and what only a server can do that may be away, full, old or someone else's."""
+"""Test the Redis backend of the shared queue: the conformance suite, outages, memory limits and access control."""
 
 import asyncio
 import contextlib
@@ -27,7 +27,7 @@ def shared(tmp_path_factory):
 
 @pytest.fixture
 def server(tmp_path):
-    """One that a test may stop, fill and break."""
+    """Yield a dedicated server that the test may stop, fill or break."""
     with redis_server(tmp_path) as server:
         yield server
 
@@ -52,7 +52,7 @@ async def opened(url, name="opkit"):
 
 
 async def hears(backlog, change):
-    """Whether a client that has nothing to do hears of a change."""
+    """Check that an idle client is notified of a change."""
     assert await take(backlog) == []
     await change()
     async with asyncio.timeout(20):
@@ -61,8 +61,7 @@ async def hears(backlog, change):
     await backlog.done([End(hold) for hold in holds])
 
 
-def test_a_restart_in_the_middle(server):
-    """Runs go on, and end as if nothing had been; clients connect again by themselves, and hear of news."""
+def test_restart_keeps_claims_and_clients_reconnect(server):
 
     async def check():
         async with opened(server.url) as one, opened(server.url) as other:
@@ -85,19 +84,18 @@ def test_a_restart_in_the_middle(server):
     asyncio.run(check())
 
 
-def test_a_server_that_has_lost_its_last_second(server):
-    """What it had confirmed is gone, and its identity says so."""
+def test_lost_writes_after_a_crash_change_the_identity(server):
 
     async def check():
         async with opened(server.url) as backlog:
             identity = await backlog.identity()
             await backlog.put([entry("kept")])
-            # Its journal may follow its answers by a second, which is what makes this possible.
-            eventually(lambda: b"name-of-kept" in server.decision_log().read_bytes())
-            size = server.decision_log().stat().st_size
+            # The append-only file can lag behind the replies by a second.
+            eventually(lambda: b"name-of-kept" in server.append_only_file().read_bytes())
+            size = server.append_only_file().stat().st_size
             await backlog.put([entry("lost")])
         server.stop(signal.SIGKILL)
-        os.truncate(server.decision_log(), size)
+        os.truncate(server.append_only_file(), size)
         server.start()
         async with opened(server.url) as backlog:
             assert uids_of(await take(backlog)) == ["kept"]
@@ -106,8 +104,7 @@ def test_a_server_that_has_lost_its_last_second(server):
     asyncio.run(check())
 
 
-def test_an_emptied_server(server):
-    """It has another identity, and its tokens are still greater than those of before."""
+def test_flushall_changes_the_identity_and_tokens_keep_increasing(server):
 
     async def check():
         async with opened(server.url) as backlog:
@@ -124,8 +121,7 @@ def test_an_emptied_server(server):
     asyncio.run(check())
 
 
-def test_a_frozen_server_is_away(server, monkeypatch):
-    """Calls end, though it keeps the connections open; nobody waits for news from it."""
+def test_frozen_server_times_out_as_unavailable(server, monkeypatch):
     monkeypatch.setattr(connections, "TIMEOUT", 0.5)
 
     async def check():
@@ -145,8 +141,7 @@ def test_a_frozen_server_is_away(server, monkeypatch):
     asyncio.run(check())
 
 
-def test_a_lost_ear_is_noticed(server):
-    """Where only the connection for news breaks, whoever waits looks again, and hears of the next ones."""
+def test_lost_pubsub_connection_is_restored(server):
 
     async def check():
         async with opened(server.url) as one, opened(server.url) as other:
@@ -162,8 +157,8 @@ def test_a_lost_ear_is_noticed(server):
     asyncio.run(check())
 
 
-def test_a_cancelled_call_ends(shared, monkeypatch):
-    """Though the driver takes a cancellation for one of its own timeouts now and then, and goes on."""
+def test_cancellation_propagates_even_if_the_driver_swallows_it(shared, monkeypatch):
+    """The driver sometimes mistakes a cancellation for its own timeout."""
 
     async def check():
         async with opened(shared.url) as backlog:
@@ -185,8 +180,7 @@ def test_a_cancelled_call_ends(shared, monkeypatch):
     asyncio.run(check())
 
 
-def test_a_full_server_changes_nothing(server):
-    """It is away for who puts, and an object that can't be given back stays held."""
+def test_full_server_rejects_writes_and_keeps_claims(server):
 
     async def check():
         async with opened(server.url) as backlog:
@@ -203,8 +197,7 @@ def test_a_full_server_changes_nothing(server):
     asyncio.run(check())
 
 
-def test_blocked_entries_are_passed_once(server):
-    """Who looks for work does not walk again and again over those that have to wait for a run."""
+def test_blocked_entries_are_scanned_only_once(server):
 
     async def check():
         async with opened(server.url) as backlog:
@@ -221,8 +214,7 @@ def test_blocked_entries_are_passed_once(server):
     asyncio.run(check())
 
 
-def test_who_may_do_little(server):
-    """A user who may neither see nor change how the server works can use the queue."""
+def test_user_without_admin_commands_can_use_the_queue(server):
     server.ask("ACL", "SETUSER", "worker", "on", ">word", "~*", "&*", "+@all", "-@dangerous", "-@admin")
 
     async def check():
@@ -236,8 +228,7 @@ def test_who_may_do_little(server):
     asyncio.run(check())
 
 
-def test_refusals_say_what_to_do(tmp_path):
-    """In one line, and never with the password."""
+def test_open_error_gives_the_fix_without_the_password(tmp_path):
     refusals = {
         "redis://:secret@127.0.0.1:{port}": r"returned an error: .* as in redis://user:password@host$",
         "valkey://127.0.0.1:{port}": r"returned an error: .* as in redis://user:password@host$",
@@ -309,8 +300,7 @@ def test_an_unknown_format_is_rejected_and_left_unchanged(server, version):
     asyncio.run(check())
 
 
-def test_an_old_server_is_refused():
-    """With its version."""
+def test_old_server_version_is_rejected():
 
     async def answer(reader, writer):
         with contextlib.suppress(asyncio.IncompleteReadError):
@@ -333,8 +323,7 @@ def test_an_old_server_is_refused():
     asyncio.run(check())
 
 
-def test_opening_may_be_tried_again(server):
-    """While nobody answers, it says so."""
+def test_open_can_be_retried_after_an_outage(server):
     server.stop()
 
     async def check():
@@ -349,8 +338,7 @@ def test_opening_may_be_tried_again(server):
     asyncio.run(check())
 
 
-def test_settings_that_lose_entries_are_told(server, caplog):
-    """When it is full, or when it ends."""
+def test_settings_that_can_lose_entries_cause_warnings(server, caplog):
 
     async def check():
         async with opened(server.url):
@@ -366,8 +354,7 @@ def test_settings_that_lose_entries_are_told(server, caplog):
     ]
 
 
-def test_without_the_driver(monkeypatch):
-    """The error says what to install."""
+def test_missing_driver_error_says_what_to_install(monkeypatch):
     monkeypatch.delitem(sys.modules, "opkit._workqueue.backends.redis.connections")
     monkeypatch.delattr(opkit.backlog, "redis_connections")
     monkeypatch.setitem(sys.modules, "redis.asyncio", None)
@@ -387,8 +374,8 @@ def test_without_the_driver(monkeypatch):
         "redis://guest@",
     ],
 )
-def test_urls_of_redis_cli(tmp_path, start):
-    """A word before the @ is the password, or else a user who needs none."""
+def test_redis_cli_url_forms_connect(tmp_path, start):
+    """A single word before the @ is the password, or else a user that needs none."""
     rights = ("~*", "&*", "+@all")
     users = ("--user", "worker", "on", ">a@b:c", *rights, "--user", "guest", "on", "nopass", *rights)
 
