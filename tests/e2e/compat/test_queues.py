@@ -37,13 +37,13 @@ async def check(url, stored):
         assert left == ["delayed", "retrying", "running", "running"]
 
 
-def test_postgres(release):
+def test_released_postgres_queue_can_be_used(release):
     with postgres_server() as server:
         server.execute((release / "postgres.sql").read_text())
         asyncio.run(check(server.url(), read_json(release / "postgres.json")))
 
 
-def test_redis(release, tmp_path):
+def test_released_redis_queue_can_be_used(release, tmp_path):
     stored = read_json(release / "redis.json")
     with redis_server(tmp_path) as server:
         for command in stored["commands"]:
