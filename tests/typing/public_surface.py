@@ -1,7 +1,7 @@
 """
-What authors' type checkers see of opkit. Checked by mypy, never run.
+Check the types that users' type checkers see. This file is checked by mypy and never run.
 
-An expected error carries a `type: ignore` with its code: mypy reports it when the error is gone.
+An expected error has a `type: ignore` with its code, so mypy reports it if the error disappears.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def is_public(body: Body) -> bool:
     return True
 
 
-# Bare, a decorator gives a filter; with a resource, the function as it was.
+# Without arguments, a decorator returns a filter; with a resource, it returns the function.
 assert_type(image_changed, opkit.filter.Filter)
 assert_type(image_changed & ~is_paused, opkit.filter.Filter)
 assert_type(is_public(Body()), bool)

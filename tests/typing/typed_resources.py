@@ -1,4 +1,4 @@
-"""What authors' type checkers see of typed resources. Checked by mypy, never run."""
+"""Check the types of typed resources. This file is checked by mypy and never run."""
 
 from __future__ import annotations
 
