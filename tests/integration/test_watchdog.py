@@ -1,4 +1,4 @@
-"""What blocks the event loop is named: with its object, and the line that does it."""
+"""Test that the watchdog logs what blocks the event loop, with its object and source line."""
 
 import asyncio
 import functools
@@ -15,8 +15,8 @@ from opkit._runtime.watchdog import Watchdog
 from opkit.testing import FakeEventInjector
 
 
-class Told(logging.Handler):
-    """Collects what the watchdog says about one thing; `first` is set with the first of it."""
+class WatchdogRecords(logging.Handler):
+    """Collect watchdog records that contain `about`, and set `first` on the first one."""
 
     def __init__(self):
         super().__init__()
@@ -32,7 +32,7 @@ class Told(logging.Handler):
 
 @pytest.fixture
 def told():
-    handler = Told()
+    handler = WatchdogRecords()
     logger = logging.getLogger("opkit.watchdog")
     logger.addHandler(handler)
     logger.setLevel(logging.DEBUG)
@@ -50,7 +50,7 @@ def watched(main, limit=0.05):
 
 
 def serve(registry, done):
-    """A real operator on a real loop over a store that holds one object, watched until `done` is set."""
+    """Run an operator with one object on a real event loop under the watchdog, until `done` is set."""
     with FakeEventInjector(registry) as injector:
         injector.add("webapps", "shop")
         operator = opkit.Operator(registry=registry, cluster=SimulatedCluster(injector.store))
@@ -65,8 +65,7 @@ def serve(registry, done):
 
 
 @pytest.mark.rule("5.8")
-def test_a_handler_that_blocks_is_named_with_its_object_and_line(told):
-    """Once, however long it blocks: the handler waits here until it was told, and then some."""
+def test_blocking_handler_is_logged_once_with_its_object_and_line(told):
     told.about = "stubborn"
     registry = opkit.Registry()
     done = threading.Event()
@@ -85,8 +84,7 @@ def test_a_handler_that_blocks_is_named_with_its_object_and_line(told):
     assert (record.k8s_ref["name"], record.controller) == ("shop", "stubborn")
 
 
-def test_a_filter_that_blocks_is_named_by_its_line(told):
-    """Filters are called in the loop."""
+def test_blocking_filter_is_logged_with_its_line(told):
     told.about = "in slow"
     registry = opkit.Registry()
     done = threading.Event()
@@ -105,8 +103,7 @@ def test_a_filter_that_blocks_is_named_by_its_line(told):
     assert "in slow, `assert told.first.wait(10)`" in record.getMessage()
 
 
-def test_each_block_is_told_anew(told):
-    """Two blocks are two lines."""
+def test_each_block_is_logged_separately(told):
     told.about = "in main"
 
     async def main():
@@ -120,8 +117,7 @@ def test_each_block_is_told_anew(told):
     assert len(told.records) == 2
 
 
-def test_what_waits_or_works_in_a_thread_is_no_block(told):
-    """Neither an idle loop, nor plain functions in threads, nor many short steps."""
+def test_idle_loop_threads_and_short_steps_are_not_logged(told):
     told.about = "in main"
 
     async def main():
@@ -135,8 +131,8 @@ def test_what_waits_or_works_in_a_thread_is_no_block(told):
     assert not told.records
 
 
-def test_what_is_nobodys_doing_is_no_warning(told):
-    """A start on a slow machine loads modules for more than a second: the author can't help it."""
+def test_block_outside_user_code_is_logged_at_debug_level(told):
+    """Imports can take over a second on a slow machine, and the user can't change that."""
     told.about = "by something"
 
     async def main():
@@ -149,8 +145,8 @@ def test_what_is_nobodys_doing_is_no_warning(told):
     assert record.levelno == logging.DEBUG
 
 
-def test_what_is_between_two_lines_is_named_by_its_function(told):
-    """As one that has just been entered: the watchdog must not fail over that, and see nothing any more."""
+def test_frame_without_a_line_number_is_logged_by_its_function(told):
+    """A function that was just entered has no current line."""
     told.about = "in blocking"
 
     def blocking():
@@ -167,14 +163,12 @@ def test_what_is_between_two_lines_is_named_by_its_function(told):
     assert f"{code.co_filename}:{code.co_firstlineno} in blocking" in record.getMessage()
 
 
-def test_it_ends_with_its_block():
-    """Its thread is gone, and the loop is left in peace."""
+def test_watchdog_thread_stops_on_exit():
     watched(lambda: asyncio.sleep(0))
     assert "opkit-watchdog" not in [thread.name for thread in threading.enumerate()]
 
 
 def test_no_watchdog_in_virtual_time(event_injector):
-    """The injector has means of its own, and starts no thread."""
     registry = opkit.Registry()
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
