@@ -48,7 +48,7 @@ COMING_AND_GOING = "soak-x"
 """A namespace that is repeatedly created and deleted, with its contents."""
 TIMEOUT = 60.0
 BLOCKS_MORE = 50_000
-"""Room for bounded structures such as the decision log. Leaking one body per run exceeds it within a minute."""
+"""The allowance for bounded structures such as the decision log. Leaking one body per run exceeds it within a minute."""
 RSS_MORE_MB = 16.0
 _RESYNC = frozenset({Trigger.RESYNC})
 
@@ -455,15 +455,15 @@ async def soak(minutes: float, seed: int) -> Verdict:
     settings.watch.reconnect_backoff = 0.2
     settings.parallel.limit = 8
     with KubeServer() as server:
-        async with Proxy(server.port) as proxy, _client(server.kubeconfig) as somebody:
-            await _prepare(somebody)
+        async with Proxy(server.port) as proxy, _client(server.kubeconfig) as client:
+            await _prepare(client)
             os.environ["KUBECONFIG"] = str(_through(proxy, server))
             operator = opkit.Operator(
                 registry=handlers.registry, settings=settings, namespaces=["soak-*"], observers=[handlers]
             )
             before = len(asyncio.all_tasks())
             running = asyncio.create_task(operator.run())
-            chaos = Chaos(server, proxy, somebody, chance)
+            chaos = Chaos(server, proxy, client, chance)
             await chaos.run(minutes * 30)
             middle = Memory.now()
             await chaos.run(minutes * 30)

@@ -45,8 +45,8 @@ async def measure(options: Options) -> Row:
     async with operating(_registry(), cluster := MemoryCluster("widgets"), _settings()) as operator:
         for number in range(count):
             cluster.add("widgets", f"w{number}")
-        door = HttpEndpoint("--page", Address(LOOPBACK, 0), route_group(OperatorStatus(operator), Authenticator()))
-        async with opened(arrange([door])) as (address,), aiohttp.ClientSession(f"http://{address}/api/v1/") as session:
+        endpoint = HttpEndpoint("--page", Address(LOOPBACK, 0), route_group(OperatorStatus(operator), Authenticator()))
+        async with opened(arrange([endpoint])) as (address,), aiohttp.ClientSession(f"http://{address}/api/v1/") as session:
             await _settled(session, count)
             for _ in range(options.size(5, 9, options.rounds)):
                 turns = {path: await _longest_turn(session, path) for path in _PATHS}

@@ -1,4 +1,4 @@
-"""Define the limits on files and request bodies. docs/limits.md explains them."""
+"""Define the limits on files and request bodies. docs/reference/limitations.md explains them."""
 
 from __future__ import annotations
 

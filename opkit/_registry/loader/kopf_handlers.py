@@ -11,7 +11,7 @@ from typing import Any
 from opkit._registry.loader.source_files import file_of
 from opkit._registry.plan.printing import short_path
 
-_GUIDE = "docs/migrating-from-kopf.md"
+_GUIDE = "docs/guides/migrating-from-kopf.md"
 
 
 def hint(modules: Collection[ModuleType]) -> str | None:

@@ -355,8 +355,8 @@ def test_settings_that_can_lose_entries_cause_warnings(server, caplog):
 
 
 def test_missing_driver_error_says_what_to_install(monkeypatch):
+    monkeypatch.delattr("opkit._workqueue.backends.redis.connections")
     monkeypatch.delitem(sys.modules, "opkit._workqueue.backends.redis.connections")
-    monkeypatch.delattr(opkit.backlog, "redis_connections")
     monkeypatch.setitem(sys.modules, "redis.asyncio", None)
     with pytest.raises(BacklogError, match=r"pip install redis"):
         opkit.backlog.redis("redis://127.0.0.1")

@@ -1,4 +1,4 @@
-"""Test the limits in docs/limits.md end to end: input above them is rejected, and input just below them works."""
+"""Test the documented size limits: input above them is rejected, and input just below them works."""
 
 import contextlib
 import json

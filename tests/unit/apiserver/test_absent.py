@@ -1,4 +1,4 @@
-"""Check that the features which docs/testing.md lists as not simulated are really absent."""
+"""Check that the features which docs/guides/testing.md lists as not simulated are really absent."""
 
 import re
 
@@ -8,7 +8,7 @@ from opkit._apiserver.writes.options import Options
 from opkit.errors import ApiError
 from tests.support import ROOT
 
-GUIDE = ROOT / "docs" / "testing.md"
+GUIDE = ROOT / "docs/guides/testing.md"
 POD = {"containers": [{"name": "c", "image": "i"}]}
 LABELLED = {"metadata": {"labels": {"a": "b"}}, "spec": POD}
 SELECTOR = {"matchLabels": {"a": "b"}}
@@ -83,7 +83,7 @@ def accounts(cluster):
 
 
 def permissions(cluster):
-    """Whoever has the token may do everything: Roles and their bindings are stored, and not enforced."""
+    """RBAC is not enforced: Roles and their bindings are only stored."""
     spec = {"resourceAttributes": {"verb": "delete", "resource": "nodes"}}
     review = cluster.create("SelfSubjectAccessReview", "", "authorization.k8s.io/v1", spec=spec)
     assert review["status"]["allowed"]
@@ -96,7 +96,7 @@ def quotas(cluster):
 
 
 def webhooks(cluster):
-    """Webhooks are never called: neither those that admit objects nor those that convert them."""
+    """Admission and conversion webhooks are never called."""
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["*"]}
     hook = {
         "name": "no.example.com",
@@ -118,8 +118,8 @@ def events(cluster):
 
 def rules(cluster):
     """
-    Validation rules are accepted without a check of their types and their cost. A real server refuses definitions whose
-    rules compare different types or could take too long.
+    CEL rules are not type-checked, and their cost is not estimated. A real server rejects a CRD that fails these
+    checks.
     """
     rule = {"rule": "self.all(x, self.all(y, self.all(z, x == y || y == z))) && 'a' + 1 == 'a1'"}
     names = {"type": "array", "items": {"type": "string"}, "x-kubernetes-validations": [rule]}

@@ -2,7 +2,6 @@
 
 import asyncio
 import collections
-import threading
 
 import pytest
 
@@ -198,19 +197,18 @@ def test_long_reconcile_is_cancelled_and_restarted_by_the_next_owner(ring, caplo
     assert attempts[-1] == (2, 1, None)
 
 
-def test_handover_completes_with_an_idle_sync_handler(ring, caplog):
-    release = threading.Event()
-    received = []
+def test_handover_with_a_sync_handler_reconciles_the_moved_objects(ring):
+    names = []
 
-    def webs(name, spec, stopping):
-        if spec["n"] == 2:
-            received.append(stopping)
+    def webs(name):
+        names.append(name)
 
     replica_group = ring(registry(webs), n=1)
-    release.set()
+    before = len(names)
     replica_group.join()
     until(replica_group, lambda: is_whole(replica_group) and len(parts(replica_group)) == 2)
-    assert not received
+    replica_group.settle()
+    assert 0 < len(names) - before < before
 
 
 def test_sharding_by_namespace_keeps_a_namespace_on_one_replica(ring):
