@@ -48,7 +48,7 @@ COMING_AND_GOING = "soak-x"
 """A namespace that is repeatedly created and deleted, with its contents."""
 TIMEOUT = 60.0
 BLOCKS_MORE = 50_000
-"""The allowance for bounded structures such as the decision log. Leaking one body per run exceeds it within a minute."""
+"""Headroom for bounded structures like the decision log. Leaking one body per run exceeds it within a minute."""
 RSS_MORE_MB = 16.0
 _RESYNC = frozenset({Trigger.RESYNC})
 

@@ -46,7 +46,10 @@ async def measure(options: Options) -> Row:
         for number in range(count):
             cluster.add("widgets", f"w{number}")
         endpoint = HttpEndpoint("--page", Address(LOOPBACK, 0), route_group(OperatorStatus(operator), Authenticator()))
-        async with opened(arrange([endpoint])) as (address,), aiohttp.ClientSession(f"http://{address}/api/v1/") as session:
+        async with (
+            opened(arrange([endpoint])) as (address,),
+            aiohttp.ClientSession(f"http://{address}/api/v1/") as session,
+        ):
             await _settled(session, count)
             for _ in range(options.size(5, 9, options.rounds)):
                 turns = {path: await _longest_turn(session, path) for path in _PATHS}
