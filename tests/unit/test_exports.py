@@ -1,4 +1,4 @@
-"""The public face: what `opkit` exports, and that importing it costs little."""
+"""Test the names that `opkit` exports, and the cost of importing it."""
 
 import inspect
 import subprocess
@@ -9,28 +9,24 @@ import pytest
 import opkit
 
 
-def test_exports_equal_all():
-    """Every public name of the package is in `__all__`, and nothing else is."""
+def test_public_names_match_dunder_all():
     names = {name for name, value in vars(opkit).items() if not name.startswith("_") and not inspect.ismodule(value)}
     own = {name for name in names if name not in ("annotations", "TYPE_CHECKING", "Any")}
     assert own | {"filter", "schema", *opkit._ON_DEMAND} == set(opkit.__all__)
 
 
-def test_names_say_where_they_are():
-    """Completion shows the names that are loaded on demand too."""
+def test_dir_includes_lazily_imported_names():
     assert set(opkit.__all__) <= set(dir(opkit))
 
 
-def test_unknown_name():
-    """A name that does not exist is an AttributeError, as in any module."""
+def test_unknown_name_raises_attribute_error():
     with pytest.raises(AttributeError, match="module 'opkit' has no attribute 'reconcil'"):
         _ = opkit.reconcil
 
 
 @pytest.mark.rule("10.10")
 @pytest.mark.parametrize("module", ["opkit", "opkit._registry.plan.compiler", "opkit._registry.plan.printing"])
-def test_importing_is_light(module):
-    """Importing opkit, and compiling a plan, loads no event loop, no client, no server and no test tool."""
+def test_import_loads_no_event_loop_client_or_test_tool(module):
     heavy = ["asyncio", "aiohttp", "kopf", "click", "pytest", "yaml", "kubernetes", "pykube", "re2", "cel"]
     script = f"import sys, {module}; print(*sorted(set({heavy!r}) & set(sys.modules)))"
     result = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True)

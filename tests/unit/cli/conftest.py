@@ -1,4 +1,4 @@
-"""What the tests of the command line share: a folder to work in, and a process as it was before."""
+"""Provide a working directory for CLI tests, and restore process-wide state."""
 
 import logging
 import sys
@@ -13,7 +13,7 @@ from opkit._registry import loader
 
 @pytest.fixture
 def folder(tmp_path, monkeypatch):
-    """An empty current folder; what is imported from it is forgotten at the end."""
+    """Change to an empty directory, and unload the modules imported from it afterwards."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))
     loader.forget_last()
@@ -21,15 +21,15 @@ def folder(tmp_path, monkeypatch):
     yield tmp_path
     loader.forget_last()
     for name in set(sys.modules) - set(before):
-        # Libraries stay: whoever has used one would not get on with another copy of it.
+        # Keep libraries loaded: code that uses one would break with a second copy.
         if _is_from(tmp_path, sys.modules[name]):
             del sys.modules[name]
     sys.modules.update(before)
 
 
 def _is_from(folder, module):
-    """Whether a module or package was found below a folder."""
-    # Not by `getattr`: some objects in `sys.modules` have an answer for any name.
+    """Return whether a module or package was loaded from below a folder."""
+    # Avoid `getattr`: some objects in `sys.modules` return a value for any name.
     facts = getattr(module, "__dict__", {})
     places = [facts.get("__file__"), *facts.get("__path__", ())]
     return any(Path(place).is_relative_to(folder) for place in places if place)
@@ -37,7 +37,7 @@ def _is_from(folder, module):
 
 @pytest.fixture
 def write(folder):
-    """Write Python files below the current folder: `a__b="..."` is `a/b.py`; or by path, in a dict."""
+    """Return a function that writes files, given as a dict of paths or as keywords: `a__b="..."` is `a/b.py`."""
 
     def write(paths=(), **names):
         by_name = {f"{name.replace('__', '/')}.py": text for name, text in names.items()}
@@ -51,7 +51,7 @@ def write(folder):
 
 @pytest.fixture(autouse=True)
 def logs_as_before():
-    """Set back what a command sets for all logs of the process: other tests say what is logged, and what isn't."""
+    """Restore the logging configuration that commands change, because other tests assert on logs."""
     root = logging.getLogger()
     levels = {one: one.level for one in (root, *map(logging.getLogger, ("asyncio", *logs._NOISY)))}
     handlers = list(root.handlers)
@@ -63,5 +63,5 @@ def logs_as_before():
 
 @pytest.fixture
 def opkit_command(folder):
-    """Run `opkit` with these arguments."""
+    """Return a function that runs `opkit` in this process."""
     return lambda *args: click.testing.CliRunner().invoke(main, args, prog_name="opkit")

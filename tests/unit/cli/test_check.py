@@ -1,4 +1,4 @@
-"""`opkit check`: the plan or every problem, and the exit status."""
+"""Test the output and exit status of `opkit check`."""
 
 import json
 import subprocess
@@ -42,16 +42,14 @@ def eight(body): ...
 """
 
 
-def test_plan_as_text(write, opkit_command):
-    """Without problems, the plan is printed and the exit status is 0."""
+def test_plan_is_printed_as_text(write, opkit_command):
     write(handlers=GOOD)
     result = opkit_command("check", "handlers.py")
     assert result.exit_code == 0
     assert "resource webapps.v1.example.com" in result.stdout and "web (handlers.py:3)" in result.stdout
 
 
-def test_plan_as_json(write, opkit_command):
-    """With `--format json`, the plan is data."""
+def test_plan_is_printed_as_json(write, opkit_command):
     write(handlers=GOOD)
     result = opkit_command("check", "handlers.py", "--format", "json")
     data = json.loads(result.stdout)
@@ -59,8 +57,7 @@ def test_plan_as_json(write, opkit_command):
     assert data["plan"]["resources"][0]["controllers"][0]["name"] == "web"
 
 
-def test_eight_mistakes(write, opkit_command):
-    """Eight mistakes are eight lines with file and line, and exit status 1."""
+def test_every_problem_is_printed_with_file_and_line(write, opkit_command):
     write(handlers=BAD)
     result = opkit_command("check", "handlers.py")
     lines = result.stdout.splitlines()
@@ -69,8 +66,7 @@ def test_eight_mistakes(write, opkit_command):
     assert result.stderr == "8 problems\n"
 
 
-def test_eight_mistakes_as_json(write, opkit_command):
-    """The same as data."""
+def test_every_problem_is_printed_as_json(write, opkit_command):
     write(handlers=BAD)
     result = opkit_command("check", "handlers.py", "--format", "json")
     data = json.loads(result.stdout)
@@ -78,8 +74,7 @@ def test_eight_mistakes_as_json(write, opkit_command):
     assert data["problems"][0]["file"] == "handlers.py" and data["problems"][0]["line"] == 4
 
 
-def test_other_places_in_a_message_are_short_too(write, opkit_command):
-    """A problem that names a second place shows it as the first one."""
+def test_paths_inside_a_message_are_shortened(write, opkit_command):
     write(handlers=BAD)
     assert "already has a controller 'one' (handlers.py:4)" in opkit_command("check", "handlers.py").stdout
 
@@ -97,7 +92,6 @@ def test_other_places_in_a_message_are_short_too(write, opkit_command):
     ],
 )
 def test_errors_are_one_line(write, opkit_command, args, status, message):
-    """Errors are one clear line and a defined exit status, never a traceback."""
     write(empty="", broken="1/0\n")
     result = opkit_command("check", *args)
     assert result.exit_code == status
@@ -105,30 +99,26 @@ def test_errors_are_one_line(write, opkit_command, args, status, message):
     assert line.startswith("Error: ") and message in line and result.stdout == ""
 
 
-def test_import_failure_as_json(write, opkit_command):
-    """A module that can't be imported is a problem too, for programs that read them."""
+def test_import_failure_is_a_problem_in_json_output(write, opkit_command):
     write(broken="1/0\n")
     result = opkit_command("check", "broken.py", "--format", "json")
     (problem,) = json.loads(result.stdout)["problems"]
     assert (result.exit_code, problem["file"], problem["line"]) == (1, "broken.py", 1)
 
 
-def test_traceback_for_those_who_ask(write, opkit_command):
-    """With `-d`, the author's traceback comes before the line."""
+def test_debug_option_prints_the_traceback(write, opkit_command):
     write(broken="1/0\n")
     stderr = opkit_command("check", "broken.py", "-d").stderr
     assert "Traceback" in stderr and stderr.splitlines()[-1].startswith("Error: broken.py:1:")
 
 
-def test_module_option(write, opkit_command):
-    """`-m` checks a module."""
+def test_module_option_checks_a_module(write, opkit_command):
     write(pkg__handlers=GOOD)
     assert opkit_command("check", "-m", "pkg.handlers").exit_code == 0
 
 
 @pytest.mark.rule("10.1")
-def test_works_without_a_network(write, folder):
-    """Checking opens no socket and loads neither an event loop's client nor kopf."""
+def test_check_opens_no_socket_and_imports_no_client(write, folder):
     write(handlers=GOOD)
     script = """
         import socket, sys
@@ -154,8 +144,7 @@ def web(**_): ...
 """
 
 
-def test_what_is_left_to_kopf_is_a_note(write, opkit_command):
-    """Handlers of kopf beside those of opkit are no problem, but nobody runs them."""
+def test_kopf_handlers_beside_opkit_handlers_produce_a_note(write, opkit_command):
     write(handlers=GOOD + KOPF)
     note = "handlers.py registers 3 kopf handlers, which opkit does not run; see docs/migrating-from-kopf.md"
     result = opkit_command("check", "handlers.py")
@@ -164,8 +153,7 @@ def test_what_is_left_to_kopf_is_a_note(write, opkit_command):
 
 
 @pytest.mark.parametrize("command", ["check", "run"])
-def test_nothing_but_kopf_handlers(command, write, opkit_command):
-    """That is why there are none, and what to do about it."""
+def test_only_kopf_handlers_is_an_error_that_links_the_migration_guide(command, write, opkit_command):
     write(a=KOPF + "import functools\nkopf.on.event('pods')(functools.partial(web))\n", b=KOPF)
     result = opkit_command(command, "a.py", "b.py")
     assert result.exit_code == 1

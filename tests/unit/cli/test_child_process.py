@@ -1,4 +1,4 @@
-"""Test the go-ahead and the exit status of child processes."""
+"""Test the start handshake and the exit status of child processes."""
 
 import asyncio
 import contextlib

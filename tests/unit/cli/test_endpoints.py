@@ -1,4 +1,4 @@
-"""The options of doors, as far as no operator is needed for them."""
+"""Test the endpoint options that need no running operator."""
 
 import asyncio
 
@@ -11,7 +11,7 @@ from opkit._endpoints.server.routes import RouteGroup
 
 
 class Shown:
-    """Keeps the guard of the state."""
+    """Fake the operator's routes, and keep the status API's authenticator."""
 
     def reviews(self):
         async def judge(token, now):
@@ -25,7 +25,7 @@ class Shown:
 
 
 def asked(*arguments):
-    """The listener for the page, and its guard."""
+    """Parse the options, and return the web UI's listener and authenticator."""
     found = []
     command = click.command()(endpoint_options(lambda endpoints: found.append(endpoints)))
     result = click.testing.CliRunner().invoke(command, ["--page", ":0", *map(str, arguments)], catch_exceptions=False)
@@ -43,16 +43,15 @@ def refusal(guard, token):
 @pytest.mark.parametrize(
     ("file", "expected"), [("kubernetes", (403, "the server says so of t")), ("./kubernetes", None)]
 )
-def test_the_page_can_leave_tokens_to_the_api_server(tmp_path, monkeypatch, file, expected):
-    """By a word that is no file; one of that name is reached by its path."""
+def test_page_token_kubernetes_delegates_to_the_api_server(tmp_path, monkeypatch, file, expected):
+    """A file with that name can still be given as `./kubernetes`."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "kubernetes").write_text("t\n")
     assert refusal(asked("--page-token", file)[1], "t") == expected
 
 
 @pytest.mark.parametrize("has_tls", [False, True])
-def test_the_page_can_have_tls(tmp_path, has_tls):
-    """Then browsers send its cookies in no other way."""
+def test_page_tls_sets_the_certificates_and_a_secure_cookie(tmp_path, has_tls):
     (tmp_path / "token").write_text("t")
     options = ["--page-tls", tmp_path] if has_tls else []
     listener, guard = asked("--page-token", tmp_path / "token", *options)

@@ -1,4 +1,4 @@
-"""`opkit fence`: what it prints, and what it refuses to. What a server makes of it is shown in `tests/e2e/kube`."""
+"""Test the output of `opkit fence`. `tests/e2e/kube` tests it on a real server."""
 
 import pytest
 import yaml
@@ -13,8 +13,8 @@ import yaml
     ],
     ids=["single", "elsewhere", "ring"],
 )
-def test_the_policy_reads_the_leases_of_the_operator(opkit_command, options, leases):
-    """Those beside its service account, if nothing else is said. It never refuses for the lack of one."""
+def test_policy_binding_refers_to_the_operators_leases(opkit_command, options, leases):
+    """The namespace defaults to that of the service account, and a missing Lease allows writes."""
     result = opkit_command("fence", "--lease", "web", "--service-account", "shop/operator", *options)
     policy, binding = yaml.safe_load_all(result.stdout)
     assert binding["spec"]["policyName"] == policy["metadata"]["name"] == f"opkit-fence.{leases['namespace']}.web"
@@ -33,7 +33,7 @@ def test_the_policy_reads_the_leases_of_the_operator(opkit_command, options, lea
     ],
     ids=["account without namespace", "three parts", "expression", "no namespace", "no account"],
 )
-def test_what_is_no_name_is_refused(opkit_command, options):
-    """In one line: it would be part of an expression."""
+def test_invalid_names_are_rejected(opkit_command, options):
+    """The names become part of a CEL expression."""
     result = opkit_command("fence", *options)
     assert result.exit_code == 2 and result.stderr.count("\n") == 1 and not result.stdout

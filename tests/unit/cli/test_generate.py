@@ -1,4 +1,4 @@
-"""`opkit generate`: what it writes, what it leaves alone, and what it says."""
+"""Test the output, files and errors of `opkit generate`."""
 
 import json
 import zipfile
@@ -33,7 +33,7 @@ def shop(shop: Shop): ...
 
 @pytest.fixture
 def generate(write, opkit_command):
-    """Run `opkit generate` beside a file of handlers."""
+    """Return a function that runs `opkit generate` in a folder with a handler file."""
     write(handlers=HANDLERS)
     return lambda *words: opkit_command("generate", *words)
 
@@ -43,7 +43,7 @@ def kinds(text):
 
 
 def files(folder):
-    """What is in a folder, but for what Python keeps there."""
+    """List the files below a folder, except `__pycache__`."""
     found = (path.relative_to(folder).as_posix() for path in folder.rglob("*") if path.is_file())
     return sorted(path for path in found if "__pycache__" not in path)
 
@@ -60,8 +60,7 @@ ACCESS = ["ServiceAccount", "ClusterRole", "ClusterRoleBinding"]
         ("all", ["Namespace", *ACCESS, "Deployment"]),
     ],
 )
-def test_objects_are_printed_in_an_order_in_which_they_can_be_applied(generate, part, expected):
-    """Without a part, or a path, all of the current folder."""
+def test_objects_are_printed_in_apply_order(generate, part, expected):
     result = generate(part, "handlers.py")
     assert (result.exit_code, kinds(result.stdout)) == (0, expected)
     if part == "all":
@@ -80,8 +79,8 @@ def test_objects_are_printed_in_an_order_in_which_they_can_be_applied(generate, 
         ["--namespace", "monitoring", "--no-create-namespace"],
     ],
 )
-def test_a_namespace_of_others_is_left_alone(generate, options):
-    """It would be deleted with the operator, and would refuse their pods before that."""
+def test_shared_namespace_is_not_generated(generate, options):
+    """It would be deleted with the operator, and its Pod Security labels would reject other pods."""
     assert kinds(generate("operator", *options).stdout) == ["Deployment"]
 
 
@@ -95,7 +94,7 @@ def test_a_namespace_that_others_may_use_gets_no_labels(generate, part, options)
 
 
 def test_two_installations_share_no_object(generate, write):
-    """Not even the Roles that both need in a third namespace, or that one needs in the other's."""
+    """This includes Roles that both need in a third namespace, or that one needs in the other's."""
     nodes = 'opkit.reconcile("v1", "nodes")(lambda body: None)\n'
     write(handlers=f'{HANDLERS}\n{nodes}opkit.rbac("secrets", verbs=["get"], namespace="vault")')
     seen = set()
@@ -131,7 +130,7 @@ def granted(result):
 
 
 class TestScope:
-    """With `-n`, the scope of a kind decides between a Role and a ClusterRole."""
+    """Test that with `-n`, the scope of a kind decides between a Role and a ClusterRole."""
 
     TEXT = yaml.safe_dump(crd("webapps", "Cluster"))
 
@@ -154,7 +153,7 @@ class TestScope:
         assert (granted(result), result.stderr) == ({None: primary, "a": {"configmaps"}, "default": {"events"}}, "")
         assert "apply their CRDs separately: webapps.example.com" in generate("crd").stdout
 
-    def test_owned_secondary_and_declared_kinds(self, generate, write, folder):
+    def test_scope_applies_to_owned_secondary_and_declared_kinds(self, generate, write, folder):
         crds = [crd("webapps", "Namespaced"), *(crd(name, "Cluster") for name in ("zones", "plans", "tiers"))]
         (folder / "crds.yaml").write_text(yaml.safe_dump_all([*crds, crd("services", "Cluster", "other.test")]))
         write(
@@ -180,17 +179,15 @@ class TestScope:
         assert result.stderr.startswith(f"Ignoring a CRD: {folder / 'crd.yaml'}:") and set(granted(result)) == {"a"}
 
 
-def test_what_has_no_class_is_named(generate):
-    """Its definition is the author's."""
+def test_resource_without_a_class_is_named_instead_of_generated(generate):
     assert generate("crd").stdout.startswith("# No handler class defines these resources")
     assert "webapps.example.com" in generate("crd").stdout
 
 
 class TestFiles:
-    """What `--out` writes, `--check` holds against."""
+    """Test writing files with `--out` and comparing them with `--check`."""
 
-    def test_each_part_has_its_file(self, generate, folder):
-        """Written once; the Dockerfile stands beside the handlers, and stays as it is."""
+    def test_each_part_is_written_once_and_the_dockerfile_is_kept(self, generate, folder):
         (folder / "Dockerfile").write_text("FROM scratch\n")
         assert generate("--out", "config").exit_code == 0
         made = [f"config/{name}.yaml" for name in ("kustomization", "monitoring", "operator", "rbac")]
@@ -209,8 +206,7 @@ class TestFiles:
         ],
         ids=["missing", "different", "no text"],
     )
-    def test_a_difference_is_shown(self, generate, folder, change, told):
-        """And nothing is written."""
+    def test_check_shows_a_diff_and_writes_nothing(self, generate, folder, change, told):
         generate("--out", "config")
         change(folder / "config")
         before = {path: path.read_bytes() for path in folder.rglob("*.yaml")}
@@ -218,7 +214,7 @@ class TestFiles:
         assert result.exit_code == 1 and told in result.stdout
         assert {path: path.read_bytes() for path in folder.rglob("*.yaml")} == before
 
-    def test_the_line_endings_of_a_checkout_are_no_difference(self, generate, write, folder):
+    def test_check_ignores_line_endings_and_a_bom(self, generate, write, folder):
         write(handlers=TYPED)
         generate("--out", "config")
         for path in folder.rglob("*.yaml"):
@@ -234,8 +230,8 @@ class TestFiles:
         assert result.exit_code == 1 and "cannot be compared" in result.stderr and file.read_text() == text
         assert generate("crd", "--out", "config", "--allow-breaking").exit_code == 0
 
-    def test_a_definition_without_its_class_is_left_over(self, generate, write, folder):
-        """One that somebody else has put there is none of ours."""
+    def test_crd_of_a_removed_class_is_deleted_only_with_allow_breaking(self, generate, write, folder):
+        """CRD files that opkit did not generate are kept."""
         write(handlers=TYPED)
         generate("--out", "config")
         (folder / "config/crds/mine.yaml").write_text("kind: CustomResourceDefinition\n")
@@ -248,8 +244,7 @@ class TestFiles:
         assert result.stdout == "deleted config/crds/shops.example.com.yaml\n"
         assert files(folder / "config/crds") == ["mine.yaml"]
 
-    def test_a_definition_that_breaks_objects_in_use_is_not_written(self, generate, write, folder):
-        """Unless that is what is wanted."""
+    def test_breaking_crd_change_is_written_only_with_allow_breaking(self, generate, write, folder):
         write(handlers=TYPED)
         generate("crd", "--out", "config")
         file = folder / "config/crds/shops.example.com.yaml"
@@ -282,8 +277,8 @@ def test_a_dockerfile_is_replaced_only_by_force(generate, folder):
         ("uv.lock", 'RUN ["uv", "sync", "--frozen", "--no-dev", "--no-editable"]'),
     ],
 )
-def test_the_image_has_what_the_project_lists(generate, folder, file, line):
-    """By the first of these files that is there; a lock says more than what it was made of."""
+def test_dockerfile_installs_from_the_projects_dependency_file(generate, folder, file, line):
+    """uv.lock takes precedence over requirements.txt, and that over pyproject.toml."""
     for other in ("uv.lock", "requirements.txt", "pyproject.toml"):
         if file is not None:
             (folder / other).touch()
@@ -295,8 +290,7 @@ def test_the_image_has_what_the_project_lists(generate, folder, file, line):
     assert line in generate("dockerfile", "--out", "-").stdout
 
 
-def test_the_image_has_what_the_handlers_ask_for(generate, write):
-    """Where no file lists it."""
+def test_dockerfile_installs_the_extras_that_the_handlers_need(generate, write):
     client = "import kubernetes.client\n" + HANDLERS.replace("(body)", "(body, api: kubernetes.client.ApiClient)")
     write(handlers=client)
     assert '.whl[kubernetes,metrics]"' in generate("dockerfile", "--out", "-").stdout
@@ -315,15 +309,14 @@ def test_the_image_has_what_the_handlers_ask_for(generate, write):
     ],
     ids=["file", "package", "files", "module", "folder"],
 )
-def test_handlers_are_found_in_the_image(generate, write, words, command):
-    """Where they are in the folder that becomes the image."""
+def test_dockerfile_command_uses_the_handler_paths_in_the_image(generate, write, words, command):
     write({f"shop/{name}.py": HANDLERS.replace("webapps", name.strip("_")) for name in ("__init__", "other")})
     dockerfile = generate("dockerfile", *words, "--out", "-").stdout
     assert json.loads(dockerfile.split("CMD ")[1]) == command
 
 
 class TestOpkitSource:
-    """The Dockerfile never asks an index for opkit."""
+    """Test that the Dockerfile never installs opkit from a package index."""
 
     WHEEL = f"_vendor/{wheel_name()}"
     URL = "git+https://example.com/team/opkit.git@v1"
@@ -387,10 +380,9 @@ class TestOpkitSource:
 
 
 class TestObserved:
-    """The file of `pytest --opkit-rbac` on the command line."""
+    """Test `--observed`, which reads the file written by `pytest --opkit-rbac`."""
 
-    def test_what_is_not_declared_is_told(self, generate, folder):
-        """A reason for `--check` to fail."""
+    def test_undeclared_usage_is_reported_and_fails_check(self, generate, folder):
         rules = [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"]}]
         (folder / "used.json").write_text(json.dumps({"rules": rules}))
         result = generate("--observed", "used.json", "--out", "config")
@@ -398,7 +390,7 @@ class TestObserved:
         assert generate("--observed", "used.json", "--check").exit_code == 1
 
     @pytest.mark.parametrize("text", [None, "{", "[]", '{"rules": [1]}'])
-    def test_another_file_is_refused(self, generate, folder, text):
+    def test_missing_or_invalid_usage_file_is_rejected(self, generate, folder, text):
         if text is not None:
             (folder / "used.json").write_text(text)
         result = generate("--observed", "used.json")
@@ -420,22 +412,21 @@ class TestObserved:
         (["rback", "handlers.py"], "no such file or folder: rback"),
     ],
 )
-def test_a_command_that_makes_no_sense_is_refused(generate, folder, words, message):
+def test_invalid_arguments_are_a_usage_error(generate, folder, words, message):
     result = generate(*words)
     assert result.exit_code == 2 and message in result.stderr and not result.stdout
     assert files(folder) == ["handlers.py"]
 
 
-def test_what_may_be_no_plural_is_told(generate, write):
-    """An operator runs with any name of a resource, but rules hold for its plural alone."""
+def test_resource_name_that_may_not_be_a_plural_causes_a_warning(generate, write):
+    """The operator accepts any name of a resource, but RBAC rules match only the plural."""
     assert generate("rbac").stderr == ""
     write(handlers=HANDLERS.replace("webapps", "webapp"))
     result = generate("rbac")
     assert result.exit_code == 0 and result.stderr.startswith("webapp.example.com is assumed to be a plural")
 
 
-def test_problems_are_those_of_check(generate, write):
-    """With their lines."""
+def test_problems_are_reported_with_file_and_line(generate, write):
     write(handlers=HANDLERS.replace('"configmaps"', '"gadgets"'))
     result = generate("rbac")
     assert result.exit_code == 1 and "handlers.py:4: name the group of gadgets" in result.stderr
@@ -450,15 +441,13 @@ def test_problems_are_those_of_check(generate, write):
         ("example.com/shop:1.0@sha256:ab", {"name": "example.com/shop", "digest": "sha256:ab"}),
     ],
 )
-def test_a_release_changes_the_image_at_one_place(generate, folder, image, expected):
-    """As kustomize knows it."""
+def test_image_is_set_in_the_kustomization(generate, folder, image, expected):
     generate("--image", image, "--out", "config")
     assert yaml.safe_load((folder / "config/kustomization.yaml").read_text())["images"] == [expected]
 
 
 @pytest.mark.parametrize("out", ["crd.yaml", "there"])
-def test_a_file_in_the_place_of_a_folder(opkit_command, write, folder, out):
-    """What is meant is told, and nothing is written."""
+def test_out_must_be_a_directory(opkit_command, write, folder, out):
     write(handlers=HANDLERS)
     (folder / "there").write_text("")
     result = opkit_command("generate", "crd", "--out", out)

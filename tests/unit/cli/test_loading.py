@@ -1,4 +1,4 @@
-"""Loading: files, folders and modules become a registry, or one line that says whose fault it is."""
+"""Test loading handlers from files, folders and modules."""
 
 import sys
 
@@ -11,7 +11,7 @@ APPLES, PEARS = HANDLERS.format("apples"), HANDLERS.format("pears")
 
 
 def loaded(paths, modules=()):
-    """The names of the functions that were declared."""
+    """Return the names of the registered functions."""
     return [declaration.function.__name__ for declaration in load(paths, modules).declarations]
 
 
@@ -21,70 +21,60 @@ def failure(paths, modules=()):
     return caught.value
 
 
-def test_file(write):
-    """A file is loaded as a module of its name."""
+def test_file_is_loaded_as_a_module_of_its_name(write):
     write(handlers=APPLES)
     assert loaded(["handlers.py"]) == ["apples"]
     assert sys.modules["handlers"].apples.__module__ == "handlers"
 
 
 @pytest.mark.rule("10.10")
-def test_neighbours_can_be_imported(write):
-    """The folder of the file is where it imports from, as for a script."""
+def test_modules_beside_the_file_can_be_imported(write):
     write(app__handlers="from lib.names import NAME\n" + APPLES, app__lib__names="NAME = 1")
     assert loaded(["app/handlers.py"]) == ["apples"]
 
 
 @pytest.mark.rule("10.10")
-def test_equal_basenames(write):
-    """Two files of one name both load, as modules of different names."""
+def test_files_with_equal_names_load_as_different_modules(write):
     write(a__handlers=APPLES, b__handlers=PEARS)
     assert loaded(["a/handlers.py", "b/handlers.py"]) == ["apples", "pears"]
     assert sys.modules["handlers_2"].pears
 
 
-def test_neighbours_of_equal_names(write):
-    """Each file imports what lies beside it, whatever another one has imported by that name."""
+def test_each_file_imports_its_own_sibling_of_a_shared_name(write):
     write(a__handlers="from near import *", a__near=APPLES, b__handlers="from near import *", b__near=PEARS)
     assert loaded(["a/handlers.py", "b/handlers.py"]) == ["apples", "pears"]
 
 
 @pytest.mark.parametrize("name", ["operator", "queue", "json"])
-def test_name_of_the_standard_library(write, name):
-    """A file that is named like a standard module does not take its place."""
+def test_file_does_not_shadow_a_standard_library_module(write, name):
     standard = __import__(name)
     write(**{name: APPLES})
     assert loaded([f"{name}.py"]) == ["apples"]
     assert sys.modules[name] is standard
 
 
-def test_folder_with_handlers(write):
-    """Of a folder, `handlers.py` is loaded and nothing else."""
+def test_folder_with_handlers_py_loads_only_that_file(write):
     write(app__handlers=APPLES, app__other=PEARS)
     assert loaded(["app"]) == ["apples"]
 
 
-def test_folder_without_handlers(write):
-    """Without it, all Python files but tests."""
+def test_folder_without_handlers_py_loads_all_but_tests_and_setup(write):
     write(app__a=APPLES, app__b=PEARS, app__test_a="1/0", app__conftest="1/0", app__setup="1/0")
     assert loaded(["app"]) == ["apples", "pears"]
 
 
-def test_package(write):
-    """A package is imported as one, with its relative imports."""
+def test_package_is_loaded_with_relative_imports(write):
     write({"app/__init__.py": "from . import fruit"}, app__fruit=APPLES)
     assert loaded(["app"]) == ["apples"]
 
 
 def test_files_that_import_each_other_run_once(write):
-    """A handler file that another one imports is not run twice."""
     write(a="import b\n" + APPLES, b=PEARS)
     assert sorted(loaded(["a.py", "b.py"])) == ["apples", "pears"]
 
 
 @pytest.mark.rule("10.10")
-def test_module_from_the_current_folder(write):
-    """`-m` finds modules in the current folder."""
+def test_module_is_found_in_the_current_folder(write):
     write(pkg__handlers=APPLES)
     assert loaded([], ["pkg.handlers"]) == ["apples"]
 
@@ -102,15 +92,13 @@ def test_module_from_the_current_folder(write):
         pytest.param({"handlers/__init__.py": "from . import x", "handlers/x.py": APPLES}, "handlers", id="package"),
     ],
 )
-def test_loading_again_finds_the_same(write, files, path):
-    """A second load in one process declares everything anew, under the same names."""
+def test_loading_again_registers_the_same_handlers(write, files, path):
     write(files)
     assert [loaded([path]) for _ in range(3)] == [["apples"]] * 3
     assert "handlers" in sys.modules and "handlers_2" not in sys.modules
 
 
-def test_path_is_extended_once(folder, write):
-    """Loading again does not make `sys.path` grow."""
+def test_sys_path_is_extended_once(folder, write):
     before = list(sys.path)
     write(a=APPLES, b=PEARS)
     load(["a.py", "b.py"])
@@ -119,36 +107,31 @@ def test_path_is_extended_once(folder, write):
 
 @pytest.mark.rule("10.10")
 @pytest.mark.parametrize("path", ["nofile.py", "nofolder/", "a/b/c.py"])
-def test_no_such_file(folder, path):
-    """A path that does not exist is the caller's mistake."""
+def test_missing_path_is_a_usage_error(folder, path):
     error = failure([path])
     assert error.is_usage and str(error) == f"no such file or folder: {path.rstrip('/')}"
 
 
-def test_folder_without_python(folder):
-    """A folder without Python files has no handlers."""
+def test_folder_without_python_files_is_a_usage_error(folder):
     (folder / "docs").mkdir()
     error = failure(["docs"])
     assert error.is_usage and "no Python files with handlers in the folder docs" in str(error)
 
 
 @pytest.mark.parametrize("name", ["nosuch", "nosuch.handlers", "pkg.nosuch", ".", ".x", ""])
-def test_no_such_module(write, name):
-    """A module that does not exist is the caller's mistake."""
+def test_missing_module_is_a_usage_error(write, name):
     write({"pkg/__init__.py": ""})
     assert failure([], [name]).is_usage
 
 
 def test_nothing_is_loaded_when_a_path_is_missing(write):
-    """Paths are looked at before anything is run."""
     write(handlers="import sys; sys.ran = True\n" + APPLES)
     failure(["handlers.py", "nofile.py"])
     assert not hasattr(sys, "ran")
 
 
 @pytest.mark.parametrize("source", ["", "x = 1\n"], ids=["empty", "no-declarations"])
-def test_no_handlers(write, source):
-    """A file that declares nothing is an error which names it."""
+def test_file_without_handlers_is_an_error(write, source):
     write(handlers=source)
     error = failure(["handlers.py"])
     assert not error.is_usage and "no handlers in handlers.py" in str(error)
@@ -174,55 +157,47 @@ def test_no_handlers(write, source):
         ),
     ],
 )
-def test_import_that_fails(write, source, message):
-    """Whatever happens in an author's module becomes one line with the author's own line in it."""
+def test_import_failure_is_one_line_with_the_users_location(write, source, message):
     write(handlers=source)
     error = failure(["handlers.py"])
     assert message in str(error) and "\n" not in str(error) and not error.is_usage
     assert "handlers" not in sys.modules
 
 
-def test_import_that_fails_further_in(write):
-    """The innermost line of the author's is named, also when it is in another file."""
+def test_nested_import_failure_names_the_innermost_user_line(write):
     write(handlers="import lib.x\n" + APPLES, lib__x="import nosuch\n")
     assert str(failure(["handlers.py"])).startswith("lib/x.py:1: ModuleNotFoundError: No module named 'nosuch'")
 
 
-def test_module_that_fails(write):
-    """A module given by name fails as a file does."""
+def test_failure_in_a_named_module_is_reported_with_its_location(write):
     write(handlers="1/0\n")
     error = failure([], ["handlers"])
     assert str(error).startswith("handlers.py:1: ZeroDivisionError") and not error.is_usage
 
 
-def test_missing_dependency_of_a_module(write):
-    """A module whose own import is missing is not itself missing."""
+def test_missing_dependency_is_not_reported_as_a_missing_module(write):
     write({"pkg/__init__.py": "import nosuch"})
     error = failure([], ["pkg"])
     assert not error.is_usage and "No module named 'nosuch'" in str(error)
 
 
-def test_cause_is_kept(write):
-    """The author's own error is the cause, for those who want the traceback."""
+def test_original_exception_is_kept_as_the_cause(write):
     write(handlers="1/0\n")
     assert isinstance(failure(["handlers.py"]).__cause__, ZeroDivisionError)
 
 
-def test_interruption_is_not_caught(write):
-    """Ctrl-C while a module is imported interrupts."""
+def test_keyboard_interrupt_is_not_caught(write):
     write(handlers="raise KeyboardInterrupt\n")
     with pytest.raises(KeyboardInterrupt):
         load(["handlers.py"])
 
 
-def test_file_with_another_ending(folder):
-    """Whatever a file is called, it is Python."""
+def test_file_without_a_py_suffix_is_loaded(folder):
     (folder / "handlers").write_text(APPLES)
     assert loaded(["handlers"]) == ["apples"]
 
 
-def test_a_module_of_a_package_by_its_path(opkit_command, write):
-    """Its relative imports only work by its name, which is said."""
+def test_relative_import_in_a_file_suggests_the_module_option(opkit_command, write):
     write(shop__handlers="from .models import Shop", shop__models="Shop = 1")
     result = opkit_command("check", "shop/handlers.py")
     assert result.exit_code == 1 and "name it with -m, as in `-m package.handlers`" in result.stdout + result.stderr

@@ -1,4 +1,4 @@
-"""Tracebacks in the log of `opkit run`: what an author can do something about."""
+"""Test the filtering of tracebacks in the log of `opkit run`."""
 
 import logging
 
@@ -18,7 +18,7 @@ def fail(spec):
 
 @pytest.fixture
 def shown():
-    """What the log shows of a handler's failure."""
+    """Return a function that runs a failing handler and returns the formatted log record."""
 
     def shown(handler, *, is_whole=False, **options):
         formatter, lines = UserTracebackFormatter("%(message)s"), []
@@ -49,20 +49,17 @@ def plain(spec):
 
 @pytest.mark.rule("16.10")
 @pytest.mark.parametrize("handler", [awaited, plain])
-def test_a_failure_is_shown_without_the_frames_of_opkit(shown, handler):
-    """Nor those of the loop or of a thread's pool; the author's are all there, and those of the cause."""
+def test_traceback_shows_only_user_frames(shown, handler):
     text = shown(handler)
     assert text.count("Traceback") == 2 and "KeyError" in text
     assert text.count('File "') == text.count(f'File "{__file__}"') == 3
 
 
 def test_debugging_shows_all_frames(shown):
-    """As `-d` asks for."""
     assert "reconciler.py" in shown(awaited, is_whole=True)
 
 
-def test_a_fault_of_opkit_is_shown_whole():
-    """There is nothing of the author's in it."""
+def test_traceback_without_user_frames_is_shown_in_full():
     try:
         opkit.Retry(initial=-1)
     except ValueError as error:
@@ -72,8 +69,7 @@ def test_a_fault_of_opkit_is_shown_whole():
 
 
 @pytest.mark.parametrize(("debug", "is_whole"), [(False, False), (True, True)])
-def test_the_option_decides(debug, is_whole):
-    """For every format."""
+def test_debug_option_enables_full_tracebacks_in_every_format(debug, is_whole):
     for log_format in LogFormat:
         configure(debug=debug, log_format=log_format)
         assert logging.getLogger().handlers[-1].formatter.is_whole is is_whole

@@ -1,4 +1,4 @@
-"""What the documents show is true when it is run as it stands."""
+"""Run the code blocks in the documentation, and check its links."""
 
 import inspect
 import re
@@ -14,7 +14,7 @@ READMES = [ROOT / "benchmarks/README.md", *sorted(ROOT.glob("samples/*/README.md
 
 
 def blocks(path):
-    """The Python blocks of a document, with the line that each stands at."""
+    """Yield the Python blocks of a document, with their line numbers as test IDs."""
     text = path.read_text()
     for match in re.finditer(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE):
         line = text[: match.start()].count("\n") + 2
@@ -28,8 +28,7 @@ DECLARATIONS = [block for block in BLOCKS if "@opkit." in block.values[0]]
 
 
 @pytest.mark.parametrize("source", TESTS)
-def test_shown_tests_pass(source, event_injector, replicas, mocker, monkeypatch):
-    """A test that a document shows passes when it is copied."""
+def test_documented_tests_pass(source, event_injector, replicas, mocker, monkeypatch):
     monkeypatch.chdir(ROOT)
     namespace = {"FakeEventInjector": FakeEventInjector}
     exec(compile(source, "<document>", "exec"), namespace)
@@ -39,8 +38,7 @@ def test_shown_tests_pass(source, event_injector, replicas, mocker, monkeypatch)
 
 
 @pytest.mark.parametrize("source", DECLARATIONS)
-def test_shown_handlers_compile(source):
-    """Handlers that a document shows have no problem that `opkit check` would find."""
+def test_documented_handlers_compile(source):
     with opkit.Registry().as_default() as registry:
         exec(compile(source, "<document>", "exec"), {"opkit": opkit})
         if any("of=" in line for line in source.splitlines()) and "@opkit.reconcile" not in source:
@@ -49,8 +47,7 @@ def test_shown_handlers_compile(source):
             registry.compile()
 
 
-def test_the_readmes_example_works(event_injector):
-    """The first thing that the README shows creates its ConfigMap, and repairs it."""
+def test_readme_example_creates_and_repairs_its_configmap(event_injector):
     source = next(iter(blocks(ROOT / "README.md"))).values[0]
     with opkit.Registry().as_default() as registry:
         exec(compile(source, "<readme>", "exec"), {})

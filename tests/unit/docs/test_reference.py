@@ -28,8 +28,7 @@ def test_every_exported_name_is_documented(module):
     assert [name for name in names if f"{module}.{name}`\n" not in page] == []
 
 
-def test_every_argument_can_be_made():
-    """What a handler may ask for is what a run has, and nothing else."""
+def test_declared_handler_arguments_match_those_a_run_provides():
     given = set(inspect.signature(Run).parameters) - {"raw", "controller", "tools", "number"}
-    given |= {"errors"} & set(Run.__annotations__)  # set only where there are any
+    given |= {"errors"} & set(Run.__annotations__)  # set only if there are errors
     assert given | set(Run.makers) - {"calls"} == set(ARGUMENTS) == HandlerRole.DELETE.known | HandlerRole.INVALID.known

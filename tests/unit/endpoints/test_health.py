@@ -1,4 +1,4 @@
-"""Whether an operator is ready, and what probes are told."""
+"""Test readiness and liveness."""
 
 import asyncio
 import datetime
@@ -37,8 +37,7 @@ def empty_store():
 
 
 @pytest.mark.rule("16.3")
-def test_it_is_ready_once_everything_is_listed(registry):
-    """Not while startup handlers run, nor while a list is missing; and not while it stops."""
+def test_operator_is_ready_between_cache_sync_and_shutdown(registry):
     loop, seen = VirtualLoop(), []
 
     @opkit.startup(registry=registry)
@@ -63,8 +62,7 @@ def test_it_is_ready_once_everything_is_listed(registry):
 
 
 @pytest.mark.rule("16.3")
-def test_what_is_not_listed_yet_is_named(registry):
-    """With the stream that is still to list it."""
+def test_readiness_names_the_caches_that_are_not_synced(registry):
 
     class Refusing(SimulatedCluster):
         async def watch(self, scope, **options):
@@ -84,8 +82,8 @@ def test_what_is_not_listed_yet_is_named(registry):
 
 
 @pytest.mark.rule("16.3")
-def test_a_replica_on_standby_is_ready(registry):
-    """Else a rollout would wait for it for ever."""
+def test_standby_is_ready(registry):
+    """Otherwise a rollout would never finish."""
     with FakeEventInjector(registry) as op:
         op.drain()
         op.lose_leadership()
@@ -94,8 +92,7 @@ def test_a_replica_on_standby_is_ready(registry):
 
 
 @pytest.mark.rule("16.3")
-def test_probes_are_told_as_json(registry):
-    """`/readyz` stands beside the path of the health, whatever that is; 503 comes with the reason."""
+def test_readyz_returns_503_with_the_reason_as_json(registry):
     operator = opkit.Operator(registry=registry)
     routes = {route.path: route.handler for route in health.route_group(operator, "/live").routes}
     assert list(routes) == ["/live", "/readyz"]
@@ -107,8 +104,8 @@ def test_probes_are_told_as_json(registry):
 
 
 @pytest.mark.parametrize("messages, told", [(True, "ValueError: the password is 1234"), (False, "(hidden)")])
-def test_messages_of_polls_are_shown_as_everywhere(registry, messages, told):
-    """Who probes an operator needs no token, so what is hidden elsewhere is hidden here."""
+def test_poll_errors_in_healthz_respect_the_messages_setting(registry, messages, told):
+    """Probes need no token, so they must not reveal hidden messages."""
 
     @opkit.poll(of=("v1", "configmaps"), interval=60, registry=registry)
     async def bills():
@@ -133,7 +130,7 @@ def healthz(op):
 
 @pytest.mark.rule("16.3")
 def test_an_api_server_outage_does_not_fail_liveness(registry):
-    """A restart would not cure it, and would lose the cache."""
+    """A restart would not fix it, and would lose the cache."""
     with FakeEventInjector(registry) as op:
         op.drain()
         for verb in ("list", "watch"):
@@ -257,6 +254,6 @@ def test_a_shard_map_in_a_newer_format_fails_readiness_while_its_writers_run(reg
 
 
 @pytest.mark.parametrize("phase", Phase)
-def test_each_phase_of_one_process_is_the_phase_of_all(phase):
+def test_merged_readiness_supports_every_phase(phase):
     found = {1: {"ready": True, "phase": "ready", "reason": "a"}, 2: {"ready": False, "phase": phase, "reason": "b"}}
     assert merging.readiness(found, {})["phase"] == phase

@@ -1,7 +1,7 @@
 """
-The private parts of asyncio that virtual time stands on, each by its name.
+Test the private asyncio attributes that virtual time depends on.
 
-When one of these fails, this Python has changed what `opkit.testing._virtual_time` uses: adapt that module.
+A failure means that this Python version has changed them: adapt `opkit.testing._virtual_time`.
 """
 
 import ast
@@ -34,38 +34,34 @@ def changed(what):
 
 @pytest.fixture
 def parts():
-    """A loop as asyncio makes it, with something to do now and something later."""
+    """Yield a plain event loop with one ready callback and one timer."""
     loop = asyncio.BaseEventLoop()
     yield {"loop": loop, "handle": loop.call_soon(print), "timer": loop.call_at(7.0, print)}
     loop.close()
 
 
 @pytest.mark.parametrize(("part", "name"), [(part, name) for part, names in USED.items() for name in sorted(names)])
-def test_asyncio_has(parts, part, name):
-    """By the name that is overridden, read or set."""
+def test_private_attribute_exists(parts, part, name):
     assert hasattr(parts[part], name), changed(f"a {part} has no {name}")
 
 
-def test_this_contract_names_all_that_is_used(parts):
-    """Each private name in the source that asyncio's objects have, too, stands in the table above."""
+def test_every_private_attribute_in_use_is_listed(parts):
     tree = ast.parse(Path(virtual.__file__).read_text())
     names = {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}
     names |= {node.name for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)}
     private = {name for name in names if name.startswith("_") and not name.startswith("__")}
     used = {name for name in private if any(hasattr(part, name) for part in parts.values())}
-    missing = used - set().union(*USED.values()) - {"_loop"}  # a job's own, though handles have one as well
+    missing = used - set().union(*USED.values()) - {"_loop"}  # our own attribute, though handles have one too
     assert not missing, f"add to the contract: {sorted(missing)}"
 
 
-def test_what_is_to_be_done_is_where_it_is_looked_for(parts):
-    """The loop's own queue and heap are worked off."""
+def test_callbacks_and_timers_are_stored_in_ready_and_scheduled(parts):
     assert list(parts["loop"]._ready) == [parts["handle"]], changed("_ready is not what can run now")
     assert parts["loop"]._scheduled == [parts["timer"]], changed("_scheduled is not the timers")
     assert parts["timer"]._when == 7.0, changed("_when is not the time of a timer")
 
 
-def test_a_loop_runs_by_what_is_overridden():
-    """Round by round until it is told to stop, and it hears of timers that are cancelled."""
+def test_loop_calls_the_overridden_private_methods():
     calls = []
 
     class Loop(asyncio.BaseEventLoop):
@@ -83,8 +79,8 @@ def test_a_loop_runs_by_what_is_overridden():
     assert calls == ["round", "round", "cancelled"], changed(f"a loop calls {calls}")
 
 
-def test_the_steps_of_tasks_are_told_from_other_callbacks():
-    """Only these may go on in another order: the first step of a task, and the one after it has waited."""
+def test_task_steps_are_distinguished_from_other_callbacks():
+    """Only task steps may be reordered."""
     steps, others = [], []
 
     class Loop(virtual.VirtualLoop):

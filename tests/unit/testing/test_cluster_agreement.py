@@ -158,7 +158,7 @@ def test_replicas_elect_a_leader_by_default(replicas):
     assert replica_group.leader not in (None, first) and replica_group.exists("secrets", "child")
 
 
-def test_replicas_without_leader_election_say_so(replicas):
+def test_overlap_error_says_that_leader_election_is_off(replicas):
     replica_group = replicas(parent_of(SECRET), n=2, settings=opkit.Settings())
     replica_group.add("webapps", "shop")
     with pytest.raises(Overlap, match="leader election is off"):

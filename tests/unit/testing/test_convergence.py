@@ -1,4 +1,4 @@
-"""`check_converges`: killed after any step, an operator has to end where it would have ended."""
+"""Test `check_converges`, which requires the same final state after a kill at any step."""
 
 import asyncio
 
@@ -15,7 +15,7 @@ def registry():
 
 
 def level_triggered(registry):
-    """An operator that looks at what there is: a child with the spec's value, a status, and a cleanup."""
+    """Register a level-triggered operator with a child, a status and a finalizer."""
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(name, spec, body, cluster, patch):
@@ -43,7 +43,6 @@ def play(op):
 
 
 def test_a_level_triggered_operator_converges(event_injector, registry):
-    """Whenever it was killed: the same children, the same status, the same ends."""
     level_triggered(registry)
     op = event_injector(registry)
     play(op)
@@ -51,8 +50,7 @@ def test_a_level_triggered_operator_converges(event_injector, registry):
     assert op.exists("configmaps", "other") and not op.exists("webapps", "shop")
 
 
-def test_one_that_counts_its_runs_does_not(event_injector, registry):
-    """What depends on how often something ran is told, with the field and the step."""
+def test_operator_that_counts_its_runs_does_not_converge(event_injector, registry):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(status, patch):
@@ -65,8 +63,7 @@ def test_one_that_counts_its_runs_does_not(event_injector, registry):
         op.check_converges()
 
 
-def test_one_that_needs_an_event_does_not(event_injector, registry):
-    """A reaction to a trigger is lost with the process that saw it."""
+def test_edge_triggered_operator_does_not_converge(event_injector, registry):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(trigger, cluster, name):
@@ -82,8 +79,7 @@ def test_one_that_needs_an_event_does_not(event_injector, registry):
         op.check_converges()
 
 
-def test_paths_can_be_left_out(event_injector, registry):
-    """What is meant to differ."""
+def test_paths_can_be_ignored(event_injector, registry):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(status, patch):
@@ -94,8 +90,7 @@ def test_paths_can_be_left_out(event_injector, registry):
     op.check_converges(ignore=["status.runs"])
 
 
-def test_stamps_and_times_are_no_difference(event_injector, registry):
-    """UIDs in owner references, times in conditions: they differ by nature."""
+def test_uids_and_timestamps_are_ignored(event_injector, registry):
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def reconcile(name, body, cluster, patch, uid):
@@ -113,8 +108,7 @@ def test_stamps_and_times_are_no_difference(event_injector, registry):
     op.check_converges()
 
 
-def test_the_injector_itself_is_left_as_it_is(event_injector, registry):
-    """The replays are others: nothing of theirs is seen in its calls."""
+def test_replays_do_not_add_calls_to_the_original_injector(event_injector, registry):
     level_triggered(registry)
     op = event_injector(registry)
     play(op)
@@ -124,8 +118,7 @@ def test_the_injector_itself_is_left_as_it_is(event_injector, registry):
     assert len(op.calls()) == calls
 
 
-def test_the_history_holds_what_was_done_from_outside(event_injector, registry):
-    """Each step once, whatever it needs inside; objects by their names."""
+def test_history_records_each_external_step_once(event_injector, registry):
     level_triggered(registry)
     op = event_injector(registry)
     web = op.add("webapps", "shop", spec={"n": 1}, status={"x": 1})

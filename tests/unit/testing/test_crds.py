@@ -1,4 +1,4 @@
-"""Definitions beside the handlers: they are used, and whatever else lies there is left alone."""
+"""Test how the injector discovers CRD files beside the handlers."""
 
 import os
 
@@ -36,7 +36,7 @@ spec:
 
 @pytest.fixture
 def injector(tmp_path):
-    """An injector for handlers with these files beside them."""
+    """Return a function that writes files beside the handlers and creates an injector."""
     made = []
 
     def make(files):
@@ -54,7 +54,7 @@ def injector(tmp_path):
 
 
 def size(op):
-    """What the schema's default makes of an object without one; None under a permissive definition."""
+    """Create an object, and return its defaulted `spec.size`, or None if the CRD was not used."""
     web = op.add("webs", "a", spec={"op": "="})
     op.drain()
     return op.get(web)["spec"].get("size")
@@ -63,8 +63,7 @@ def size(op):
 @pytest.mark.parametrize(
     "name", ["crd.yaml", "crd.yml", "crds/web.yaml", "crd.json"], ids=["yaml", "yml", "folder", "json"]
 )
-def test_definitions_are_used(injector, name):
-    """Beside the handlers or in a folder there, read as kubectl reads them."""
+def test_crd_beside_the_handlers_or_in_a_subfolder_is_used(injector, name):
     if name.endswith("json"):
         import json
 
@@ -94,13 +93,11 @@ def test_definitions_are_used(injector, name):
         ("data.json", '{"a": '),
     ],
 )
-def test_what_is_no_definition_is_left_alone(injector, name, content):
-    """Templates, other tools' files and broken ones are none of the injector's business; the definition counts."""
+def test_templates_and_unrelated_or_broken_files_are_ignored(injector, name, content):
     assert size(injector({name: content, "z_crd.yaml": DEFINITION})) == 3
 
 
-def test_what_can_not_be_read_is_left_alone(injector, tmp_path):
-    """Folders that are named like files, links in circles, pipes and unreadable files."""
+def test_unreadable_and_special_files_are_ignored(injector, tmp_path):
     (tmp_path / "folder.yaml").mkdir()
     (tmp_path / "circle").symlink_to(tmp_path)
     (tmp_path / "self.yaml").symlink_to(tmp_path / "self.yaml")
@@ -111,8 +108,8 @@ def test_what_can_not_be_read_is_left_alone(injector, tmp_path):
     assert size(injector({"z_crd.yaml": DEFINITION})) == 3
 
 
-def test_huge_files_are_left_alone(injector, tmp_path):
-    """They hold data, and would take minutes."""
+def test_huge_files_are_ignored(injector, tmp_path):
+    """Parsing them would take minutes."""
     with open(tmp_path / "huge.yaml", "wb") as file:
         file.write(b"kind: CustomResourceDefinition\n")
         file.truncate(2**30)
@@ -120,19 +117,17 @@ def test_huge_files_are_left_alone(injector, tmp_path):
 
 
 @pytest.mark.parametrize("parts", [("{{ x", DEFINITION), (DEFINITION, "{{ x"), ("a: *b", DEFINITION, "c: !x y")])
-def test_documents_are_read_one_by_one(injector, parts):
-    """Of a file with a definition and something broken, the definition is taken, wherever it stands."""
+def test_crd_is_used_even_if_another_document_in_the_file_is_invalid(injector, parts):
     assert size(injector({"all.yaml": "\n---\n".join(parts)})) == 3
 
 
-def test_definitions_in_a_list(injector):
-    """As `kubectl get crds -o yaml` writes them."""
+def test_crd_in_a_list_is_used(injector):
+    """`kubectl get crds -o yaml` writes this format."""
     items = "".join(f"  {line}\n" for line in DEFINITION.strip().splitlines())
     assert size(injector({"all.yaml": "apiVersion: v1\nkind: List\nitems:\n-" + items[1:]})) == 3
 
 
-def test_unreadable_definition_is_told_to_the_log(injector, caplog):
-    """One that can't be read is named with its line, for whoever wonders why it does not count."""
+def test_unparsable_crd_is_logged_with_its_location(injector, caplog):
     injector({"crd.yaml": "a: 1\n---\n" + DEFINITION + "oops: [\n"})
     (record,) = [one for one in caplog.records if one.name == "opkit.testing"]
     assert "crd.yaml:" in record.getMessage()
@@ -153,21 +148,18 @@ def test_an_unusable_crd_is_not_skipped_silently(injector, caplog, content):
     assert "crd.yaml" in caplog.text
 
 
-def test_refused_definition_is_named_with_its_file(injector):
-    """A definition that a server would refuse is a mistake that the author wants to know."""
+def test_invalid_crd_raises_with_its_file_name(injector):
     with pytest.raises(ManifestError, match=r"crds/web\.yaml: the CRD webs\.x\.io was rejected: "):
         injector({"crds/web.yaml": DEFINITION.replace("scope: Namespaced", "scope: Everywhere")})
 
 
-def test_what_is_asked_for_and_can_not_be_read_is_an_error(injector, tmp_path):
-    """`op.apply` names the file and the line."""
+def test_apply_of_an_unparsable_file_raises_with_file_and_line(injector, tmp_path):
     op = injector({"z_crd.yaml": DEFINITION, "other/bad.yaml": "a: 1\nb: {{ x }}\n"})
     with pytest.raises(ManifestError, match=r"bad\.yaml:2: "):
         op.apply(tmp_path / "other")
 
 
-def test_versions_of_one_kind_share_a_definition(event_injector):
-    """Controllers that name different versions are served both, though nobody has written a definition."""
+def test_guessed_crd_serves_all_versions_that_controllers_use(event_injector):
     registry = opkit.Registry()
     seen = []
 
@@ -185,7 +177,7 @@ def test_versions_of_one_kind_share_a_definition(event_injector):
     assert sorted(seen) == ["v1", "v2"]
 
 
-def test_a_version_that_the_definition_lacks_is_told(injector):
-    """The author has written a definition, so it is not for us to add a version to it."""
+def test_version_missing_from_the_crd_file_raises(injector):
+    """The injector does not add versions to a CRD that the user wrote."""
     with pytest.raises(ManifestError, match=r"webs\.x\.io beside the handlers does not serve"):
         injector({"definition.yaml": DEFINITION.replace("name: v1", "name: v3")})

@@ -1,4 +1,4 @@
-"""The fake event injector: every call of its table, and each failure told as what it is."""
+"""Test the methods and error reports of `FakeEventInjector`."""
 
 import asyncio
 import contextlib
@@ -22,14 +22,14 @@ from opkit.testing._virtual_time import Endless, RealSleep
 
 
 def operator(function, **options):
-    """An operator of webapps with one handler."""
+    """Return a registry with one handler for WebApps."""
     registry = opkit.Registry()
     opkit.reconcile("example.com", "v1", "webapps", registry=registry, **options)(function)
     return registry
 
 
 async def noop():
-    """Content with everything."""
+    """Do nothing."""
 
 
 async def fails():
@@ -41,11 +41,10 @@ def op(event_injector):
     return event_injector(operator(noop))
 
 
-# The world outside.
+# Changes by other clients.
 
 
-def test_add_follows_a_servers_rules(op):
-    """UID, version and generation are the server's; status goes to its subresource."""
+def test_uid_version_and_generation_behave_as_on_a_real_server(op):
     web = op.add("webapps", "shop", spec={"n": 1}, status={"phase": "Ready"}, labels={"a": "b"})
     body = op.get(web)
     assert body.uid == web.uid and body.metadata["generation"] == 1 and body.status == {"phase": "Ready"}
@@ -58,8 +57,7 @@ def test_add_follows_a_servers_rules(op):
     assert op.get(web).metadata["resourceVersion"] == version
 
 
-def test_deletion_follows_a_servers_rules(op):
-    """With finalizers it is a mark, without it is the end."""
+def test_deletion_waits_for_finalizers(op):
     web = op.add("webapps", "shop", finalizers=["other.io/x"])
     op.delete(web)
     assert op.get(web).metadata.deletion_timestamp
@@ -68,16 +66,14 @@ def test_deletion_follows_a_servers_rules(op):
 
 
 @pytest.mark.parametrize("ref", [("webapps", "shop"), ("Webapp", "shop", "default"), ["webapp", "shop"]], ids=str)
-def test_objects_can_be_named_in_several_ways(op, ref):
-    """By plural, singular or kind, with or without a namespace; or by a handle."""
+def test_object_can_be_named_by_plural_singular_kind_or_handle(op, ref):
     web = op.add("webapps", "shop")
     op.drain()
     assert op.get(ref[0], ref[1]).uid == web.uid
     assert len(op.calls(ref=ref)) == len(op.calls(ref=web)) == 1
 
 
-def test_a_handle_means_the_very_object(op):
-    """A namesake is another one."""
+def test_handle_does_not_match_a_recreated_object(op):
     first = op.add("webapps", "shop")
     op.drain()
     op.delete(first)
@@ -88,36 +84,31 @@ def test_a_handle_means_the_very_object(op):
 
 
 @pytest.mark.parametrize("ref", ["shop", ("webapps",), ("a", "b", "c", "d")], ids=repr)
-def test_nonsense_for_a_reference_is_told(op, ref):
-    """In one sentence."""
+def test_invalid_reference_raises_type_error(op, ref):
     with pytest.raises(TypeError, match="name an object"):
         op.modify(ref, {})
 
 
-def test_a_resource_that_nobody_serves_is_told(op):
-    """With what to do."""
+def test_unknown_resource_raises_and_suggests_a_crd(op):
     with pytest.raises(UnknownResource, match="CustomResourceDefinition"):
         op.add("gizmos", "x")
 
 
-def test_list_shows_the_store(op):
-    """In one namespace or all."""
+def test_list_returns_objects_of_one_or_all_namespaces(op):
     op.add("webapps", "a")
     op.add("webapps", "b", "other")
     assert [len(op.list("webapps", namespace)) for namespace in (None, "default", "other")] == [2, 1, 1]
 
 
 @pytest.mark.parametrize("type_, calls", [("ADDED", 1), ("MODIFIED", 1), ("DELETED", 0), ("BOOKMARK", 0)])
-def test_inject_sends_one_raw_event_past_the_store(op, type_, calls):
-    """What no server would send can be sent."""
+def test_inject_sends_a_raw_event_without_changing_the_store(op, type_, calls):
     meta = {"name": "x", "namespace": "default", "uid": "u", "resourceVersion": "9", "generation": 1}
     body = {"apiVersion": "example.com/v1", "kind": "Webapp", "metadata": meta}
     op.inject(type_, body)
     assert len(op.calls()) == calls and not op.exists("webapps", "x")
 
 
-def test_an_injected_error_ends_the_streams(op):
-    """And they come back."""
+def test_watch_recovers_from_an_injected_error(op):
     op.add("webapps", "shop")
     op.settle()
     op.inject("ERROR", {"kind": "Status", "code": 410, "message": "too old"})
@@ -129,16 +120,14 @@ def test_an_injected_error_ends_the_streams(op):
 # Time.
 
 
-def test_nothing_happens_before_time_moves(op):
-    """Not even the start."""
+def test_nothing_runs_until_drain_is_called(op):
     op.add("webapps", "shop")
     assert not op.calls()
     op.drain()
     assert len(op.calls()) == 1
 
 
-def test_drain_runs_what_is_due_now_only(event_injector):
-    """And `advance` moves the clock, by seconds or a timedelta."""
+def test_drain_runs_only_due_work_and_advance_moves_the_clock(event_injector):
 
     async def later():
         return opkit.success(requeue_after=60)
@@ -153,8 +142,7 @@ def test_drain_runs_what_is_due_now_only(event_injector):
     assert (round(op.now, 6), len(op.calls())) == (60, 2)
 
 
-def test_settle_goes_on_until_nothing_but_resyncs_is_due(event_injector):
-    """And stops there: a resync in ten hours is no business of a test."""
+def test_settle_runs_until_only_resyncs_remain(event_injector):
     answers = [opkit.success(requeue_after=100), opkit.success(requeue_after=200), None]
 
     async def later():
@@ -166,8 +154,7 @@ def test_settle_goes_on_until_nothing_but_resyncs_is_due(event_injector):
     assert op.now == 300 and [one.trigger for one in op.scheduled()] == [{Trigger.RESYNC}]
 
 
-def test_settle_says_who_waits_for_what(event_injector):
-    """If it takes too long."""
+def test_settle_timeout_names_the_pending_run(event_injector):
 
     async def for_ever():
         return opkit.success(requeue_after=100)
@@ -178,8 +165,7 @@ def test_settle_says_who_waits_for_what(event_injector):
         op.settle()
 
 
-def test_a_hang_is_an_error_that_says_who_waits(event_injector):
-    """Nothing can wake it up any more."""
+def test_settle_names_a_handler_that_hangs(event_injector):
 
     async def hangs():
         await asyncio.Event().wait()
@@ -201,8 +187,7 @@ def test_an_endless_reconcile_loop_is_named(event_injector):
         op.drain()
 
 
-def test_time_that_stands_still_for_ever_is_an_error(event_injector, monkeypatch):
-    """A loop around sleep(0), or requeues after 0 s."""
+def test_endless_work_without_time_passing_raises(event_injector, monkeypatch):
     monkeypatch.setattr("opkit.testing._virtual_time.MOST_ROUNDS", 500)
 
     async def spins():
@@ -215,16 +200,14 @@ def test_time_that_stands_still_for_ever_is_an_error(event_injector, monkeypatch
     op._process.kill()
 
 
-def test_a_year_of_resyncs_is_a_year_of_runs(event_injector):
-    """Virtual time is not waited for."""
+def test_advancing_a_year_runs_a_year_of_resyncs(event_injector):
     op = event_injector(operator(noop))
     op.add("webapps", "shop")
     op.advance(datetime.timedelta(days=365))
     assert 700 < len(op.calls()) < 1100
 
 
-def test_the_time_of_day_moves_along(event_injector):
-    """From a start that a test may choose."""
+def test_wall_clock_advances_from_the_given_start(event_injector):
     start = datetime.datetime(2040, 5, 6, tzinfo=datetime.UTC)
     op = event_injector(operator(noop), start=start)
     op.advance(3600)
@@ -232,11 +215,10 @@ def test_the_time_of_day_moves_along(event_injector):
     assert op.get("webapps", "late").metadata.creation_timestamp == "2040-05-06T01:00:00Z"
 
 
-# What the operator did.
+# Inspecting the operator.
 
 
-def test_calls_tell_all_of_a_run(event_injector):
-    """Who, what, when, why, how long, and what came of it."""
+def test_calls_record_the_object_trigger_timing_and_outcome(event_injector):
 
     async def works(attempt):
         await asyncio.sleep(2)
@@ -260,8 +242,7 @@ def test_calls_tell_all_of_a_run(event_injector):
     assert (second.attempt, second.trigger, second.at) == (2, {Trigger.RETRY}, 7)
 
 
-def test_scheduled_tells_what_waits(event_injector):
-    """The earliest first."""
+def test_scheduled_lists_pending_runs_earliest_first(event_injector):
 
     async def later(name):
         return opkit.success(requeue_after={"a": 50, "b": 20}[name])
@@ -275,8 +256,7 @@ def test_scheduled_tells_what_waits(event_injector):
 
 
 @pytest.mark.rule("15.2")
-def test_refused_writes_and_explain_are_data(event_injector):
-    """Why there was no run, what was written and what was not."""
+def test_filtered_events_writes_and_decisions_can_be_inspected(event_injector):
 
     async def writes(patch):
         patch.status["phase"] = "Ready"
@@ -292,8 +272,7 @@ def test_refused_writes_and_explain_are_data(event_injector):
     assert {one["what"] for one in op.explain(web)} == {"event", "request", "run", "write", "next"}
 
 
-def test_the_timeline_is_readable(event_injector):
-    """Who did what when, and which rule decided."""
+def test_timeline_shows_calls_and_filter_decisions(event_injector):
     op = event_injector(operator(noop))
     web = op.add("webapps", "shop")
     op.advance(5)
@@ -303,11 +282,10 @@ def test_the_timeline_is_readable(event_injector):
     assert "call noop for default/shop (attempt 1; ADDED): success" in text and "by default" in text
 
 
-# Acting in the middle.
+# Controlling execution and injecting faults.
 
 
-def test_burst_lets_events_pile_up(op):
-    """They arrive together when it ends."""
+def test_burst_delays_events_until_the_block_ends(op):
     with op.burst():
         for n in range(5):
             op.add("webapps", f"w{n}")
@@ -317,8 +295,7 @@ def test_burst_lets_events_pile_up(op):
     assert len(op.calls()) == 5
 
 
-def test_hold_keeps_the_next_run_inside(op):
-    """Only the next one, until the block ends."""
+def test_hold_pauses_only_the_next_run_until_the_block_ends(op):
     with op.hold("noop"):
         op.add("webapps", "a")
         op.drain()
@@ -329,8 +306,7 @@ def test_hold_keeps_the_next_run_inside(op):
     assert [call.outcome for call in op.calls()] == ["success", "success"]
 
 
-def test_restart_stops_in_order_and_starts_anew(event_injector):
-    """What runs is finished; what was in memory is gone."""
+def test_restart_finishes_running_handlers_and_reconciles_again(event_injector):
 
     async def slow():
         await asyncio.sleep(5)
@@ -343,8 +319,7 @@ def test_restart_stops_in_order_and_starts_anew(event_injector):
     assert [call.outcome for call in op.calls()] == ["success", "success"]
 
 
-def test_a_kill_finishes_nothing(event_injector):
-    """Not even the patch that was about to be sent."""
+def test_kill_discards_the_running_handler_and_its_patch(event_injector):
 
     async def slow(patch):
         patch.status["n"] = 1
@@ -360,8 +335,7 @@ def test_a_kill_finishes_nothing(event_injector):
 
 
 @pytest.mark.rule("11.1")
-def test_leadership_comes_and_goes(op):
-    """Without it nothing runs; with it everything known does."""
+def test_runs_stop_without_leadership_and_resume_for_all_objects(op):
     op.add("webapps", "a")
     op.drain()
     op.lose_leadership()
@@ -374,8 +348,7 @@ def test_leadership_comes_and_goes(op):
 
 
 @pytest.mark.parametrize("fault", ["disconnect", "expire", "silence", "error"])
-def test_streams_can_go_wrong(op, fault):
-    """And what was missed meanwhile is made up for."""
+def test_missed_changes_are_seen_after_a_watch_fault(op, fault):
     op.add("webapps", "a")
     op.add("webapps", "b")
     op.settle()
@@ -389,8 +362,7 @@ def test_streams_can_go_wrong(op, fault):
 
 
 @pytest.mark.parametrize("how", ["once", "times", "unreachable", "reply_lost", "delay"])
-def test_requests_can_go_wrong(event_injector, how):
-    """Refused, lost on the way there or back, or late."""
+def test_write_succeeds_eventually_after_a_request_fault(event_injector, how):
 
     async def writes(patch):
         patch.status["phase"] = "Ready"
@@ -404,8 +376,7 @@ def test_requests_can_go_wrong(event_injector, how):
     assert len(op.calls()) == {"once": 2, "times": 3, "unreachable": 2, "reply_lost": 2, "delay": 1}[how]
 
 
-def test_check_idempotent_finds_what_is_written_again(event_injector):
-    """With what was written."""
+def test_check_idempotent_reports_a_repeated_write(event_injector):
 
     async def counts(patch, status):
         patch.status["runs"] = status.get("runs", 0) + 1
@@ -417,8 +388,7 @@ def test_check_idempotent_finds_what_is_written_again(event_injector):
 
 
 @pytest.mark.parametrize("message, is_content", [("the same", True), ("run {run}", False)])
-def test_check_idempotent_lets_events_be_counted(event_injector, message, is_content):
-    """A handler may post one in every run, but not one that is new each time."""
+def test_check_idempotent_allows_a_repeated_event_but_not_a_new_one(event_injector, message, is_content):
     runs = itertools.count()
 
     async def posts(event, cluster, webapp):
@@ -431,8 +401,7 @@ def test_check_idempotent_lets_events_be_counted(event_injector, message, is_con
         op.check_idempotent(web)
 
 
-def test_check_idempotent_is_content_with_the_rest(op):
-    """Nothing changes, nothing is said."""
+def test_check_idempotent_passes_without_writes(op):
     op.check_idempotent(op.add("webapps", "shop"))
 
 
@@ -440,14 +409,14 @@ def test_check_idempotent_is_content_with_the_rest(op):
 
 
 async def race(name, cluster):
-    """Reads, awaits and writes without a version: two of them lose an update."""
+    """Read and then write without a resource version, so that concurrent runs can lose an update."""
     total = await cluster.get(("v1", "configmaps"), "total")
     n = int(total["data"]["n"])
     await cluster.patch(("v1", "configmaps"), "total", None, {"data": {"n": str(n + 1), name: "counted"}})
 
 
 def story(seed):
-    """A history with some choice in it, as text."""
+    """Return the timeline of a scenario with concurrent runs."""
 
     async def writes(name, cluster, requeue):
         await asyncio.sleep(0)
@@ -462,15 +431,14 @@ def story(seed):
         return op.timeline()
 
 
-def test_the_same_seed_gives_the_same_history_and_another_one_another():
-    """Among what is due at the same moment."""
+def test_seed_determines_the_timeline():
     assert story(3) == story(3)
     assert len({story(seed) for seed in range(6)}) > 1
 
 
 @pytest.mark.parametrize("seed", [0, 5])
-def test_the_history_does_not_depend_on_the_process(seed):
-    """Nor on how it hashes: a seed that failed elsewhere fails here."""
+def test_timeline_does_not_depend_on_the_hash_seed(seed):
+    """A failing seed must be reproducible in another process."""
     code = textwrap.dedent(f"""
         import importlib.util, sys
         spec = importlib.util.spec_from_file_location("tests_of_promises", {__file__.replace("injector", "promises")!r})
@@ -494,7 +462,6 @@ def test_the_history_does_not_depend_on_the_process(seed):
 
 
 def test_interleavings_catch_a_race():
-    """Some legal order of what is concurrently due loses an update."""
     totals = set()
     for seed in range(20):
         settings = Settings()
@@ -508,27 +475,24 @@ def test_interleavings_catch_a_race():
     assert totals != {"4"}
 
 
-# What goes wrong is told as what it is.
+# Error reports.
 
 
-def test_an_error_of_the_author_is_a_failed_call(event_injector):
-    """The test goes on, and can look at it."""
+def test_handler_exception_is_recorded_as_a_failed_call(event_injector):
     op = event_injector(operator(fails))
     op.add("webapps", "shop")
     op.drain()
     assert isinstance(op.calls()[0].error, ValueError)
 
 
-def test_an_authors_error_has_no_context_of_the_tools(event_injector):
-    """Its traceback is the author's."""
+def test_handler_exception_has_no_context_from_the_injector(event_injector):
     op = event_injector(operator(fails))
     op.add("webapps", "shop")
     op.drain()
     assert op.calls()[0].error.__context__ is None
 
 
-def test_a_startup_handler_that_fails_is_told(event_injector):
-    """By its name and place."""
+def test_failing_startup_handler_raises_with_its_name_and_location(event_injector):
     registry = operator(noop)
 
     @opkit.startup(registry=registry)
@@ -540,8 +504,7 @@ def test_a_startup_handler_that_fails_is_told(event_injector):
         op.drain()
 
 
-def test_a_bug_in_opkit_is_told_as_one(monkeypatch):
-    """It is not the author's."""
+def test_internal_error_is_reported_as_a_bug_in_opkit(monkeypatch):
     op = FakeEventInjector(operator(noop))
     monkeypatch.setattr("opkit._runtime.controller.results.Results.settle", lambda self, request, report: 1 / 0)
     op.add("webapps", "shop")
@@ -550,8 +513,7 @@ def test_a_bug_in_opkit_is_told_as_one(monkeypatch):
     op.close()
 
 
-def test_a_bug_that_nobody_saw_fails_the_end(monkeypatch):
-    """The last chance to tell of it."""
+def test_unreported_internal_error_raises_on_close(monkeypatch):
     op = FakeEventInjector(operator(noop))
     op.drain()
     op._recorder.on_bug(ZeroDivisionError("oh"))
@@ -560,8 +522,7 @@ def test_a_bug_that_nobody_saw_fails_the_end(monkeypatch):
 
 
 @pytest.mark.rule("10.8")
-def test_a_task_that_is_left_running_is_told_by_name():
-    """A handler has started and forgotten it."""
+def test_leaked_task_is_named_on_close():
     kept = []
 
     async def forgets():
@@ -574,8 +535,7 @@ def test_a_task_that_is_left_running_is_told_by_name():
         op.close()
 
 
-def test_a_real_sleep_is_told_by_name_in_the_loop():
-    """An async handler that blocks."""
+def test_real_sleep_in_an_async_handler_raises_with_its_name():
 
     async def sleeps():
         time.sleep(0.001)  # noqa: ASYNC251  # the mistake that is to be told
@@ -587,8 +547,7 @@ def test_a_real_sleep_is_told_by_name_in_the_loop():
     op.close()
 
 
-def test_a_real_sleep_is_told_by_name_in_a_thread():
-    """A plain handler that sleeps."""
+def test_real_sleep_in_a_sync_handler_raises_with_its_name():
 
     def sleeps():
         time.sleep(0.001)
@@ -600,8 +559,7 @@ def test_a_real_sleep_is_told_by_name_in_a_thread():
     op.close()
 
 
-def test_a_thread_that_blocks_for_real_is_told_by_name(monkeypatch):
-    """On something that virtual time knows nothing of."""
+def test_thread_that_blocks_in_real_time_raises_with_its_name(monkeypatch):
     import threading
 
     monkeypatch.setattr("opkit.testing._virtual_time.THREAD_TIMEOUT", 0.05)
@@ -619,11 +577,10 @@ def test_a_thread_that_blocks_for_real_is_told_by_name(monkeypatch):
     event.set()
 
 
-# Where it works.
+# Test frameworks.
 
 
-def test_it_works_inside_of_a_running_loop():
-    """A test that is a coroutine; a real sleep is told there too."""
+def test_injector_works_inside_a_running_event_loop():
 
     async def main():
         with FakeEventInjector(operator(noop)) as op:
@@ -646,8 +603,7 @@ def test_it_works_inside_of_a_running_loop():
     asyncio.run(sleepy())
 
 
-def test_it_works_in_a_unittest_test_case():
-    """As a context manager."""
+def test_injector_works_in_a_unittest_test_case():
 
     class Case(unittest.TestCase):
         def test_it(self):
@@ -661,15 +617,13 @@ def test_it_works_in_a_unittest_test_case():
     assert result.wasSuccessful() and result.testsRun == 1
 
 
-def test_an_error_of_the_test_is_what_is_seen():
-    """Not what the end of the injector has to say after it."""
+def test_exception_in_the_test_is_not_masked_by_close():
     with pytest.raises(KeyError, match="of the test"), FakeEventInjector(operator(noop)) as op:
         op._recorder.on_bug(ZeroDivisionError())
         raise KeyError("of the test")
 
 
-def test_ten_thousand_events_end_in_the_last_state():
-    """Whatever was merged on the way."""
+def test_handler_sees_the_final_state_after_ten_thousand_events():
     chance = random.Random(1)
     seen = {}
 

@@ -1,6 +1,7 @@
 """
-The four promises, over random histories of events, faults and restarts: nothing is lost, nothing runs twice at once,
-the budget is kept, and the end is the same.
+Test four guarantees under random events, faults and restarts.
+
+No change is lost, runs of one object never overlap, the concurrency limit holds, and the final state is correct.
 """
 
 import asyncio
@@ -18,7 +19,7 @@ LIMIT = 2
 
 
 class World:
-    """An operator that copies each webapp's spec into a ConfigMap and its status, and counts who runs at once."""
+    """Copy each WebApp's spec to a ConfigMap and its status, and track concurrent runs."""
 
     def __init__(self):
         self.registry = opkit.Registry()
@@ -59,7 +60,7 @@ class World:
 
 
 def history(op, chance, steps=25):
-    """Somebody works on three webapps, while everything goes wrong now and then."""
+    """Change three WebApps at random, while injecting random faults."""
 
     def write():
         name, n = chance.choice("abc"), chance.randrange(100)
@@ -113,7 +114,7 @@ def history(op, chance, steps=25):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_the_promises_hold(seed):
-    """Each seed picks a history, an interleaving and all jitter."""
+    """The seed determines the steps, the interleaving and all jitter."""
     world, settings = World(), Settings(retry=Retry(maximum=20))
     settings.parallel.limit = LIMIT
     with FakeEventInjector(world.registry, settings, seed=seed) as op:

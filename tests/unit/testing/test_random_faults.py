@@ -1,4 +1,4 @@
-"""Histories: whatever goes wrong at random, nothing is left alone in the end."""
+"""Test that every object is eventually reconciled under random faults."""
 
 import random
 
@@ -10,7 +10,7 @@ from opkit.testing import disturb
 
 @pytest.mark.opkit_interleavings(3)
 def test_one_replica_comes_through_everything(replicas):
-    """It is cut off, stopped, killed and started again, while others change its objects."""
+    """The replica is partitioned, paused, killed and restarted while its objects change."""
     registry = opkit.Registry()
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
@@ -33,8 +33,7 @@ def test_one_replica_comes_through_everything(replicas):
         assert replica_group.get("configmaps", name)["data"]["n"] == str(replica_group.get("webapps", name).spec["n"])
 
 
-def test_a_town_is_left_whole(replicas):
-    """All replicas run, whatever has happened to them."""
+def test_disturb_injects_each_fault_and_restores_the_replicas(replicas):
     registry = opkit.Registry()
     opkit.reconcile("example.com", "v1", "webapps", registry=registry)(lambda: None)
     replica_group = replicas(registry, n=1, seed=3)

@@ -1,4 +1,4 @@
-"""The town: each thing that can go wrong with a replica, and that nobody gets past the judge."""
+"""Test the fault injection and overlap detection of `ReplicaGroup`."""
 
 import asyncio
 
@@ -14,7 +14,7 @@ WEBAPPS = ("example.com", "v1", "webapps")
 
 
 def operator(function, **options):
-    """An operator of webapps with one handler."""
+    """Return a registry with one handler for WebApps."""
     registry = opkit.Registry()
     opkit.reconcile(*WEBAPPS, registry=registry, **options)(function)
     return registry
@@ -25,17 +25,17 @@ def copy_of(name, n):
 
 
 async def copies(name, spec, cluster):
-    """One write for each run."""
+    """Write one ConfigMap per run."""
     await cluster.apply(copy_of(name, spec["n"]))
 
 
 async def noop():
-    """Content with everything."""
+    """Do nothing."""
 
 
 def let_lead(replica_group, leader):
-    """Somebody else decides who works."""
-    replica_group.advance(0)  # who has not started can't be told
+    """Make one replica the leader, bypassing the election."""
+    replica_group.advance(0)  # start the replicas first
     for replica in replica_group:
         if replica.is_running:
             (replica.operator.gain_lead if replica is leader else replica.operator.lose_lead)()
@@ -43,7 +43,7 @@ def let_lead(replica_group, leader):
 
 @pytest.fixture
 def replica_group(replicas):
-    """Two replicas; the first one leads, and has one object."""
+    """Return two replicas, of which the first leads and has reconciled one object."""
     replica_group = replicas(operator(copies), n=2)
     let_lead(replica_group, replica_group[0])
     replica_group.add("webapps", "shop", spec={"n": 1})
@@ -58,48 +58,44 @@ def copied(replica_group):
     return replica_group.get("configmaps", "shop")["data"]["n"]
 
 
-# Who works.
+# Leadership.
 
 
-def test_the_leader_works_alone(replica_group):
-    """The others know all objects, and do nothing."""
+def test_only_the_leader_reconciles_and_the_standby_caches(replica_group):
     assert copied(replica_group) == "1"
     assert replica_group.leader is replica_group[0]
     assert [len(replica.calls("copies")) for replica in replica_group] == [1, 0]
     assert replica_group[1].operator.knows("webapps", "shop", "default")
 
 
-def test_calls_are_those_of_all(replica_group):
-    """In order, with who made them in the timeline."""
+def test_calls_and_timeline_cover_all_replicas(replica_group):
     let_lead(replica_group, replica_group[1])
     replica_group.settle()
     assert [call.outcome for call in replica_group.calls(ref=SHOP)] == ["success", "success"]
     assert "pod-1  call copies for default/shop" in replica_group.timeline()
 
 
-def test_another_one_joins(replica_group):
-    """It has a pod of its own, and comes to know everything."""
+def test_joined_replica_gets_its_own_pod_and_can_lead(replica_group):
     joined = replica_group.join()
     let_lead(replica_group, joined)
     replica_group.settle()
     assert (len(replica_group), joined.name, len(joined.calls())) == (3, "pod-2", 1)
 
 
-# The judge.
+# Overlap detection.
 
 
 def test_two_leaders_are_an_overlap(replica_group):
-    """Whether they do the same at the same moment or not."""
+    """Their runs need not coincide in time."""
     replica_group[1].operator.gain_lead()
     with pytest.raises(Overlap, match=r"(?s)pod-1 runs copies for default/shop, while pod-0 may work on .*pod-0  call"):
         replica_group.settle()
 
 
-def test_a_write_that_arrives_too_late_is_an_overlap(replica_group):
-    """Its sender was right when it sent it, and is not any more."""
+def test_write_that_arrives_after_a_failover_is_an_overlap(replica_group):
     replica_group._network.latency = iter(
         [0.01, 0.01, 5.0, *[0.01] * 100]
-    ).__next__  # both hear of it; the write is slow
+    ).__next__  # two fast events, then a slow write
     replica_group.modify(SHOP, {"spec": {"n": 2}})
     replica_group.advance(0.1)
     replica_group[0].kill()
@@ -108,8 +104,7 @@ def test_a_write_that_arrives_too_late_is_an_overlap(replica_group):
         replica_group.advance(10)
 
 
-def test_an_overlap_is_told_once(replica_group):
-    """A test that expects it goes on."""
+def test_overlap_is_raised_once(replica_group):
     replica_group[1].operator.gain_lead()
     with pytest.raises(Overlap):
         replica_group.settle()
@@ -117,8 +112,7 @@ def test_an_overlap_is_told_once(replica_group):
     replica_group.settle()
 
 
-def test_leases_and_events_are_free(replicas):
-    """Everybody has to write them at any time."""
+def test_any_replica_may_write_leases(replicas):
 
     @opkit.startup(registry=(registry := operator(noop)))
     async def announce():
@@ -134,8 +128,7 @@ def test_leases_and_events_are_free(replicas):
     assert [replica_group.exists("leases", replica.name) for replica in replica_group] == [True, True]
 
 
-def test_what_nobody_reconciles_is_found(replica_group):
-    """An object that has changed since its last run, or has had none."""
+def test_unreconciled_generation_is_detected(replica_group):
     replica_group.check_served()
     replica_group[0].operator.lose_lead()
     replica_group.modify(SHOP, {"spec": {"n": 2}})
@@ -147,11 +140,10 @@ def test_what_nobody_reconciles_is_found(replica_group):
     replica_group.check_served()
 
 
-# What goes wrong with a replica.
+# Faults of one replica.
 
 
-def test_a_killed_replica_does_nothing_any_more(replica_group):
-    """But what it has sent arrives, though nobody waits for the answer."""
+def test_killed_replica_stops_but_its_sent_request_arrives(replica_group):
     replica_group.modify(SHOP, {"spec": {"n": 2}})
     replica_group.advance(0.015)
     assert replica_group[0].calls()[-1].outcome is None and copied(replica_group) == "1"
@@ -161,15 +153,13 @@ def test_a_killed_replica_does_nothing_any_more(replica_group):
     assert not replica_group[0].is_running and replica_group.leader is None
 
 
-def test_a_restart_begins_anew_in_the_same_pod(replica_group):
-    """It lists everything, and reconciles it."""
+def test_restart_keeps_the_pod_name_and_reconciles_again(replica_group):
     replica_group[0].restart()
     replica_group.settle()
     assert replica_group[0].name == "pod-0" and len(replica_group[0].calls()) == 2
 
 
-def test_a_replica_stops_in_order(replicas):
-    """Its runs end first."""
+def test_stop_waits_for_running_handlers(replicas):
 
     async def slow(cluster, name):
         await asyncio.sleep(10)
@@ -185,8 +175,7 @@ def test_a_replica_stops_in_order(replicas):
     assert not replica_group[0].is_running and copied(replica_group) == "1"
 
 
-def test_nothing_runs_in_a_pause(replicas):
-    """Afterwards everything that became due is late at once, and the clock shows it."""
+def test_paused_replica_runs_its_timers_late(replicas):
     seen = []
 
     async def sleeps():
@@ -206,8 +195,7 @@ def test_nothing_runs_in_a_pause(replicas):
     assert seen == pytest.approx([60.5, 61.5])
 
 
-def test_what_was_sent_before_a_pause_arrives(replica_group):
-    """A process can't take back what has left it."""
+def test_request_sent_before_a_pause_arrives(replica_group):
     replica_group.modify(SHOP, {"spec": {"n": 2}})
     replica_group.advance(0.015)
     replica_group[0].pause()
@@ -219,8 +207,7 @@ def test_what_was_sent_before_a_pause_arrives(replica_group):
 
 
 @pytest.mark.parametrize(("rate", "runs"), [(1.0, 6), (2.0, 12), (0.5, 3)])
-def test_clocks_run_at_rates_of_their_own(replicas, rate, runs):
-    """Its timers follow them."""
+def test_timers_follow_the_replicas_clock_drift(replicas, rate, runs):
 
     async def again():
         return opkit.success(requeue_after=10)
@@ -232,8 +219,7 @@ def test_clocks_run_at_rates_of_their_own(replicas, rate, runs):
     assert len(replica_group.calls()) == runs
 
 
-def test_the_time_of_day_is_set(replicas):
-    """For one replica, its next process included; its timers take no notice."""
+def test_wall_clock_offset_survives_a_restart_and_spares_timers(replicas):
     seen = []
 
     async def looks(now):
@@ -250,8 +236,8 @@ def test_the_time_of_day_is_set(replicas):
     assert seen == [0, 2, 2]
 
 
-def test_requests_that_are_cut_off_arrive_later(replica_group):
-    """What the replica is told still comes."""
+def test_requests_held_by_a_partition_arrive_after_it(replica_group):
+    """Watch events still reach the replica."""
     replica_group[0].cut(20, replies=False)
     replica_group.modify(SHOP, {"spec": {"n": 2}})
     replica_group.advance(19)
@@ -260,8 +246,7 @@ def test_requests_that_are_cut_off_arrive_later(replica_group):
     assert copied(replica_group) == "2" and replica_group.now >= 20
 
 
-def test_replies_that_are_cut_off_arrive_later(replica_group):
-    """What was asked for is done, and the replica does not know."""
+def test_responses_held_by_a_partition_arrive_after_it(replica_group):
     replica_group.modify(SHOP, {"spec": {"n": 2}})
     replica_group.advance(0.015)
     replica_group[0].cut(requests=False)
@@ -272,8 +257,8 @@ def test_replies_that_are_cut_off_arrive_later(replica_group):
     assert replica_group[0].calls()[-1].outcome == "success"
 
 
-def test_a_request_that_is_given_up_is_taken_back(replicas):
-    """As the real client does it, by closing the connection; what is there already is done."""
+def test_cancelled_request_that_has_not_arrived_is_dropped(replicas):
+    """The real client achieves this by closing the connection."""
 
     given_up = []
 
@@ -293,8 +278,7 @@ def test_a_request_that_is_given_up_is_taken_back(replicas):
     assert not replica_group.exists("configmaps", "shop")
 
 
-def test_watches_go_on_after_a_cut(replica_group):
-    """What they have missed comes in its order."""
+def test_watch_catches_up_after_a_partition(replica_group):
     replica_group[0].cut(20)
     for n in (2, 3, 4):
         replica_group.modify(SHOP, {"spec": {"n": n}})
@@ -303,8 +287,7 @@ def test_watches_go_on_after_a_cut(replica_group):
     assert copied(replica_group) == "4"
 
 
-def test_a_silent_watch_is_begun_again(replica_group):
-    """After so many seconds without a bookmark the connection counts as dead."""
+def test_silent_watch_is_restarted(replica_group):
     replica_group[1].cut(requests=False)
     replica_group.advance(200)
     replica_group.add("webapps", "other", spec={"n": 1})
@@ -314,15 +297,15 @@ def test_a_silent_watch_is_begun_again(replica_group):
     assert replica_group[1].operator.knows("webapps", "other", "default")
 
 
-# What goes wrong with everybody.
+# Faults that affect all replicas.
 
 
 @pytest.mark.opkit_interleavings(5)
-def test_settle_waits_for_a_watch_that_was_never_answered(replica_group):
-    """Asked for in a cut, and lost in a pause: what changes meanwhile is heard of once its patience has ended."""
+def test_settle_waits_for_a_watch_request_that_got_no_response(replica_group):
+    """The request is lost during a pause, so the change is seen only after the watch times out."""
     replica_group[0].cut(requests=True, replies=False)
     replica_group.api.down()
-    replica_group.advance(2)  # the server has closed the watch, and its successor does not arrive
+    replica_group.advance(2)  # the server has closed the watch, and the next request is held back
     replica_group[0].pause()
     replica_group.api.up()
     replica_group[0].heal()
@@ -333,8 +316,7 @@ def test_settle_waits_for_a_watch_that_was_never_answered(replica_group):
 
 
 @pytest.mark.opkit_interleavings(5)
-def test_the_api_server_can_be_down(replica_group):
-    """Requests fail or hang, watches end; afterwards all goes on."""
+def test_replicas_recover_from_an_api_server_outage(replica_group):
     replica_group.api.down(40)
     replica_group.modify(SHOP, {"spec": {"n": 2}})
     replica_group.advance(39)
@@ -343,8 +325,7 @@ def test_the_api_server_can_be_down(replica_group):
     assert copied(replica_group) == "2"
 
 
-def test_leases_are_changed_by_hand(replica_group):
-    """With or without a holder."""
+def test_lease_can_be_read_edited_and_deleted(replica_group):
     lease = replica_group.lease("mine")
     assert lease.holder == ""
     replica_group.add("leases", "mine", spec={"holderIdentity": "pod-0"})
@@ -355,8 +336,7 @@ def test_leases_are_changed_by_hand(replica_group):
     assert not replica_group.exists("leases", "mine")
 
 
-def test_requests_fail_on_demand(replica_group):
-    """As with the event injector."""
+def test_request_failures_can_be_injected(replica_group):
     replica_group.fail("apply", "configmaps").once(status=500)
     replica_group.modify(SHOP, {"spec": {"n": 2}})
     replica_group.settle()
@@ -377,14 +357,12 @@ def history(seed):
         return replica_group.timeline()
 
 
-def test_a_seed_makes_one_history():
-    """Each its own."""
+def test_seed_determines_the_timeline():
     assert history(7) == history(7)
     assert len({history(seed) for seed in range(5)}) == 5
 
 
-def test_drain_waits_for_no_timer(replicas):
-    """Only for what is under way."""
+def test_drain_does_not_wait_for_timers(replicas):
 
     async def again():
         return opkit.success(requeue_after=10)
@@ -395,8 +373,7 @@ def test_drain_waits_for_no_timer(replicas):
     assert len(replica_group.calls()) == 1 and replica_group.now < 1
 
 
-def test_settle_says_who_has_something_left(replicas):
-    """And raises, if that does not end."""
+def test_settle_timeout_names_the_replica_with_pending_work(replicas):
 
     async def again():
         return opkit.success(requeue_after=10)
@@ -408,14 +385,12 @@ def test_settle_says_who_has_something_left(replicas):
 
 
 def test_settle_waits_for_a_leader(replica_group):
-    """Without one nothing is at rest."""
     replica_group[0].operator.lose_lead()
     with pytest.raises(NotSettled, match="there is no leader"):
         replica_group.settle(within=100)
 
 
 def test_real_sleeps_fail_the_test(replicas):
-    """As with the event injector."""
 
     def sleeps():
         import time
@@ -428,8 +403,7 @@ def test_real_sleeps_fail_the_test(replicas):
         replica_group.settle()
 
 
-def test_a_town_works_in_a_running_loop():
-    """As in tests that are async themselves."""
+def test_replica_group_works_inside_a_running_event_loop():
 
     async def test():
         with ReplicaGroup(operator(copies), n=1) as replica_group:

@@ -1,4 +1,4 @@
-"""What the tests of generation share: a plan of a few declarations, and an operator that is installed."""
+"""Provide a registry and an installation for the manifest tests."""
 
 import pytest
 
@@ -13,7 +13,7 @@ def registry():
 
 @pytest.fixture
 def installed():
-    """An installation with these options."""
+    """Return a factory for installations with default options."""
 
     def installed(**options):
         usual = {"name": "shop", "namespace": "shop-system", "image": "shop:1.0", "handlers": ("/app/handlers.py",)}

@@ -1,4 +1,4 @@
-"""Breaking changes of definitions: each is told in one line, and what breaks nothing is not."""
+"""Test the detection of breaking CRD changes."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from opkit._cli.manifests.breaking import breaking_changes
 
 
 def definition(spec, *, scope="Namespaced", served=("v1",), subresources=("status",)):
-    """A definition whose objects have this schema for their spec."""
+    """Return a CRD with this schema for `spec`."""
     schema = {"openAPIV3Schema": {"type": "object", "properties": {"spec": {"type": "object", **spec}}}}
     versions = [
         {"name": name, "served": name in served, "schema": schema, "subresources": {key: {} for key in subresources}}
@@ -45,7 +45,7 @@ def field(**schema):
         ),
     ],
 )
-def test_what_is_narrower_is_told(old, new, told):
+def test_narrower_schema_is_a_breaking_change(old, new, told):
     assert list(breaking_changes(definition(old), definition(new))) == [f"v1: {told}"]
 
 
@@ -62,7 +62,7 @@ def test_what_is_narrower_is_told(old, new, told):
         (field(description="old"), field(description="new")),
     ],
 )
-def test_what_is_wider_is_fine(old, new):
+def test_wider_schema_is_not_a_breaking_change(old, new):
     assert not list(breaking_changes(definition(old), definition(new)))
 
 
@@ -74,5 +74,5 @@ def test_what_is_wider_is_fine(old, new):
         ({"subresources": ()}, "v1 no longer has the status subresource"),
     ],
 )
-def test_what_concerns_all_objects_is_told(change, told):
+def test_changed_scope_or_removed_version_or_subresource_is_breaking(change, told):
     assert list(breaking_changes(definition({}), definition({}, **change))) == [told]

@@ -1,7 +1,7 @@
 """
-The manifests, to the byte: on every Python and in every surroundings.
+Compare generated manifests byte for byte with golden files.
 
-After a change that is meant, make the files anew by the same command without `--check`, and read the difference.
+After an intended change, run the same command without `--check` and review the diff.
 """
 
 import os
@@ -27,8 +27,8 @@ CASES = {
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_files_are_as_ever(case, tmp_path):
-    """From another folder, and where no letters but those of ASCII are known."""
+def test_generated_manifests_match_the_golden_files(case, tmp_path):
+    """The command runs in another directory and with an ASCII locale."""
     command = [sys.executable, "-m", "opkit", "generate", "all", *CASES[case], "--out", GOLDEN / case / "config"]
     environment = {**os.environ, "PYTHONPATH": str(ROOT), "LANG": "C", "LC_ALL": "C", "PYTHONUTF8": "0"}
     done = subprocess.run([*command, "--check"], capture_output=True, text=True, cwd=tmp_path, env=environment)

@@ -1,4 +1,4 @@
-"""The rules: as much as an operator needs, and no more. That it really is enough is shown in `tests/e2e/kube`."""
+"""Test that generated RBAC rules are minimal. `tests/e2e/kube` checks that they are sufficient."""
 
 import pytest
 
@@ -16,7 +16,7 @@ def handler(body): ...
 
 @pytest.fixture
 def rules(registry, installed):
-    """The rules of the declarations, as a line of verbs by place and resource."""
+    """Return a function that computes the allowed verbs by namespace and resource."""
 
     def rules(usage=None, **options):
         found = rules_for(registry.compile(), installed(**options), usage)
@@ -28,8 +28,7 @@ def rules(registry, installed):
     return rules
 
 
-def test_all_that_a_plan_tells(registry, rules):
-    """What is reconciled, what that owns, what is only watched, and what the author adds."""
+def test_rules_cover_primary_owned_secondary_and_declared_resources(registry, rules):
     opkit.reconcile(*WEBAPPS, owns=["deployments", "services"], registry=registry)(handler)
     opkit.secondary("v1", "configmaps", of=WEBAPPS, registry=registry)(handler)
     opkit.rbac("secrets", verbs=["get"], registry=registry)
@@ -59,13 +58,12 @@ def test_all_that_a_plan_tells(registry, rules):
     ],
     ids=["all namespaces", "some", "patterns", "an election", "its Lease elsewhere"],
 )
-def test_rights_are_where_they_are_needed(registry, rules, options, places):
+def test_rules_are_granted_only_in_the_namespaces_that_need_them(registry, rules, options, places):
     opkit.reconcile(*WEBAPPS, registry=registry)(handler)
     assert set(rules(**options)) == places
 
 
-def test_patterns_need_to_see_namespaces(registry, rules):
-    """Plain names don't: then no right of the whole cluster is needed."""
+def test_namespace_patterns_need_list_and_watch_on_namespaces(registry, rules):
     opkit.reconcile(*WEBAPPS, registry=registry)(handler)
     assert rules(served=("team-*",))[None]["namespaces"] == "list watch"
     assert "namespaces" not in rules()[None]
@@ -79,8 +77,8 @@ def test_replicas_need_leases(registry, rules, mode, verbs):
     assert rules(election=LeaderElectionMode(mode))["shop-system"] == {"leases.coordination.k8s.io": verbs}
 
 
-def test_what_has_no_namespace_needs_rights_of_the_cluster(registry, rules):
-    """Whatever is served; Events about it are in the namespace `default`."""
+def test_cluster_scoped_resource_needs_cluster_wide_rules(registry, rules):
+    """Its Events go to the `default` namespace."""
     opkit.reconcile("v1", "nodes", registry=registry)(handler)
     opkit.rbac("pods", verbs=["list"], registry=registry)
     assert rules(served=("a",)) == {
@@ -90,13 +88,13 @@ def test_what_has_no_namespace_needs_rights_of_the_cluster(registry, rules):
     }
 
 
-def test_a_kind_without_a_status_gets_no_right_on_it(registry, rules):
+def test_kind_without_a_status_gets_no_status_rule(registry, rules):
     opkit.reconcile("cm", registry=registry)(handler)
     found = rules()[None]
     assert found["configmaps"] == "get list patch watch" and "configmaps/status" not in found
 
 
-def test_a_right_may_be_limited_to_a_namespace_and_to_names(registry, installed):
+def test_rule_can_be_limited_to_a_namespace_and_to_names(registry, installed):
     opkit.reconcile(*WEBAPPS, registry=registry)(handler)
     opkit.rbac("secrets", verbs=["get"], names=["b", "a"], namespace="vault", registry=registry)
     (rule,) = rules_for(registry.compile(), installed())["vault"]
@@ -110,8 +108,7 @@ def test_a_right_may_be_limited_to_a_namespace_and_to_names(registry, installed)
         (("example.com", "v1", "WebApp"), "WebApp is a kind: rules need its plural, as in `kubectl api-resources`"),
     ],
 )
-def test_a_name_that_no_rule_can_have_is_a_problem(registry, rules, words, message):
-    """At the line of the handler."""
+def test_missing_group_or_plural_is_reported_at_the_handler(registry, rules, words, message):
     opkit.reconcile(*words, registry=registry)(handler)
     with pytest.raises(opkit.RegistrationError) as caught:
         rules()
@@ -120,24 +117,24 @@ def test_a_name_that_no_rule_can_have_is_a_problem(registry, rules, words, messa
 
 
 class TestObserved:
-    """What tests have used stands in for guesses."""
+    """Test rules that are derived from recorded test usage."""
 
     @pytest.fixture(autouse=True)
     def declared(self, registry):
         opkit.reconcile(*WEBAPPS, owns=["configmaps"], registry=registry)(handler)
 
-    def test_only_what_was_used_is_allowed(self, rules):
+    def test_only_used_write_verbs_are_allowed(self, rules):
         usage = Usage({("", "configmaps"): {"create", "patch"}, ("example.com", "webapps/status"): {"patch"}})
         found = rules(usage)[None]
         assert found["configmaps"] == "create get list patch watch"
         assert (found["webapps.example.com"], found["webapps/status.example.com"]) == (FOLLOW, "get patch")
 
-    def test_finalizers_are_patched_whatever_was_used(self, registry, rules):
-        """A test of them may be missing; an object that can't be released would stay for ever."""
+    def test_finalizer_gets_patch_even_if_tests_did_not_use_it(self, registry, rules):
+        """Without it, the object could never be deleted."""
         opkit.finalizer(*WEBAPPS, registry=registry)(handler)
         assert rules(Usage({}))[None]["webapps.example.com"] == "get list patch watch"
 
-    def test_what_nothing_allows_is_told(self, registry, installed):
+    def test_usage_without_a_rule_is_reported_with_the_fix(self, registry, installed):
         used = {("apps", "deployments"): {"list"}, ("", "secrets"): {"get", "delete"}, ("", "events"): {"create"}}
         usage = Usage(used)
         assert list(not_allowed(usage, rules_for(registry.compile(), installed(), usage))) == [

@@ -1,4 +1,4 @@
-"""The text of manifests: what stands in them is read as it was meant, by Python and by kubectl."""
+"""Test that serialized manifests are parsed back unchanged."""
 
 import json
 
@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from opkit._cli.manifests.serialization import as_json, as_yaml
 
-# What YAML 1.1 or Go's parser takes for a number, a truth, a date or nothing at all.
+# Strings that YAML 1.1 or Go's parser reads as a number, boolean, date or null.
 WORDS = [
     *("y", "n", "Y", "N", "yes", "No", "on", "OFF", "true", "False", "null", "~", "=", "<<"),
     *("1e3", "12e4567", "0o7", "0x1F", "1:30", "2030-01-01", ".inf", ".NaN"),
@@ -53,12 +53,12 @@ def config_map(texts):
 
 
 @given(TEXTS)
-def test_python_reads_what_was_written(text):
+def test_strings_round_trip_through_pyyaml(text):
     body = {"a": [text, {text: text}], "number": 1, "truth": True, "nothing": None}
     assert yaml.safe_load(as_yaml([body])) == body
 
 
-def test_several_objects_are_several_documents_or_one_list():
+def test_several_objects_become_yaml_documents_or_a_json_list():
     objects = [config_map(["a"]), config_map(["b"])]
     assert list(yaml.safe_load_all(as_yaml(objects))) == objects
     assert json.loads(as_json(objects)) == {"apiVersion": "v1", "kind": "List", "items": objects}

@@ -19,7 +19,7 @@ def info(files, name):
     return next(content.decode() for path, content in files.items() if path.endswith(f".dist-info/{name}"))
 
 
-def test_it_has_the_package_data_and_a_correct_record():
+def test_wheel_has_the_package_data_and_a_correct_record():
     files = unpacked()
     assert {"opkit/py.typed", "opkit/_cli/scaffold/common/.gitignore", "opkit/_endpoints/dashboard/page.html"} <= set(
         files

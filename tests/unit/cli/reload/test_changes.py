@@ -1,4 +1,4 @@
-"""Files that change, with real files and no waiting."""
+"""Test the detection of file changes."""
 
 import asyncio
 import os
@@ -16,7 +16,7 @@ def at_once(monkeypatch):
 
 @pytest.fixture
 def files(tmp_path):
-    """A folder with two files of long ago."""
+    """Return a folder with two files that have old modification times."""
     for name in ("a.py", "b.py"):
         (tmp_path / name).write_text(name)
         os.utime(tmp_path / name, ns=(1000, 1000))
@@ -24,7 +24,7 @@ def files(tmp_path):
 
 
 async def _changed(watched):
-    """The names of the files that have changed; `None` if there are none."""
+    """Return the names of the changed files, or `None` if there are none."""
     try:
         async with asyncio.timeout(0.05):
             return [path.name for path in await watched.change()]
@@ -42,8 +42,7 @@ async def _changed(watched):
         pytest.param(lambda folder: (folder / "c.py").write_text(""), ["c.py"], id="new"),
     ],
 )
-def test_a_change_is_told_once(files, change, told):
-    """By the name of the file."""
+def test_change_is_reported_once(files, change, told):
 
     async def watch():
         watched = FileWatcher(lambda: files.glob("*.py"))
@@ -53,7 +52,7 @@ def test_a_change_is_told_once(files, change, told):
     assert asyncio.run(watch()) == [told, None]
 
 
-def test_what_was_written_meanwhile_has_changed(files):
-    """Whoever has begun to read at that moment may have read what was there before."""
+def test_file_modified_after_since_counts_as_changed(files):
+    """A process that started loading at that time may have read the old contents."""
     os.utime(files / "b.py", ns=(3000, 3000))
     assert asyncio.run(_changed(FileWatcher(lambda: files.glob("*.py"), since=2000))) == ["b.py"]

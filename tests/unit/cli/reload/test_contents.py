@@ -1,4 +1,4 @@
-"""What is in the embedded cluster because files say so."""
+"""Test applying manifest files to the embedded cluster."""
 
 import asyncio
 import datetime
@@ -21,8 +21,8 @@ def data(store):
     return endpoint.decode(store.get(endpoint, "one", "default"))["data"]
 
 
-def test_only_what_changes_in_files_is_applied(store, tmp_path):
-    """What somebody has changed in the cluster stays until the file says something else; also what it said before."""
+def test_manifest_is_applied_again_only_when_its_file_changes(store, tmp_path):
+    """An edit in the cluster is kept until then, even if the file returns to an earlier value."""
     file = tmp_path / "one.yaml"
     contents = Contents(store, [tmp_path])
     seen = []
@@ -35,8 +35,8 @@ def test_only_what_changes_in_files_is_applied(store, tmp_path):
     assert list(contents.files()) == [file]
 
 
-def test_the_definition_of_a_class_counts_more_than_its_file(store, tmp_path):
-    """That was generated from an older class."""
+def test_crd_of_a_class_overrides_the_crd_file(store, tmp_path):
+    """The file may have been generated from an older version of the class."""
     (tmp_path / "old.json").write_text(
         '{"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", '
         '"metadata": {"name": "cakes.example.com"}, "spec": {}}'

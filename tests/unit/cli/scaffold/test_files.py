@@ -1,4 +1,4 @@
-"""The files of new projects."""
+"""Test the template files of new projects."""
 
 import configparser
 from pathlib import Path
@@ -11,8 +11,8 @@ from tests.support import ROOT
 FOLDER = Path(opkit._cli.scaffold.__file__).parent
 
 
-def test_they_are_part_of_the_package():
-    """An installed opkit has all of them, too: only Python files of packages are there by themselves."""
+def test_all_template_files_are_listed_as_package_data():
+    """Only Python modules are installed automatically."""
     config = configparser.ConfigParser()
     config.read(ROOT / "setup.cfg")
     patterns = config["options.package_data"]["opkit._cli.scaffold"].split(", ")
@@ -22,6 +22,5 @@ def test_they_are_part_of_the_package():
 
 
 def test_names_are_replaced_in_paths_too():
-    """A definition stands in the file of its name."""
     files = project_files(ResourceNames.of("cake", "bakery.example.org"), typed=False)
     assert "name: cakes.bakery.example.org" in files["config/crds/cakes.bakery.example.org.yaml"]

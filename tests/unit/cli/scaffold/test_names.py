@@ -1,4 +1,4 @@
-"""Names of a new resource."""
+"""Test deriving resource names from a project name."""
 
 import pytest
 
@@ -16,13 +16,12 @@ from opkit._cli.scaffold.names import ResourceNames
         ("DNSRecord", "DNSRecord", "dnsrecords"),
     ],
 )
-def test_one_name_gives_all(project, kind, plural):
-    """The kind in its usual form, and a plural as kubectl has it."""
+def test_kind_singular_and_plural_are_derived_from_the_project_name(project, kind, plural):
     names = ResourceNames.of(project, "example.com")
     assert (names.kind, names.singular, names.plural) == (kind, kind.lower(), plural)
 
 
-def test_a_domain_that_only_looks_like_that_of_kubernetes():
+def test_group_that_only_resembles_k8s_io_is_accepted():
     assert ResourceNames.of("shop", "my-k8s.io").group == "my-k8s.io"
 
 
@@ -38,7 +37,6 @@ def test_a_domain_that_only_looks_like_that_of_kubernetes():
         ("class", "example.com", None, "'class' is reserved"),
     ],
 )
-def test_what_can_be_none(project, group, kind, told):
-    """One line that says what to do."""
+def test_invalid_or_reserved_names_are_rejected(project, group, kind, told):
     with pytest.raises(ValueError, match=told):
         ResourceNames.of(project, group, kind)

@@ -1,4 +1,4 @@
-"""Answers of several processes as one: what is wrong with one of them is never lost."""
+"""Test merging the health and status responses of several processes."""
 
 import pytest
 
@@ -9,8 +9,7 @@ def healthy(**more):
     return {"ok": True, "checks": {"loop": {"ok": True, "detail": ""}}, "failing": 1, "polls": {}, "probes": {}, **more}
 
 
-def test_health_needs_all_to_be_well():
-    """It names the one that is not, and adds up what fails."""
+def test_health_fails_and_names_the_process_if_any_check_fails():
     found = {1: healthy(probes={"p": 1}), 2: healthy(checks={"loop": {"ok": False, "detail": "late"}}, probes={"p": 2})}
     body = merging.health(found, {}, unhealthy=[])
     assert not body["ok"] and body["checks"]["process 2: loop"] == {"ok": False, "detail": "late"}
@@ -18,14 +17,13 @@ def test_health_needs_all_to_be_well():
 
 
 @pytest.mark.parametrize(("ill", "ok"), [([], True), ([2], False)])
-def test_silence_is_an_illness_unless_it_is_a_start(ill, ok):
-    """A restart of all would not help one that is being started."""
+def test_unresponsive_process_is_unhealthy_unless_it_is_starting(ill, ok):
+    """Restarting the pod would not help a process that is still starting."""
     body = merging.health({1: healthy()}, {2: "says nothing"}, ill)
     assert body["ok"] is ok and body["checks"]["process 2"] == {"ok": ok, "detail": "says nothing"}
 
 
-def test_a_poll_fails_if_it_fails_anywhere():
-    """With the message."""
+def test_poll_is_failing_if_it_fails_in_any_process():
     found = {1: healthy(polls={"a": "ok"}), 2: healthy(polls={"a": "no"}), 3: healthy(polls={"a": "ok"})}
     assert merging.health(found, {}, [])["polls"] == {"a": "no"}
 
@@ -44,13 +42,12 @@ LISTING = {"ready": False, "phase": "listing", "reason": "no pods yet"}
         ({1: LISTING}, {2: "is gone"}, {"ready": False, "phase": "starting", "reason": "process 2: it is gone"}),
     ],
 )
-def test_all_have_to_be_ready(found, silent, expected):
-    """The one that is furthest behind says why they are not."""
+def test_readiness_is_that_of_the_least_ready_process(found, silent, expected):
     assert merging.readiness(found, silent) == expected
 
 
 def part(number, **more):
-    """The overview of one process."""
+    """Return the overview of one process."""
     leadership = {"mode": "scoped", "identity": f"me-{number}", "term": 3, "slots": 64, "taking": None}
     operator = {
         **READY,
@@ -88,8 +85,8 @@ def part(number, **more):
     return {"operator": operator, "controllers": [controller], "streams": [stream], "polls": {}, **more}
 
 
-def test_an_overview_adds_up_what_is_shared():
-    """All know the same objects, and each works on some of them."""
+def test_overview_sums_runs_but_not_cached_objects():
+    """Every process caches all objects, and reconciles some of them."""
     found = merging.overview({1: part(1), 2: part(2)}, {3: "is to be started"}, pid=7)
     operator, (controller,), (stream,) = found["operator"], found["controllers"], found["streams"]
     assert (operator["pid"], operator["ready"], operator["uptime"], operator["lag"]) == (7, False, 20.0, 0.2)
@@ -118,16 +115,15 @@ def test_an_overview_adds_up_what_is_shared():
     }
 
 
-def test_ways_of_failing_are_the_same_everywhere():
-    """Each once, with the objects of all processes."""
+def test_equal_failure_groups_are_merged():
     one, other = ({"controller": "a", "id": id, "message": "no", "count": 4, "objects": [1, 2, 3]} for id in "xy")
     assert merging.failures([{"failures": [one]}, {"failures": [one, other]}]) == {
         "failures": [{**one, "count": 8, "objects": [1, 2, 3, 1, 2]}, other]
     }
 
 
-def test_an_object_is_explained_by_the_process_that_has_it():
-    """If none has it, all of them know who does."""
+def test_explanation_comes_from_the_process_that_owns_the_object():
+    """If none owns it, any of them can name the owner."""
     ours, other = {"elsewhere": None}, {"elsewhere": "pod"}
     assert merging.explained([other, ours]) is ours
     assert merging.explained([other, {"elsewhere": ""}]) is other

@@ -1,4 +1,4 @@
-"""The metrics of several processes on one page, as Prometheus reads it."""
+"""Test merging the metrics of several processes."""
 
 import prometheus_client
 import pytest
@@ -8,7 +8,7 @@ from opkit._cli.supervisor import metrics
 
 
 def page(**values):
-    """What one process shows."""
+    """Return the metrics text of one process."""
     registry = prometheus_client.CollectorRegistry()
     for name, value in values.items():
         counter = prometheus_client.Counter(name, "Help.", ["of"], registry=registry)
@@ -17,8 +17,8 @@ def page(**values):
     return prometheus_client.generate_latest(registry).decode()
 
 
-def test_each_series_has_its_process():
-    """Nothing else changes, and each metric is there once: parsers refuse one that comes again."""
+def test_each_series_gets_a_process_label():
+    """Each metric is declared once, because parsers reject duplicates."""
     merged = metrics.merged({1: page(runs=3), 2: page(runs=4, more=5)})
     families = {family.name: family for family in text_string_to_metric_families(merged)}
     assert merged.count("# TYPE runs_total ") == merged.count("# HELP took ") == 1
@@ -39,12 +39,11 @@ def test_each_series_has_its_process():
         ('up{a="} 2"} 1.0 123', 'up{process="2",a="} 2"} 1.0 123'),
     ],
 )
-def test_labels_of_the_authors_stay(line, expected):
-    """One that has the same name gets another, as Prometheus does it."""
+def test_user_labels_are_preserved(line, expected):
+    """A conflicting `process` label becomes `exported_process`, as in Prometheus."""
     assert metrics.merged({2: f"{line}\n"}) == f"{expected}\n"
 
 
-def test_the_parent_counts_starts():
-    """For each process, in the same form."""
+def test_supervisor_counts_starts_per_process():
     (family,) = text_string_to_metric_families(metrics.counted("opkit_process_starts_total", {1: 1, 2: 3}))
     assert [(one.labels, one.value) for one in family.samples] == [({"process": "1"}, 1), ({"process": "2"}, 3)]

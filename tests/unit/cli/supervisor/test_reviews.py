@@ -1,4 +1,4 @@
-"""The parent has no connection to the API server, so it asks its processes whose a token is."""
+"""Test that the supervisor, which has no API server connection, delegates token reviews to its workers."""
 
 import asyncio
 import socket
@@ -13,7 +13,7 @@ from opkit._endpoints.status.token_review import internal_route_group
 
 
 class Server:
-    """Knows one token, whose owner may see everything."""
+    """Fake an API server with one valid token, whose user is authorized."""
 
     async def create(self, resource, body):
         if resource.plural == "tokenreviews":
@@ -25,8 +25,7 @@ def child(number):
     return Child(WorkerInfo(number, f"place/{number}", -1, -1), lambda progress: None)
 
 
-def test_the_first_process_that_answers_gives_the_verdict():
-    """One that is being started has none."""
+def test_first_responding_worker_reviews_the_token():
 
     async def main():
         ours, theirs = socket.socketpair()

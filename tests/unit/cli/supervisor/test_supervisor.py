@@ -1,4 +1,4 @@
-"""When a process is started again. `tests/cli/test_processes.py` does it."""
+"""Test the restart backoff. `tests/integration/cli/test_processes.py` tests real restarts."""
 
 import pytest
 
@@ -6,8 +6,7 @@ from opkit._cli.supervisor.supervisor import RestartBackoff
 
 
 @pytest.mark.rule("10.12")
-def test_a_process_that_ends_again_and_again_is_started_less_often():
-    """Until it has lasted for a while."""
+def test_restart_backoff_grows_and_resets_after_a_long_run():
     pauses = RestartBackoff()
     found = [pauses.after(1) for _ in range(8)]
     assert found == [0.5, 1, 2, 4, 8, 16, 30, 30]

@@ -1,4 +1,4 @@
-"""What a process knows of being one of several."""
+"""Test the identity and settings of a worker process."""
 
 import os
 
@@ -11,16 +11,14 @@ from opkit._core.config.settings import LeaderElectionMode
 MEMBER = WorkerInfo(2, "here/2", 5, 6, 8090)
 
 
-def test_its_place_is_its_own(monkeypatch):
-    """Others in its pod have other names."""
+def test_pod_identity_includes_the_worker_number(monkeypatch):
     monkeypatch.setenv("POD_NAME", "shop")
     monkeypatch.setenv("POD_IP", "10.0.0.1")
     found = MEMBER.pod_identity
     assert (found.pod, found.place, found.address) == ("shop-2", "here/2", "10.0.0.1:8090")
 
 
-def test_what_handlers_start_is_none_of_them(monkeypatch):
-    """The variable is taken away when it has been read."""
+def test_subprocesses_do_not_inherit_the_worker_variable_or_descriptors(monkeypatch):
     descriptors = os.pipe()
     monkeypatch.setenv(VARIABLE, WorkerInfo(2, "here", *descriptors).as_text())
     current_worker.cache_clear()
@@ -33,8 +31,8 @@ def test_what_handlers_start_is_none_of_them(monkeypatch):
             os.close(one)
 
 
-def test_a_name_from_the_settings_is_told_apart():
-    """Two with one name would take each other for one."""
+def test_configured_identity_gets_the_worker_number():
+    """Workers with the same identity would count as one replica."""
     settings = MEMBER.settings()
     settings.leader_election.lease_name, settings.leader_election.identity = "shop", "me"
     settings.check()
@@ -42,8 +40,8 @@ def test_a_name_from_the_settings_is_told_apart():
 
 
 @pytest.mark.parametrize("mode", [mode for mode in LeaderElectionMode if mode is not LeaderElectionMode.SCOPED])
-def test_the_objects_have_to_be_shared(mode):
-    """A startup handler can't make all of them work on everything, nor all but one on nothing."""
+def test_workers_require_scoped_leader_election(mode):
+    """In other modes, either all workers would reconcile every object or only one would work."""
     settings = MEMBER.settings()
     settings.leader_election.lease_name = "shop"
     settings.check()
@@ -52,7 +50,7 @@ def test_the_objects_have_to_be_shared(mode):
         settings.check()
 
 
-def test_they_need_a_lease_of_their_own():
-    """Or they would share with those of any other operator."""
+def test_workers_require_a_lease_name():
+    """With a default name, they would share shards with unrelated operators."""
     with pytest.raises(ValueError, match="pass --lease"):
         MEMBER.settings().check()

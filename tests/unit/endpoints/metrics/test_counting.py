@@ -1,4 +1,4 @@
-"""What controllers count, as `op.metric` and `--metrics` show it."""
+"""Test the values of controller, work queue and object metrics."""
 
 import asyncio
 
@@ -12,7 +12,7 @@ WIDGETS = ("example.com", "v1", "widgets")
 
 
 def reconciling(handler, **options):
-    """A registry with one controller."""
+    """Return a registry with one controller."""
     made = opkit.Registry()
     opkit.reconcile(*WIDGETS, registry=made, **options)(handler)
     return made
@@ -20,7 +20,7 @@ def reconciling(handler, **options):
 
 @pytest.fixture
 def op(event_injector):
-    """An operator whose objects say how their runs end."""
+    """Return an operator whose runs end as each object's `spec.end` specifies."""
 
     async def reconcile(spec):
         match spec.get("end"):
@@ -48,8 +48,7 @@ def counted(op, name):
 
 
 @pytest.mark.rule("16.9")
-def test_a_run_counts_by_its_result(op):
-    """As controller-runtime tells them apart."""
+def test_reconciles_are_counted_by_result(op):
     op.add("widgets", "a")
     op.add("widgets", "b", spec={"end": "error"})
     op.add("widgets", "c", spec={"end": "again", "count": 0})
@@ -58,8 +57,7 @@ def test_a_run_counts_by_its_result(op):
     assert counted(op, "reconcile_time_seconds_count") == 3 and counted(op, "terminal_reconcile_errors_total") == 0
 
 
-def test_another_run_at_once_is_a_requeue(event_injector):
-    """A delay of zero is no delay."""
+def test_requeue_after_zero_counts_as_requeue(event_injector):
 
     async def reconcile(memo):
         memo.runs = memo.get("runs", 0) + 1
@@ -72,15 +70,13 @@ def test_another_run_at_once_is_a_requeue(event_injector):
 
 
 @pytest.mark.rule("16.9")
-def test_what_is_not_retried_is_terminal(op):
-    """It is an error as well."""
+def test_permanent_error_counts_as_an_error_and_as_terminal(op):
     op.add("widgets", "a", spec={"end": "for good"})
     op.drain()
     assert (counted(op, "reconcile_errors_total"), counted(op, "terminal_reconcile_errors_total")) == (1, 1)
 
 
-def test_retries_that_are_used_up_are_terminal(event_injector):
-    """The last of them."""
+def test_last_allowed_attempt_counts_as_terminal(event_injector):
 
     def reconcile():
         raise ValueError("no")
@@ -91,8 +87,7 @@ def test_retries_that_are_used_up_are_terminal(event_injector):
     assert (counted(op, "reconcile_errors_total"), counted(op, "terminal_reconcile_errors_total")) == (3, 1)
 
 
-def test_a_run_out_of_time_counts_as_such(op):
-    """And as an error."""
+def test_timeout_counts_as_a_timeout_and_an_error(op):
     op.add("widgets", "a", spec={"end": "late"})
     op.advance(5)
     assert (counted(op, "reconcile_timeouts_total"), counted(op, "reconcile_errors_total")) == (1, 1)
@@ -100,16 +95,14 @@ def test_a_run_out_of_time_counts_as_such(op):
     assert op.metric("controller_runtime_reconcile_time_seconds_bucket", le="6") == 1
 
 
-def test_a_conflict_is_an_error_though_its_retry_is_free(op):
-    """As everywhere else."""
+def test_conflict_counts_as_a_non_terminal_error(op):
     op.add("widgets", "a", spec={"end": "conflict"})
     op.drain()
     assert counted(op, "reconcile_errors_total") == 1 and counted(op, "terminal_reconcile_errors_total") == 0
 
 
 @pytest.mark.rule("16.9")
-def test_what_was_skipped_is_no_result(event_injector):
-    """It shows among the calls alone."""
+def test_skipped_run_is_not_counted_as_a_reconcile(event_injector):
 
     def reconcile(): ...
 
@@ -121,8 +114,7 @@ def test_what_was_skipped_is_no_result(event_injector):
 
 
 @pytest.mark.rule("16.9")
-def test_a_cancelled_run_is_no_result(event_injector):
-    """Losing the lead says nothing of an object."""
+def test_cancelled_run_is_not_counted_as_a_reconcile(event_injector):
 
     async def reconcile():
         await asyncio.sleep(100)
@@ -136,8 +128,7 @@ def test_a_cancelled_run_is_no_result(event_injector):
     assert counted(op, "active_workers") == 0
 
 
-def test_a_fault_of_opkit_is_a_panic_and_an_error(event_injector, monkeypatch):
-    """Not one of the author's."""
+def test_internal_error_counts_as_a_panic_and_an_error(event_injector, monkeypatch):
 
     def reconcile(): ...
 
@@ -155,14 +146,14 @@ def test_a_fault_of_opkit_is_a_panic_and_an_error(event_injector, monkeypatch):
     assert (counted(op, "reconcile_panics_total"), counted(op, "reconcile_errors_total")) == (1, 1)
 
 
-def test_every_series_of_a_controller_is_there_before_anything_happens(op):
-    """So that the first failure is an increase."""
+def test_controller_series_exist_before_the_first_run(op):
+    """Otherwise the first failure would not show up as an increase."""
     op.drain()
     assert total(op, "error") == 0
     assert op._process.operator._internals.counters.controllers.keys() == {"widgets"}
 
 
-# The queue.
+# The work queue.
 
 
 def queue(op, name):
@@ -170,16 +161,14 @@ def queue(op, name):
 
 
 @pytest.mark.rule("16.9")
-def test_the_queue_is_empty_when_nothing_is_due(op):
-    """Though the resync of each object waits there."""
+def test_queue_depth_excludes_scheduled_resyncs(op):
     for number in range(1000):
         op.add("widgets", f"w{number}")
     op.drain()
     assert queue(op, "depth") == 0 and op.metric("opkit_requests_scheduled", trigger="resync") == 1000
 
 
-def test_a_resync_is_added_when_its_time_has_come(event_injector):
-    """And it is no retry."""
+def test_resync_counts_as_an_add_when_due_and_not_as_a_retry(event_injector):
 
     def reconcile(): ...
 
@@ -191,8 +180,8 @@ def test_a_resync_is_added_when_its_time_has_come(event_injector):
     assert (queue(op, "adds_total"), queue(op, "retries_total")) == (2, 0)
 
 
-def test_a_change_is_added_once_however_many_follow(event_injector):
-    """Those that find it waiting are merged into it, and it has waited since the first."""
+def test_merged_changes_count_as_one_add(event_injector):
+    """The queue duration is measured from the first change."""
     release = asyncio.Event()
 
     async def reconcile():
@@ -213,8 +202,7 @@ def test_a_change_is_added_once_however_many_follow(event_injector):
     assert queue(op, "queue_duration_seconds_sum") == 7 and queue(op, "work_duration_seconds_sum") == 7
 
 
-def test_retries_are_those_with_a_delay(op):
-    """After a failure, or because the handler has asked for another run."""
+def test_failures_and_delayed_requeues_count_as_retries(op):
     op.add("widgets", "a", spec={"end": "error"})
     op.add("widgets", "b", spec={"end": "again", "count": 0})
     op.drain()
@@ -225,8 +213,7 @@ def test_retries_are_those_with_a_delay(op):
 # Events and objects.
 
 
-def test_events_count_by_who_refused_them(event_injector):
-    """The default filters, or one of the author's."""
+def test_events_are_counted_by_the_filter_that_rejected_them(event_injector):
 
     def reconcile(): ...
 
@@ -244,8 +231,7 @@ def test_events_count_by_who_refused_them(event_injector):
     assert op.metric("opkit_events_total", type="modified", verdict="refused", by="default") == 1
 
 
-def test_objects_that_wait_for_a_finalizer(event_injector):
-    """Until it has let go of them; what others hold up is not ours."""
+def test_terminating_objects_are_counted_until_they_are_finalized(event_injector):
     registry = reconciling(lambda body: None, controller="main")
 
     @opkit.finalizer("widgets", registry=registry)
@@ -268,7 +254,7 @@ def test_objects_that_wait_for_a_finalizer(event_injector):
 
 @pytest.mark.rule("16.8")
 def test_a_thousand_objects_give_as_many_series_as_one(event_injector):
-    """No label has the name or the namespace of an object, or words about it, whatever its runs leave behind."""
+    """No label may contain an object's name, namespace or error message."""
 
     async def reconcile(widget, name, namespace, attempt, cluster, event, patch):
         event("Seen", f"{name} in {namespace} was seen")
@@ -299,8 +285,7 @@ def test_a_thousand_objects_give_as_many_series_as_one(event_injector):
 
 
 @pytest.mark.rule("16.8")
-def test_counters_survive_their_definition(op):
-    """It may go and come back."""
+def test_counters_survive_deleting_and_recreating_the_crd(op):
     op.add("widgets", "a")
     op.drain()
     definition = op.get("customresourcedefinitions", "widgets.example.com")

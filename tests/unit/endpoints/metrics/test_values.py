@@ -1,4 +1,4 @@
-"""Single values, as tests ask for them."""
+"""Test reading metric values with `op.metric`."""
 
 import pytest
 
@@ -17,8 +17,7 @@ def op(event_injector):
     return op
 
 
-def test_series_are_added_up(op):
-    """As `sum` does in Prometheus."""
+def test_matching_series_are_summed(op):
     op.drain()
     assert op.metric("controller_runtime_reconcile_total") == 1
     assert op.metric("controller_runtime_reconcile_total", result="error") == 0
@@ -34,15 +33,14 @@ def test_series_are_added_up(op):
     ],
     ids=["name", "part of a histogram", "label", "bound"],
 )
-def test_what_there_is_not_is_an_error(op, name, labels, told):
-    """A zero would let a test pass that tests nothing."""
+def test_unknown_metric_label_or_bucket_raises(op, name, labels, told):
+    """Returning zero would let a wrong test pass."""
     op.drain()
     with pytest.raises(LookupError) as caught:
         op.metric(name, **labels)
     assert told in str(caught.value)
 
 
-def test_nothing_is_counted_before_the_start(op):
-    """The error says what to do."""
+def test_reading_a_metric_before_the_start_raises(op):
     with pytest.raises(LookupError, match="call drain"):
         op.metric("workqueue_depth")

@@ -1,4 +1,4 @@
-"""Where a door is: one grammar for all options."""
+"""Test parsing listener addresses and URLs."""
 
 import pytest
 
@@ -18,8 +18,7 @@ from opkit._endpoints.server.address import Address, parse_address, parse_url
         ("[fe80::1%eth0]:8080", ("fe80::1%eth0", 8080), "[fe80::1%eth0]:8080"),
     ],
 )
-def test_an_address_is_a_port_and_perhaps_a_host(text, place, shown):
-    """Loopback without a host; and it is shown as it can be typed."""
+def test_address_is_a_port_with_an_optional_host(text, place, shown):
     address = parse_address(text, "--metrics")
     assert address == Address(*place)
     assert str(address) == shown
@@ -28,8 +27,7 @@ def test_an_address_is_a_port_and_perhaps_a_host(text, place, shown):
 @pytest.mark.parametrize(
     "text", ["", ":", "host", "host:", ":65536", ":x", "::1:8080", "[]:8080", "http://x:80", "a/b:80", " :80", ":٨٠"]
 )
-def test_what_is_no_address_is_told_with_its_option(text):
-    """And with one that is."""
+def test_invalid_address_error_names_the_option_and_the_value(text):
     with pytest.raises(ValueError, match="--metrics needs an address like ") as raised:
         parse_address(text, "--metrics")
     assert repr(text) in str(raised.value)
@@ -46,16 +44,14 @@ def test_what_is_no_address_is_told_with_its_option(text):
         ("http://localhost/healthz", (("localhost", 80), "/healthz")),
     ],
 )
-def test_what_a_url_leaves_out_has_a_default(url, place):
-    """Loopback, since the answer is not for everybody; and port 0 is any that is free."""
+def test_omitted_url_parts_get_defaults(url, place):
     assert parse_url(url, "--liveness", "/healthz") == place
 
 
 @pytest.mark.parametrize(
     "url", ["http://:99999/x", "http://:x/", ":8080", "https://:8080/healthz", "", "http://:80/{x}", "http://[::1"]
 )
-def test_a_url_that_cannot_be_served_is_told_with_its_option(url):
-    """And with one that can."""
+def test_invalid_url_error_names_the_option_and_the_value(url):
     with pytest.raises(ValueError, match="--liveness needs a URL like http://") as raised:
         parse_url(url, "--liveness", "/healthz")
     assert repr(url) in str(raised.value)

@@ -1,4 +1,4 @@
-"""What the tests of the state share: widgets, and questions about a running operator in virtual time."""
+"""Provide an operator in virtual time for the status API tests."""
 
 import pytest
 
@@ -11,7 +11,7 @@ WIDGETS = ("example.com", "v1", "widgets")
 
 @pytest.fixture
 def registry():
-    """One controller, whose runs fail for objects that say so."""
+    """Return a registry with one controller, which fails for objects with `spec.fail`."""
     made = opkit.Registry()
 
     @opkit.reconcile(*WIDGETS, registry=made)
@@ -23,7 +23,7 @@ def registry():
 
 
 class Seen:
-    """An operator in virtual time, and what is seen of it."""
+    """Query the status of an operator that runs in virtual time."""
 
     def __init__(self, op):
         self.op = op
@@ -31,7 +31,7 @@ class Seen:
         self.state = OperatorStatus(self.operator)
 
     def ask(self, method, *args):
-        """Ask the state in the operator's loop."""
+        """Call a method of the status in the operator's event loop."""
 
         async def ask():
             found = getattr(self.state, method)(*args)
@@ -42,13 +42,13 @@ class Seen:
         return task.result()
 
     def controller(self, name="widgets"):
-        self.op.advance(1)  # an overview is given to all who ask within half a second
+        self.op.advance(1)  # the overview is cached for half a second
         return next(one for one in self.ask("overview")["controllers"] if one["controller"] == name)
 
 
 @pytest.fixture
 def seen(registry):
-    """Look at an operator in virtual time."""
+    """Return a function that starts an operator and wraps it in `Seen`."""
     injectors = []
 
     def seen(handlers=registry, **options):

@@ -1,4 +1,4 @@
-"""Who may ask for the state."""
+"""Test authentication for the status API."""
 
 import asyncio
 
@@ -18,7 +18,7 @@ def refusal(guard, caller="10.0.0.1", now=0.0, **given):
 
 
 def signed_in(guard, now=0.0, token="secret", host="localhost:8080"):
-    """The cookie of a browser that has signed in, as it sends it."""
+    """Sign in, and return the Cookie header that a browser would send."""
     return guard.cookie(headers_of(host, token), now).partition(";")[0]
 
 
@@ -38,27 +38,25 @@ HOSTS = [
 
 @pytest.mark.rule("16.5")
 @pytest.mark.parametrize(("host", "status"), HOSTS)
-def test_a_request_has_to_be_meant_for_this_host(host, status):
-    """Else a web page of anybody could have its visitor's browser ask."""
+def test_host_header_must_be_loopback_or_allowed(host, status):
+    """This prevents DNS rebinding."""
     assert refusal(Authenticator(["shop.example"]), host=host) == status
 
 
-def test_what_holds_no_state_needs_only_the_right_host():
-    """A browser has to get the page before anybody can type a token."""
+def test_host_can_be_checked_without_a_token():
+    """A browser must load the page before the user can enter a token."""
     guard = Authenticator(token="secret")
     assert guard.misdirection(headers_of()) is None
     assert guard.misdirection(headers_of("evil.example"))[0] == 421
 
 
-def test_the_token_is_needed_where_there_is_one():
-    """The right one, as a bearer token."""
+def test_configured_token_is_required_as_a_bearer_token():
     guard = Authenticator(token="secret")
     assert [refusal(guard, token=one) for one in (None, "wrong", "secret ", "sécret")] == [401, 401, None, 401]
 
 
 @pytest.mark.rule("16.5")
-def test_ten_wrong_tokens_a_minute_are_enough():
-    """From then on that caller has to wait, with the right one too; others don't."""
+def test_client_is_rate_limited_after_ten_wrong_tokens_a_minute():
     guard = Authenticator(token="secret")
     assert [refusal(guard, token="wrong", now=float(now)) for now in range(11)] == [401] * 10 + [429]
     assert refusal(guard, token="secret", now=30.0) == 429
@@ -66,8 +64,7 @@ def test_ten_wrong_tokens_a_minute_are_enough():
     assert refusal(guard, token="secret", now=61.0) is None
 
 
-def test_wrong_tokens_at_the_same_time_are_counted_too():
-    """The API server takes its time to judge, and is asked no more often for that."""
+def test_concurrent_wrong_tokens_are_rate_limited_before_review():
     asked = []
 
     async def judge(token, now):
@@ -88,8 +85,8 @@ def test_wrong_tokens_at_the_same_time_are_counted_too():
     ("caller", "status"),
     [("2001:db8::2", 429), ("2001:db8::ffff:0:1%eth0", 429), ("2001:db8:0:1::1", None), ("::ffff:10.0.0.2", None)],
 )
-def test_a_network_of_ipv6_is_one_caller(caller, status):
-    """Each machine there has more addresses than it could ever use."""
+def test_ipv6_clients_are_rate_limited_by_network(caller, status):
+    """A single host can use any address in its /64."""
     guard = Authenticator(token="secret")
     for number in range(5):
         refusal(guard, token="wrong", caller=f"2001:db8::{number}")
@@ -99,8 +96,7 @@ def test_a_network_of_ipv6_is_one_caller(caller, status):
     assert refusal(guard, token="secret", caller=caller) == status
 
 
-def test_callers_are_not_remembered_for_ever():
-    """Or they would fill the memory."""
+def test_number_of_tracked_clients_is_bounded():
     guard = Authenticator(token="secret")
 
     async def main():
@@ -112,8 +108,7 @@ def test_callers_are_not_remembered_for_ever():
 
 
 @pytest.mark.rule("16.5")
-def test_a_browser_that_has_signed_in_is_let_in():
-    """By a cookie that only it sends, which tells nobody the token. It ends after twelve hours."""
+def test_session_cookie_hides_the_token_and_expires_after_12_hours():
     guard = Authenticator(token="secret")
     cookie, *attributes = guard.cookie(headers_of(token="secret"), 0.0).split("; ")
     assert set(attributes) == {"Max-Age=43200", "Path=/", "HttpOnly", "SameSite=Strict"}
@@ -122,13 +117,12 @@ def test_a_browser_that_has_signed_in_is_let_in():
     assert refusal(guard, cookie=cookie, now=43200.0) == 401
 
 
-def test_a_cookie_goes_only_by_tls_where_there_is_tls():
-    """Else a browser would show it to whoever listens in."""
+def test_cookie_is_secure_with_tls():
     assert "; Secure" in Authenticator(token="secret", has_tls=True).cookie(headers_of(token="secret"), 0.0)
 
 
-def test_operators_on_one_host_have_cookies_of_their_own():
-    """A browser sends those of a host to all of its ports."""
+def test_cookie_name_differs_by_port():
+    """Browsers send a host's cookies to all of its ports."""
     guard = Authenticator(["shop.example"], "secret")
     names = [
         signed_in(guard, host=host).partition("=")[0]
@@ -141,13 +135,13 @@ def test_operators_on_one_host_have_cookies_of_their_own():
 
 
 @pytest.mark.parametrize("host", ["localhost:8;x", "localhost:8=9", "localhost:8\u0661"])
-def test_nothing_strange_gets_into_the_name_of_a_cookie(host):
-    """The host's name is checked, its port is anything."""
+def test_invalid_port_is_omitted_from_the_cookie_name(host):
+    """The Host check covers the name but not the port."""
     assert signed_in(Authenticator(token="secret"), host=host).startswith("opkit-session=")
 
 
-def test_wrong_and_old_cookies_are_no_wrong_tokens():
-    """A page that was left open asks again and again. Who has signed in is not kept out by others' guesses."""
+def test_rate_limit_ignores_stale_cookies_and_spares_valid_sessions():
+    """An open tab keeps sending its stale cookie."""
     guard = Authenticator(token="secret")
     cookie = signed_in(guard)
     assert {refusal(guard, cookie="opkit-session-8080=old") for _ in range(20)} == {401}
@@ -156,16 +150,14 @@ def test_wrong_and_old_cookies_are_no_wrong_tokens():
     assert refusal(guard, cookie=cookie) is None
 
 
-def test_sessions_are_not_remembered_for_ever():
-    """The oldest go first."""
+def test_oldest_session_is_evicted_at_the_limit():
     guard = Authenticator(token="secret")
     cookies = [signed_in(guard) for _ in range(1001)]
     assert [refusal(guard, cookie=cookies[number]) for number in (0, 1, 1000)] == [401, None, None]
 
 
 @pytest.mark.rule("16.5")
-def test_a_session_ends_with_its_token():
-    """Each request is judged as if the token had come with it."""
+def test_session_ends_when_its_token_is_revoked():
     refused = []
 
     async def judge(token, now):
@@ -178,8 +170,7 @@ def test_a_session_ends_with_its_token():
     assert refusal(guard, cookie=cookie) == 401
 
 
-def test_without_a_token_there_is_nothing_to_sign_in_with():
-    """Where everybody may ask, and for a browser that has a session."""
+def test_no_cookie_is_issued_without_a_bearer_token():
     assert Authenticator().cookie(headers_of(), 0.0) is None
     guard = Authenticator(token="secret")
     assert guard.cookie(headers_of(cookie=signed_in(guard)), 0.0) is None

@@ -1,4 +1,4 @@
-"""What it costs to look: no answer holds the loop for long, however many objects there are."""
+"""Test that status requests do not block the event loop, however many objects exist."""
 
 import types
 
@@ -13,7 +13,7 @@ MANY = 1100
 
 @pytest.fixture
 def turns(monkeypatch):
-    """What is done in each turn of the loop: how many objects are looked at, and how many rows made."""
+    """Count the bodies read and rows built in each iteration of the event loop."""
     found = [{"bodies": 0, "rows": 0}]
 
     def counted(what, function):
@@ -34,8 +34,7 @@ def turns(monkeypatch):
 
 
 @pytest.mark.rule("16.12")
-def test_a_page_is_made_in_slices(seen, turns):
-    """Whether few objects match, or all of them."""
+def test_listing_objects_yields_to_the_event_loop(seen, turns):
     look = seen()
     for number in range(MANY):
         look.op.add("widgets", f"w{number}")

@@ -1,4 +1,4 @@
-"""What is told of an object, after real situations in virtual time."""
+"""Test the descriptions of an object's decisions."""
 
 import asyncio
 
@@ -12,13 +12,12 @@ WIDGET = ("widgets", "a")
 
 
 def told(look):
-    """The sentences, without what a run took."""
+    """Return the decision lines of the object, without durations."""
     look.op.drain()
     return [line["text"].replace(" for 0 ms", "") for line in look.ask("explain", *WIDGET[:1], None, "a")["told"]]
 
 
-def test_a_change_of_what_rests_makes_a_run_of_its_own(seen):
-    """Though the resync was planned, in some hours: that run has not been due anyway."""
+def test_change_is_not_reported_as_merged_into_a_distant_resync(seen):
     look = seen()
     look.op.add("widgets", "a")
     look.op.drain()
@@ -28,8 +27,7 @@ def test_a_change_of_what_rests_makes_a_run_of_its_own(seen):
     assert "Reconcile ran because the object changed: success" in told(look)
 
 
-def test_what_is_sooner_than_planned_is_told(seen):
-    """With its time, as if nothing had been planned."""
+def test_trigger_before_the_next_resync_is_shown_as_scheduled(seen):
     look = seen()
     look.op.add("widgets", "a")
     look.op.drain()
@@ -37,8 +35,7 @@ def test_what_is_sooner_than_planned_is_told(seen):
     assert told(look)[-1] == "Reconcile scheduled in 1 min because it was triggered manually"
 
 
-def test_a_change_during_a_run_joins_the_one_before(seen):
-    """Both are seen by the same run; how often that was stands apart from what it was."""
+def test_triggers_during_a_run_are_shown_as_merged_with_a_count(seen):
     look = seen()
     with look.op.hold("reconcile"):
         look.op.add("widgets", "a")
@@ -50,8 +47,7 @@ def test_a_change_during_a_run_joins_the_one_before(seen):
         assert told(look)[-2:] == [joined, f"{joined} (2 more times)"]
 
 
-def test_nothing_is_to_run_for_what_is_gone(seen):
-    """Neither what was planned, nor anything for the deletion: there is no delete handler."""
+def test_deleted_object_shows_no_next_reconcile(seen):
     look = seen()
     look.op.add("widgets", "a", spec={"fail": "no"})
     look.op.drain()
@@ -61,8 +57,7 @@ def test_nothing_is_to_run_for_what_is_gone(seen):
     assert not any("Next reconcile" in line for line in told(look))
 
 
-def test_the_delete_handler_runs_because_of_the_deletion(seen, registry):
-    """There is no trigger for that, and nothing has changed."""
+def test_delete_handler_run_names_the_deletion_as_its_cause(seen, registry):
 
     @opkit.delete(*WIDGETS, registry=registry)
     async def gone():

@@ -1,4 +1,4 @@
-"""One object, and why it runs or does not."""
+"""Test the status API's explanation of one object."""
 
 import pytest
 
@@ -6,8 +6,7 @@ import opkit
 from opkit._endpoints.status.explain import UnknownObject
 
 
-def test_decisions_have_times_of_day(seen):
-    """Beside those of the clock; and controllers are called as in the overview."""
+def test_decisions_have_wall_clock_times_and_controller_names(seen):
     look = seen()
     look.op.add("widgets", "a")
     look.op.drain()
@@ -19,8 +18,7 @@ def test_decisions_have_times_of_day(seen):
 
 
 @pytest.mark.rule("16.6")
-def test_nothing_of_the_body_is_shown(seen):
-    """Neither what its author has written, nor labels and annotations."""
+def test_spec_labels_and_annotations_are_not_shown(seen):
     look = seen()
     look.op.add("widgets", "a", spec={"k": "s3cret"}, labels={"l": "s3cret"}, annotations={"a": "s3cret"})
     look.op.drain()
@@ -28,16 +26,14 @@ def test_nothing_of_the_body_is_shown(seen):
 
 
 @pytest.mark.parametrize("name", ["widgets", "widget", "Widget", "widgets.example.com", "widgets.v1.example.com"])
-def test_a_resource_is_named_as_everywhere(seen, name):
-    """Plural, singular or kind, with its group or without."""
+def test_resource_can_be_named_by_plural_singular_or_kind(seen, name):
     look = seen()
     look.op.add("widgets", "a")
     look.op.drain()
     assert look.ask("explain", name, None, "a")["namespace"] == "default"
 
 
-def test_what_is_gone_can_be_explained(seen):
-    """By its name, and without its namespace too."""
+def test_deleted_object_can_be_explained(seen):
     look = seen()
     look.op.add("widgets", "a", namespace="shop")
     look.op.drain()
@@ -48,8 +44,7 @@ def test_what_is_gone_can_be_explained(seen):
     assert found["decisions"][-1]["type"] == "DELETED"
 
 
-def test_where_there_is_nothing_it_says_why_that_can_be(seen, registry):
-    """Not served, not for handlers, in another namespace, not selected, or not there."""
+def test_unknown_object_error_gives_the_possible_reasons(seen, registry):
 
     @opkit.reconcile("v1", "configmaps", label_selector="a=b", owns=[("v1", "secrets")], registry=registry)
     async def configured():
@@ -79,8 +74,8 @@ def test_where_there_is_nothing_it_says_why_that_can_be(seen, registry):
 
 
 @pytest.mark.rule("16.6")
-def test_messages_are_cut_and_can_be_hidden(seen):
-    """They may hold what a handler has read."""
+def test_messages_are_truncated_and_can_be_hidden(seen):
+    """They may contain data that a handler has read."""
     look = seen()
     look.op.add("widgets", "a", spec={"fail": "x" * 1000})
     look.op.drain()

@@ -1,10 +1,10 @@
-"""What is wrong, with the objects that fail for it."""
+"""Test grouping failing objects by error."""
 
 WORDS = ["alpha", "bravo", "charlie", "delta", "echo", "foxtrot", "golf", "hotel"]
 
 
-def test_only_the_most_frequent_ways_are_told(seen):
-    """An outage can have hundreds of them, and a page looks each second."""
+def test_only_the_fifty_most_frequent_errors_are_returned(seen):
+    """An outage can cause hundreds of them, and the web UI polls every second."""
     look = seen()
     reasons = [f"{one} {other}" for one in WORDS for other in WORDS]
     for number, reason in enumerate([*reasons, reasons[-1]]):

@@ -1,4 +1,4 @@
-"""Pages of objects."""
+"""Test filtering and paginating objects in the status API."""
 
 import pytest
 
@@ -11,8 +11,8 @@ def names(look, **query):
     return [one["name"] for one in look.ask("objects", Query.parse(query))["objects"]]
 
 
-def test_objects_are_found_by_state_and_name(seen):
-    """In the order in which they came; failing and terminating ones are in one of the other states as well."""
+def test_objects_can_be_filtered_by_state_name_and_controller(seen):
+    """Failing and terminating objects are also in one of the other states."""
     look = seen()
     look.op.add("widgets", "good")
     look.op.add("widgets", "bad", spec={"fail": "no such thing"})
@@ -31,8 +31,7 @@ def test_objects_are_found_by_state_and_name(seen):
     assert names(look, controller="others") == []
 
 
-def test_a_row_says_how_it_stands(seen):
-    """What fails: with its message, and the attempt that comes next."""
+def test_row_of_a_failing_object_has_its_message_and_next_attempt(seen):
     look = seen()
     look.op.add("widgets", "bad", spec={"fail": "no such thing"})
     look.op.drain()
@@ -42,8 +41,7 @@ def test_a_row_says_how_it_stands(seen):
     assert row["due_in"] > 0 and row["since"].startswith("2030-01-01T00:00:00")
 
 
-def test_pages_follow_one_another(seen):
-    """Each object once, over all controllers, though others come meanwhile."""
+def test_pagination_returns_each_object_once_while_others_are_added(seen):
     registry = opkit.Registry()
     for number, controller in enumerate(("one", "two")):
         opkit.reconcile(*WIDGETS, controller=controller, on_update=lambda new, old: True, registry=registry)(
@@ -73,8 +71,8 @@ async def nothing_else():
     pass
 
 
-def test_the_delete_handler_is_seen_at_work(seen, registry):
-    """Its object is gone by then."""
+def test_running_delete_handler_is_listed(seen, registry):
+    """The object no longer exists at that point."""
 
     @opkit.delete(*WIDGETS, registry=registry)
     async def gone():
@@ -92,8 +90,7 @@ def test_the_delete_handler_is_seen_at_work(seen, registry):
 
 
 @pytest.mark.parametrize("after", ["widgets", "widgets -1 x", "widgets \u0661 x", f"widgets {'9' * 5000} x"])
-def test_a_place_that_was_never_given_is_none(after):
-    """It begins at the beginning: who asks gets objects, and the log no error."""
+def test_invalid_cursor_starts_at_the_first_page(after):
     assert Query(after=after).place == ("", -1, "")
 
 
@@ -107,8 +104,7 @@ def test_a_place_that_was_never_given_is_none(after):
         ({"sort": "name"}, "unknown parameter 'sort'"),
     ],
 )
-def test_a_wrong_question_is_told(query, message):
-    """In one line."""
+def test_invalid_query_is_rejected(query, message):
     with pytest.raises(ValueError) as raised:
         Query.parse(query)
     assert str(raised.value) == message

@@ -1,4 +1,4 @@
-"""The operator in numbers."""
+"""Test the overview of the status API."""
 
 import pytest
 
@@ -13,8 +13,8 @@ def numbers(one):
 
 
 @pytest.mark.rule("16.7")
-def test_each_request_is_in_one_state(seen):
-    """Running, due and scheduled ones are all that there are; what waits behind a run counts with it."""
+def test_each_object_is_either_running_due_or_scheduled(seen):
+    """A request that waits for a run of the same object is counted with that run."""
     settings = opkit.Settings()
     settings.parallel.limit = 2
     look = seen(settings=settings)
@@ -33,8 +33,7 @@ def test_each_request_is_in_one_state(seen):
 
 
 @pytest.mark.rule("16.7")
-def test_what_fails_counts_once(seen):
-    """However often it is retried."""
+def test_failing_object_counts_once_despite_retries(seen):
     look = seen()
     look.op.add("widgets", "a", spec={"fail": "no"})
     look.op.advance(60)
@@ -43,8 +42,7 @@ def test_what_fails_counts_once(seen):
 
 
 @pytest.mark.rule("16.12")
-def test_no_object_is_looked_at(seen, monkeypatch):
-    """An overview costs the same with one object as with many, but for their requests."""
+def test_overview_reads_no_object_from_the_cache(seen, monkeypatch):
     look = seen()
     look.op.add("widgets", "a")
     look.op.drain()
@@ -53,8 +51,7 @@ def test_no_object_is_looked_at(seen, monkeypatch):
     monkeypatch.undo()
 
 
-def test_only_selected_objects_count(seen):
-    """Also where controllers share a watch that shows more."""
+def test_only_selected_objects_count_with_a_shared_watch(seen):
     registry, settings = opkit.Registry(), opkit.Settings()
     settings.watch.strategy = WatchStrategy.SHARED
     for controller in ("one", "two"):
@@ -70,16 +67,14 @@ async def nothing():
     pass
 
 
-def test_standby_is_told(seen):
-    """And never as if all were well."""
+def test_standby_phase_is_reported(seen):
     look = seen()
     look.op.lose_leadership()
     operator = look.ask("overview")["operator"]
     assert (operator["phase"], operator["leads"]) == ("standby", False)
 
 
-def test_what_the_server_does_not_have_is_told(seen):
-    """A planned controller is there from the beginning."""
+def test_controller_without_a_crd_is_reported_as_not_served(seen):
     look = seen()
     look.op.delete(("customresourcedefinitions", "widgets.example.com"))
     look.op.advance(60)

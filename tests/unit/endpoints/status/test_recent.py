@@ -1,4 +1,4 @@
-"""What controllers did in the last minutes."""
+"""Test the recent rates and quantiles of controllers."""
 
 import pytest
 
@@ -6,8 +6,7 @@ from opkit._core.counters import Counters
 from opkit._endpoints.status.recent import INTERVAL, Recent, quantile
 
 
-def test_rates_are_those_of_the_last_five_minutes():
-    """What was before does not count any more."""
+def test_rates_cover_the_last_five_minutes():
     counters = Counters([("web", "reconcile")])
     stats, recent = counters.controllers["web"], Recent(counters)
 
@@ -27,8 +26,7 @@ def test_rates_are_those_of_the_last_five_minutes():
     assert (pace.runs_per_minute, pace.failures_per_minute) == (pytest.approx(12), pytest.approx(12))
 
 
-def test_a_young_operator_is_not_reckoned_up():
-    """One run in its first second is no sixty a minute."""
+def test_rate_is_not_extrapolated_right_after_the_start():
     counters = Counters([("web", "reconcile")])
     stats, recent = counters.controllers["web"], Recent(counters)
     recent.note(100.0)
@@ -48,6 +46,5 @@ def test_a_young_operator_is_not_reckoned_up():
         (0.99, (50, 0, 50), 2.0),
     ],
 )
-def test_a_quantile_is_estimated_as_by_prometheus(share, counts, value):
-    """Evenly within a bound; above the last one, that bound."""
+def test_quantile_is_interpolated_as_in_prometheus(share, counts, value):
     assert quantile(share, (1.0, 2.0), counts) == (value if value is None else pytest.approx(value))

@@ -1,4 +1,4 @@
-"""Tokens of Kubernetes: the API server says whose they are, and whether these users may see the state."""
+"""Test authorizing status API requests with TokenReview and SubjectAccessReview."""
 
 import asyncio
 import datetime
@@ -15,7 +15,7 @@ from opkit.errors import Unreachable
 
 
 class Server:
-    """What an API server answers to the two questions."""
+    """Fake an API server's responses to both reviews."""
 
     def __init__(self, users=("ann", "bob"), allowed=("ann",), error=None):
         self.users, self.allowed, self.error = users, allowed, error
@@ -40,8 +40,7 @@ def ask(cluster, token):
     return asyncio.run(asker(cluster)(token))
 
 
-def test_the_server_says_who_may_see_it():
-    """Who is known and has the right; it is asked about the user as a whole."""
+def test_access_review_includes_all_user_attributes():
     server = Server()
     assert ask(server, "token-of-ann") is None
     assert server.asked == [
@@ -59,22 +58,21 @@ def test_the_server_says_who_may_see_it():
     ]
 
 
-def test_who_is_refused_reads_what_is_missing():
-    """A token that nobody has, and a user without the right."""
+def test_unknown_token_gets_401_and_unauthorized_user_403():
     assert ask(Server(), "token-of-eve") == (401, "invalid token")
     assert ask(Server(), "token-of-bob") == (403, "bob is not authorized: it needs the verb get on the path /opkit")
 
 
 @pytest.mark.parametrize("token", ["", "sécret"])
-def test_what_can_be_no_token_is_not_asked_about(token):
-    """The server would call the question wrong, not the token."""
+def test_malformed_token_is_rejected_without_a_review(token):
+    """The server would reject the review request instead of the token."""
     server = Server()
     assert ask(server, token)[0] == 401
     assert not server.asked
 
 
-def test_a_server_that_gives_no_answer_is_told_of_once(caplog):
-    """In one line; and again when it is about something else. Who asks learns nothing of the cluster."""
+def test_unreachable_server_is_logged_once_per_outage(caplog):
+    """The response reveals nothing about the cluster."""
     caplog.set_level(logging.WARNING, "opkit.doors")
     server = Server(error=Unreachable("no response from 10.1.2.3"))
     review = asker(server)
@@ -92,8 +90,7 @@ def test_a_server_that_gives_no_answer_is_told_of_once(caplog):
     ] * 2
 
 
-def test_a_server_that_does_not_know_reviews_is_told_of_plainly(caplog):
-    """As the simulated one, and one without this API."""
+def test_missing_review_api_is_logged_with_an_alternative(caplog):
     store = Store(lambda: datetime.datetime.now(datetime.UTC), random.Random(0))
     assert ask(SimulatedCluster(store), "any")[0] == 500
     (record,) = caplog.records
@@ -102,13 +99,13 @@ def test_a_server_that_does_not_know_reviews_is_told_of_plainly(caplog):
     )
 
 
-def test_before_there_is_a_connection_nobody_is_let_in():
-    """The door opens before the operator has logged in."""
+def test_tokens_are_rejected_until_the_operator_is_connected():
+    """The listener opens before the operator has logged in."""
     assert ask(None, "token-of-ann") == (500, "the operator is not connected yet")
 
 
 class Asked:
-    """Counts the questions."""
+    """Record the reviewed tokens, and return a fixed result."""
 
     def __init__(self, refusal=None):
         self.refusal = refusal
@@ -122,8 +119,7 @@ class Asked:
 
 @pytest.mark.rule("16.5")
 @pytest.mark.parametrize(("refusal", "seconds"), [(None, 60), ((401, "no"), 5), ((403, "no"), 5), ((500, "no"), 5)])
-def test_verdicts_are_remembered(refusal, seconds):
-    """Those that let in for a minute, others for as long as it takes to try again."""
+def test_success_is_cached_for_a_minute_and_failure_for_five_seconds(refusal, seconds):
     asked = Asked(refusal)
     reviews = Reviews(asked)
 
@@ -134,8 +130,7 @@ def test_verdicts_are_remembered(refusal, seconds):
     assert len(asked.tokens) == 2
 
 
-def test_requests_that_come_together_are_one_question():
-    """A page begins with several of them."""
+def test_concurrent_requests_share_one_review():
     asked = Asked()
     reviews = Reviews(asked)
 
@@ -146,8 +141,7 @@ def test_requests_that_come_together_are_one_question():
     assert sorted(asked.tokens) == ["a", "b"]
 
 
-def test_verdicts_are_not_remembered_for_ever():
-    """Or those who guess would fill the memory."""
+def test_review_cache_is_bounded():
     reviews = Reviews(Asked((401, "no")))
 
     async def main():
