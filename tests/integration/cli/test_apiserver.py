@@ -1,4 +1,4 @@
-"""`opkit apiserver`: it serves, keeps its state, and ends on a signal."""
+"""Test that `opkit apiserver` serves requests, persists its state and exits on a signal."""
 
 import contextlib
 import signal
@@ -18,7 +18,7 @@ CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: first}\ndata: {a
 
 @pytest.fixture
 def start(tmp_path):
-    """Start it in a process of its own; gives the process once it listens. All are ended."""
+    """Return a function that starts the server in a subprocess and waits until it listens."""
     running = []
 
     def run(*args):
@@ -40,15 +40,13 @@ def connect(tmp_path):
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_it_ends_on_a_signal(start, number):
-    """The first signal ends it, with status 0."""
+def test_signal_exits_with_status_0(start, number):
     process = start()
     process.send_signal(number)
     assert process.wait(10) == 0
 
 
 def test_applied_objects_and_changes_survive_a_restart(start, tmp_path):
-    """What --apply names is there from the start; --data keeps everything between runs."""
     (tmp_path / "map.yaml").write_text(CONFIG_MAP)
     process = start("--data", tmp_path / "state", "--apply", tmp_path / "map.yaml")
     first = "/api/v1/namespaces/default/configmaps/first"
@@ -63,8 +61,7 @@ def test_applied_objects_and_changes_survive_a_restart(start, tmp_path):
         assert api.get(first).ok(200)["data"] == {"a": "b"}
 
 
-def test_kubeconfig_names_the_server(start, tmp_path):
-    """The kubeconfig is complete, and private."""
+def test_kubeconfig_is_private_and_points_to_the_server(start, tmp_path):
     start()
     config = yaml.safe_load((tmp_path / "kc").read_text())
     assert config["clusters"][0]["cluster"]["server"].startswith("http://127.0.0.1:")
@@ -78,8 +75,7 @@ def test_kubeconfig_names_the_server(start, tmp_path):
         pytest.param("state", "nonsense", "--data", id="state"),
     ],
 )
-def test_bad_files_are_one_clear_line(tmp_path, name, text, option):
-    """What can't be used is named, with status 1 and without a traceback."""
+def test_invalid_file_is_reported_in_one_line(tmp_path, name, text, option):
     path = tmp_path / name
     path.write_text(text)
     result = CliRunner().invoke(apiserver, [option, str(path)])
@@ -87,8 +83,7 @@ def test_bad_files_are_one_clear_line(tmp_path, name, text, option):
     assert len(result.output.strip().splitlines()) == 1
 
 
-def test_options_are_checked():
-    """A port is a number, what is applied exists: status 2."""
+def test_invalid_options_exit_with_status_2():
     for args in (["--port", "99999"], ["--apply", "/does/not/exist"]):
         assert CliRunner().invoke(apiserver, args).exit_code == 2
 

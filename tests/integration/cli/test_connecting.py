@@ -1,4 +1,4 @@
-"""Which cluster a command means: `--kubeconfig` and `--context`."""
+"""Test selecting a cluster with `--kubeconfig` and `--context`."""
 
 import os
 import subprocess
@@ -37,7 +37,7 @@ def cluster():
 
 
 def with_contexts(cluster, path):
-    """A kubeconfig whose current context leads nowhere; the other one is called `right`."""
+    """Write a kubeconfig with an unreachable current context and a working one named `right`."""
     config = yaml.safe_load(cluster.kubeconfig.read_text())
     (context,) = config["contexts"]
     config["clusters"].append({"name": "nowhere", "cluster": {"server": "http://127.0.0.1:9"}})
@@ -46,14 +46,12 @@ def with_contexts(cluster, path):
     path.write_text(yaml.safe_dump(config))
 
 
-def test_kubeconfig_is_taken_instead_of_the_environments(run, cluster):
-    """The file that is named on the command line wins."""
+def test_kubeconfig_option_overrides_the_environment(run, cluster):
     result = run("--kubeconfig", str(cluster.kubeconfig), "--until-idle", KUBECONFIG="/nowhere")
     assert result.returncode == 0 and "kube-system" in result.stdout
 
 
-def test_context_is_taken_instead_of_the_current_one(run, cluster, tmp_path):
-    """Of a file named here or by the environment."""
+def test_context_option_overrides_the_current_context(run, cluster, tmp_path):
     with_contexts(cluster, tmp_path / "config")
     result = run("--kubeconfig", "config", "--context", "right", "--until-idle")
     assert result.returncode == 0 and "kube-system" in result.stdout
@@ -72,13 +70,11 @@ def test_context_is_taken_instead_of_the_current_one(run, cluster, tmp_path):
     ],
     ids=str,
 )
-def test_what_is_missing_is_told_in_one_line(run, cluster, tmp_path, arguments, said):
-    """A mistake of the caller's has status 2."""
+def test_invalid_kubeconfig_or_context_is_a_usage_error(run, cluster, tmp_path, arguments, said):
     with_contexts(cluster, tmp_path / "config")
     result = run(*arguments)
     assert result.returncode == 2 and said in result.stderr and result.stderr.count("\n") == 1
 
 
-def test_version_as_an_option(run, opkit_command):
-    """`--version` says what `version` says."""
+def test_version_option_matches_the_version_command(run, opkit_command):
     assert opkit_command("--version").stdout == opkit_command("version").stdout

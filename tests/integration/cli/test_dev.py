@@ -1,4 +1,4 @@
-"""`opkit dev`: an operator that follows its source files, on a server that stays."""
+"""Test that `opkit dev` reloads the operator on file changes and keeps the server running."""
 
 import contextlib
 import os
@@ -52,7 +52,7 @@ def reconcile(name, logger):
 
 
 class Developing:
-    """One `opkit dev` in a folder, with what it prints."""
+    """Run `opkit dev` in a folder, and capture its output."""
 
     def __init__(self, folder, *arguments, **environment):
         self.folder = folder
@@ -68,7 +68,7 @@ class Developing:
             )
 
     def said(self, text, times=1):
-        """Wait until it has said this so often; gives all."""
+        """Wait until the output contains `text` this many times, and return all of it."""
 
         def check():
             assert self.process.poll() is None or text in self.output.read_text(), self.output.read_text()
@@ -77,7 +77,7 @@ class Developing:
         return eventually(check, 60)
 
     def versions(self):
-        """The processes that it has started."""
+        """Return the PIDs of the operator processes."""
         found = subprocess.run(["pgrep", "-P", str(self.process.pid)], capture_output=True, text=True, check=False)
         return [int(pid) for pid in found.stdout.split()]
 
@@ -90,7 +90,7 @@ class Developing:
 
 @pytest.fixture
 def develop(tmp_path):
-    """Start it in a folder with these files, by their names."""
+    """Return a function that writes files and starts `opkit dev` on them."""
     with contextlib.ExitStack() as stack:
 
         def develop(files, *arguments, **environment):
@@ -104,7 +104,7 @@ def develop(tmp_path):
 
 
 class Greeting:
-    """The object of the sample, as others see it."""
+    """Read and update the sample object through the API."""
 
     PATH = "/apis/example.com/v1/namespaces/default/greetings/first"
 
@@ -128,8 +128,8 @@ class Greeting:
         self._api.close()
 
 
-def test_a_day_at_work(develop):
-    """Each change is a new version; one that can't be loaded changes nothing; objects and edits stay all the time."""
+def test_edits_are_reloaded_and_objects_are_kept(develop):
+    """An edit that fails to load leaves the previous version running."""
     project = develop({"handlers.py": HANDLERS, "words.py": "HELLO = 'Hello'", "sample.yaml": SAMPLE})
     kubeconfig = re.search(r"KUBECONFIG=(\S+)", project.said("KUBECONFIG="))[1]
     page = re.search(r"Web UI: (http://127\.0\.0\.1:\d+/)", project.said("Web UI: http"))[1]
@@ -140,7 +140,7 @@ def test_a_day_at_work(develop):
         greeting.rename("them")
         greeting.says("Hello them")
         assert b"<title>" in urllib.request.urlopen(page, timeout=10).read()
-        # The new definition gives a title to objects that have none.
+        # The new CRD defaults the title of existing objects.
         titled = HANDLERS.replace("name: str", 'name: str\n    title: str = "dear"').replace(
             "{HELLO}", "{HELLO} {spec.title}"
         )
@@ -158,8 +158,7 @@ def test_a_day_at_work(develop):
     assert "Traceback" not in project.output.read_text()
 
 
-def test_on_a_cluster_of_the_authors(develop):
-    """Only if asked for. Without handlers it waits for a change, and no operator outlives it, however it ends."""
+def test_cluster_mode_recovers_from_a_load_error_and_leaves_no_orphan(develop):
     with EmbeddedCluster() as cluster:
         project = develop(
             {"mine.py": "raise OSError('not today')"}, "mine.py", "--cluster", KUBECONFIG=str(cluster.kubeconfig)
@@ -182,15 +181,14 @@ def test_on_a_cluster_of_the_authors(develop):
         (["--no-such-flag"], "No such option"),
     ],
 )
-def test_misuse(opkit_command, arguments, told):
-    """One line each, with exit status 2."""
+def test_usage_errors_are_one_line_and_status_2(opkit_command, arguments, told):
     result = opkit_command("dev", *arguments)
     assert (result.exit_code, len(result.stderr.splitlines())) == (2, 1)
     assert told in result.stderr
 
 
-def test_handlers_that_are_nowhere(develop):
-    """No change of a file puts the command right."""
+def test_missing_handler_file_exits_with_status_2(develop):
+    """Editing a file cannot fix the command line, so `opkit dev` does not wait."""
     project = develop({}, "nowhere.py")
     assert project.process.wait(60) == 2
     assert "no such file or folder: nowhere.py" in project.output.read_text()

@@ -1,4 +1,4 @@
-"""The page of `opkit dev`: where it is, and who gets to see it."""
+"""Test the address of the web UI of `opkit dev`, and when a browser is opened."""
 
 import asyncio
 import contextlib
@@ -11,8 +11,7 @@ from opkit._cli import dev
 from opkit._endpoints.server.address import Address
 
 
-def test_the_port_is_one_to_remember(monkeypatch):
-    """Another one only if it is taken."""
+def test_default_port_is_used_unless_it_is_taken(monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         monkeypatch.setattr(dev, "PAGE_PORT", port)
@@ -30,8 +29,8 @@ def test_the_port_is_one_to_remember(monkeypatch):
         ({}, True, False),
     ],
 )
-def test_a_browser_is_for_people(monkeypatch, environment, is_terminal, has_viewer):
-    """Neither in CI nor on a server does one start, least of all one that takes the terminal."""
+def test_browser_opens_only_in_a_local_interactive_session(monkeypatch, environment, is_terminal, has_viewer):
+    """A text-mode browser would take over the terminal."""
     for name in ("DISPLAY", "WAYLAND_DISPLAY", "SSH_CONNECTION"):
         monkeypatch.delenv(name, raising=False)
     for name, value in environment.items():
@@ -41,8 +40,7 @@ def test_a_browser_is_for_people(monkeypatch, environment, is_terminal, has_view
     assert dev.has_viewer() is has_viewer
 
 
-def test_it_is_opened_once_it_answers(monkeypatch):
-    """Until then there is nothing to see, and it is opened once."""
+def test_browser_opens_once_the_port_is_listening(monkeypatch):
     looks, answers = [], dev._is_listening
 
     async def main():
@@ -78,8 +76,8 @@ def test_it_is_opened_once_it_answers(monkeypatch):
     ],
     ids=str,
 )
-def test_the_author_decides_what_is_opened(opkit_command, monkeypatch, options, scheme):
-    """Whoever names an address knows it. And the operator itself knows nothing of browsers."""
+def test_options_control_whether_a_browser_opens(opkit_command, monkeypatch, options, scheme):
+    """`--page` suppresses the browser, and browser options are not passed on to the operator."""
     urls, commands = [], []
 
     def opened(address, url):

@@ -1,4 +1,4 @@
-"""What the options of the election make of the settings in a file of handlers."""
+"""Test how the leader election options change the settings."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def reconcile():
     ],
 )
 def test_options_become_settings(write, opkit_command, arguments, expected):
-    """Who names a Lease wants an election, unless it is said to be off."""
+    """`--lease` turns on leader election unless another option turns it off."""
     write(handlers=HANDLERS)
     result = opkit_command("run", "handlers.py", "--embedded", *arguments)
     assert f"got {expected}\n" in result.output
@@ -50,15 +50,13 @@ def test_options_become_settings(write, opkit_command, arguments, expected):
         (["--leader-election", "maybe"], "'maybe' is not one of"),
     ],
 )
-def test_options_that_exclude_each_other(write, opkit_command, arguments, expected):
-    """Told before anything starts."""
+def test_invalid_election_options_are_rejected(write, opkit_command, arguments, expected):
     write(handlers=HANDLERS)
     result = opkit_command("run", "handlers.py", *arguments)
     assert result.exit_code == 2 and expected in result.output
 
 
-def test_what_is_not_given_stays_as_it_is():
-    """In the settings that somebody else has made."""
+def test_omitted_options_keep_existing_settings():
     settings = Settings()
     settings.leader_election.mode, settings.leader_election.lease_name = "single", "mine"
     ElectionOptions(None, None, "ns", None).apply(settings)

@@ -1,4 +1,4 @@
-"""The end of a process that was told to stop: it comes, whatever the author's code does then."""
+"""Test that a signal always ends the process, whatever user code does."""
 
 import signal
 import subprocess
@@ -30,7 +30,7 @@ WHERE = '@opkit.reconcile("example.com", "v1", "widgets"'
 
 BLOCKS = {
     "handler": f"{WHERE})\nasync def go(name):\n    block()\n",
-    # As in a long computation in C: Python's own signal handlers don't come to run.
+    # Like a long computation in C, this keeps Python's signal handlers from running.
     "deaf-handler": f"""
 {WHERE})
 async def go(name):
@@ -81,7 +81,7 @@ LOOPS = {"usual": "", "asyncio": "import sys\nsys.modules['uvloop'] = None\n"}
 
 
 def stopped(folder, source, signals=1):
-    """Run these handlers, and stop them once they are in: exit status, seconds, and what was said."""
+    """Send SIGTERM once a handler has started, and return the exit status, the seconds taken and the output."""
     (folder / "handlers.py").write_text(HEAD + source)
     (folder / "manifests.yaml").write_text(DEFINITION)
     with started(folder, "run", "handlers.py", "--embedded", "--apply", "manifests.yaml") as process:
@@ -96,8 +96,8 @@ def stopped(folder, source, signals=1):
 
 @pytest.mark.rule("10.9")
 @pytest.mark.parametrize("kind", BLOCKS)
-def test_what_blocks_the_loop_is_named_and_ends_with_the_process(tmp_path, kind):
-    """A loop that does not turn can't stop in order; a few seconds after the grace the process ends, and says why."""
+def test_blocked_event_loop_is_reported_and_the_process_exits(tmp_path, kind):
+    """A blocked loop cannot shut down gracefully, so the process exits shortly after the grace period."""
     status, lasted, said = stopped(tmp_path, BLOCKS[kind])
     assert status == 128 + signal.SIGTERM
     assert lasted < 20
@@ -110,8 +110,7 @@ def test_what_blocks_the_loop_is_named_and_ends_with_the_process(tmp_path, kind)
 @pytest.mark.rule("10.9")
 @pytest.mark.parametrize("kind", ["handler", "deaf-handler"])
 @pytest.mark.parametrize("loop", LOOPS)
-def test_the_second_signal_ends_what_blocks_the_loop(tmp_path, loop, kind):
-    """It does not wait for the loop either."""
+def test_second_signal_exits_even_if_the_loop_is_blocked(tmp_path, loop, kind):
     status, lasted, said = stopped(tmp_path, LOOPS[loop] + BLOCKS[kind], signals=2)
     assert status == 128 + signal.SIGTERM
     assert lasted < 4
@@ -120,8 +119,8 @@ def test_the_second_signal_ends_what_blocks_the_loop(tmp_path, loop, kind):
 
 @pytest.mark.rule("10.9")
 @pytest.mark.parametrize("loop", LOOPS)
-def test_signals_of_the_authors_own_are_heard_beside_the_stop(tmp_path, loop):
-    """`loop.add_signal_handler` takes what wakes Python on a signal; the operator shares it."""
+def test_user_signal_handlers_coexist_with_shutdown_signals(tmp_path, loop):
+    """`loop.add_signal_handler` takes over the signal wakeup file descriptor, which the operator also needs."""
     (tmp_path / "handlers.py").write_text(
         LOOPS[loop]
         + f"""
@@ -151,8 +150,8 @@ async def go(name):
 
 
 @pytest.mark.rule("10.9")
-def test_the_second_signal_does_not_wait_for_who_reads_the_output(tmp_path):
-    """A pipe that nobody empties blocks whoever writes, and holds what flushing needs."""
+def test_second_signal_exits_even_if_stdout_is_blocked(tmp_path):
+    """A full pipe blocks the writer, which holds the lock that flushing needs."""
     (tmp_path / "handlers.py").write_text(f"{HEAD}{WHERE})\nasync def go(name):\n    print('x' * 10**6)\n")
     (tmp_path / "manifests.yaml").write_text(DEFINITION)
     arguments = command(tmp_path, "run", "handlers.py", "--embedded", "--apply", "manifests.yaml")
@@ -168,8 +167,8 @@ def test_the_second_signal_does_not_wait_for_who_reads_the_output(tmp_path):
 
 
 @pytest.mark.parametrize("kind", LEFT)
-def test_what_goes_on_after_the_end_is_left_behind(tmp_path, kind):
-    """What handlers have started and left gets what is left of the grace, and a few seconds."""
+def test_leftover_threads_tasks_and_processes_do_not_block_exit(tmp_path, kind):
+    """They get the rest of the grace period plus a few seconds."""
     before, inside, expected = LEFT[kind]
     handler = f"\n{WHERE})\nasync def go(memo):\n    {inside or 'pass'}\n    print('in', flush=True)\n"
     status, lasted, said = stopped(tmp_path, before + handler)

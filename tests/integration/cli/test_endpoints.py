@@ -1,4 +1,4 @@
-"""Every endpoint responds in every mode of `opkit run`."""
+"""Test that every endpoint responds in every mode of `opkit run`."""
 
 import contextlib
 import json

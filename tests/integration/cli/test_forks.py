@@ -1,4 +1,4 @@
-"""Children of an operator: they have signals of their own, and it keeps its."""
+"""Test signal handling and exit codes in child processes of an operator."""
 
 import os
 import signal
@@ -72,10 +72,10 @@ KINDS = {
 
 
 def outcome(folder, source):
-    """Run these handlers until they have said what came of it, and a second longer; what was said before the end."""
+    """Run the handlers until one second after they print RESULT, and return the output before shutdown."""
     (folder / "handlers.py").write_text(source)
     environment = {key: value for key, value in os.environ.items() if key != "KUBECONFIG"}
-    environment["PYTHONUNBUFFERED"] = "1"  # a file is written to only now and then otherwise
+    environment["PYTHONUNBUFFERED"] = "1"  # output to a file is buffered otherwise
     with open(folder / "output", "wb") as output:
         command = [sys.executable, "-m", "opkit", "run", "handlers.py", "--embedded"]
         process = subprocess.Popen(command, env=environment, cwd=folder, stdout=output, stderr=subprocess.STDOUT)
@@ -99,8 +99,7 @@ def outcome(folder, source):
 @pytest.mark.rule("10.11")
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("loop", ["usual", "asyncio"])
-def test_signals_of_a_child_are_the_childs(tmp_path, kind, loop):
-    """A child ends by a signal as any process does; the operator hears nothing of it, and ends by its own."""
+def test_signal_to_a_child_does_not_stop_the_operator(tmp_path, kind, loop):
     without = "import sys\nsys.modules['uvloop'] = None\n" if loop == "asyncio" else ""
     body = textwrap.dedent(KINDS[kind]).strip("\n")
     said = outcome(tmp_path, without + HEAD + "def go(name):\n" + textwrap.indent(body, "    "))
@@ -121,8 +120,8 @@ def go(name):
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_signal_that_comes_with_the_fork_is_the_childs(tmp_path, number):
-    """As a pool sends it that is left as soon as it was made."""
+def test_signal_right_after_a_fork_affects_only_the_child(tmp_path, number):
+    """A pool that is closed right after its creation sends such a signal."""
     head, at, decorator = HEAD.rpartition("@")
     said = outcome(tmp_path, head + EARLY.format(number=number.name, decorator=at + decorator.strip()))
     assert f"RESULT {-number}" in said and "Stopping on" not in said
@@ -141,7 +140,7 @@ os.waitpid(pid, 0)
 
 
 def test_an_operator_may_start_while_a_thread_forks():
-    """That fork has nothing to set back."""
+    """That fork has no signal state to restore."""
     done = subprocess.run([sys.executable, "-c", LATE], capture_output=True, text=True, timeout=60, check=True)
     assert done.stderr == ""
 
@@ -186,8 +185,8 @@ def go(name):
 
 @pytest.mark.rule("10.11")
 @pytest.mark.parametrize("function", ["def", "async def"])
-def test_a_forked_child_ends_where_its_handler_ends(tmp_path, function):
-    """Nothing that leaves a handler in a child makes a second operator of it: it ends, as a program would."""
+def test_forked_child_exits_when_its_handler_returns_or_raises(tmp_path, function):
+    """Otherwise the child would continue as a second operator."""
     head, at, decorator = HEAD.rpartition("@")
     said = outcome(tmp_path, head + FORKS.format(function=function, decorator=at + decorator.strip()))
     assert "RESULT 3 1 0 1 1 0" in said and "so it is" in said and "TypeError" in said
@@ -196,8 +195,7 @@ def test_a_forked_child_ends_where_its_handler_ends(tmp_path, function):
 
 @pytest.mark.rule("10.11")
 @pytest.mark.parametrize(("function", "wait"), [("def", ""), ("async def", "await")])
-def test_a_forked_child_ends_where_any_function_ends(tmp_path, function, wait):
-    """The same for functions that are not called for one object."""
+def test_forked_child_exits_in_startup_and_poll_handlers(tmp_path, function, wait):
     said = outcome(tmp_path, HEAD + ELSEWHERE.format(function=function, wait=wait))
     assert said.count("STARTED 3") == said.count("STARTED") == 1
     assert said.count("RESULT 3") == said.count("RESULT") > 0

@@ -1,4 +1,4 @@
-"""`opkit init`: the new project works as it is."""
+"""Test that a project created by `opkit init` works without changes."""
 
 import contextlib
 import io
@@ -18,7 +18,7 @@ from tests.integration.cli.test_dev import Developing
 
 
 def run(folder, *command):
-    """Run a module in a project; gives its output. The test fails if it does."""
+    """Run a Python module in a folder, assert success and return its output."""
     done = subprocess.run([sys.executable, "-m", *command], cwd=folder, capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
@@ -26,15 +26,14 @@ def run(folder, *command):
 
 @pytest.fixture(scope="module", params=["typed", "plain"])
 def project(request, tmp_path_factory):
-    """A new project of each form."""
+    """Create a typed or a plain project."""
     folder = tmp_path_factory.mktemp(request.param)
     options = ["--plain"] if request.param == "plain" else []
     run(folder, "opkit", "init", "web-proxy", "--group", "proxies.example.org", *options)
     return folder / "web-proxy"
 
 
-def test_it_has_all_that_an_operator_needs(project):
-    """In terms of its own resource, and with nothing left of the one that the templates are about."""
+def test_project_has_all_files_and_no_template_names(project):
     files = {path.relative_to(project).as_posix() for path in project.rglob("*") if path.is_file()}
     assert files >= {
         "handlers.py",
@@ -56,24 +55,21 @@ def test_it_has_all_that_an_operator_needs(project):
     assert {f"{name}.py" for name in modules} == {one for one in files if re.fullmatch(r"(?!test_)\w+\.py", one)}
 
 
-def test_its_checks_pass(project):
-    """Its tests, the plan, the generated files; and no line is longer than formatters make them."""
+def test_project_passes_its_tests_and_checks(project):
     assert "3 passed" in run(project, "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio")
     assert "1 resource, 1 controller" in run(project, "opkit", "check")
     run(project, "opkit", "generate", "--check")
     assert max(len(line) for file in project.glob("*.py") for line in file.read_text().splitlines()) <= 88
 
 
-def test_it_runs(project):
-    """The sample is reconciled without a cluster."""
+def test_project_reconciles_its_sample_on_the_embedded_server(project):
     found = run(
         project, "opkit", "run", "--embedded", "--apply", "config/crds", "--apply", "sample.yaml", "--until-idle"
     )
     assert re.search(r"default/first +reconcile +1 +success", found)
 
 
-def test_it_can_be_developed_at_once(project):
-    """`opkit dev` needs no option."""
+def test_project_runs_with_opkit_dev_without_options(project):
     developing = Developing(project)
     with contextlib.closing(developing):
         developing.said("reconcile succeeded")
@@ -81,8 +77,7 @@ def test_it_can_be_developed_at_once(project):
         assert developing.process.wait(30) == 0
 
 
-def test_a_folder_with_something_in_it(folder, opkit_command):
-    """It is left alone."""
+def test_non_empty_directory_is_rejected_and_unchanged(folder, opkit_command):
     (folder / "shop").mkdir()
     (folder / "shop" / "mine").write_text("")
     result = opkit_command("init", "shop")
@@ -90,8 +85,7 @@ def test_a_folder_with_something_in_it(folder, opkit_command):
     assert [path.name for path in Path("shop").iterdir()] == ["mine"]
 
 
-def test_without_pydantic(folder, opkit_command, monkeypatch):
-    """There is another form."""
+def test_missing_pydantic_suggests_the_plain_template(folder, opkit_command, monkeypatch):
     monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
     result = opkit_command("init", "shop")
     assert result.exit_code == 1 and "or add --plain" in result.stderr
@@ -131,7 +125,7 @@ def test_an_invalid_source_leaves_no_project(folder, opkit_command):
 
 
 def test_an_installed_opkit_needs_only_itself_to_pack_the_wheel(tmp_path):
-    """The wheel that it came from is deleted. Nothing is downloaded."""
+    """The original wheel is deleted, and nothing is downloaded."""
     wheel, site = tmp_path / wheel_name(), tmp_path / "site"
     wheel.write_bytes(expected := build_wheel())
     run(tmp_path, "pip", "install", "--no-index", "--no-deps", "--no-compile", "--target", site, wheel)

@@ -1,4 +1,4 @@
-"""`opkit lease`: what it says of those who hold a Lease, and of those who share the objects."""
+"""Test the output of `opkit lease` for a single leader and for sharded replicas."""
 
 import datetime
 import json
@@ -15,7 +15,7 @@ HOUR = datetime.timedelta(hours=1)
 
 
 def lease(name, holder="", age=0 * HOUR, said=(), labels=(), namespace="default"):
-    """A Lease as replicas write it. It lasts for 600 s, so that no slow test finds it silent."""
+    """Return a Lease in the replicas' format. It lasts 600 s, so that it does not expire in a slow test."""
     now = datetime.datetime.now(datetime.UTC)
     record = LeaseRecord(holder, stamp(now - age), stamp(now - 30 * HOUR), 3, 600.0)
     return lease_metadata.noted(record.put_into(empty_lease(name, namespace)), dict(said), dict(labels))
@@ -38,7 +38,7 @@ def apply(cluster, folder):
 
 @pytest.fixture
 def ask(cluster, opkit_command, monkeypatch):
-    """The command, by the kubeconfig of this server, whose namespace is `default`."""
+    """Return a function that runs `opkit lease` against the server, whose kubeconfig namespace is `default`."""
     monkeypatch.setenv("KUBECONFIG", str(cluster.kubeconfig))
     monkeypatch.delenv("POD_NAMESPACE", raising=False)
     return lambda *arguments: opkit_command("lease", "--lease", *arguments)
@@ -46,7 +46,7 @@ def ask(cluster, opkit_command, monkeypatch):
 
 @pytest.fixture
 def ring(apply):
-    """Two replicas that share all config maps, and a third one that joins."""
+    """Create two replicas that share all ConfigMaps, and a third one that is joining."""
     members = {
         f"ring-{name}": ShardMember(f"{name}_0123456789", frozenset({"configmaps"})) for name in ("web-1", "web-2")
     }
@@ -58,8 +58,7 @@ def ring(apply):
     return map
 
 
-def test_a_leader_is_named(apply, ask):
-    """With the age of its last renewal; in JSON with all that the Lease says."""
+def test_leader_is_shown_as_text_and_json(apply, ask):
     body = lease("one", "web-1_0123456789")
     apply(body)
     text = ask("one").stdout
@@ -79,8 +78,7 @@ def test_a_leader_is_named(apply, ask):
     }
 
 
-def test_a_leader_that_is_gone_is_told(apply, ask):
-    """One that has not renewed its Lease leads no more, though its name is still there; one may also have left."""
+def test_expired_and_released_leases_are_reported(apply, ask):
     apply(lease("silent", "web-1_0123456789", age=25 * HOUR), lease("free", age=25 * HOUR))
     assert "It has expired (last renewed 1 d 1 h ago" in ask("silent").stdout
     assert ask("free").stdout.startswith("The Lease default/free has no holder")
@@ -95,24 +93,21 @@ def test_a_leader_that_is_gone_is_told(apply, ask):
     ],
     ids=["kubeconfig", "pod", "option"],
 )
-def test_where_the_lease_is_looked_for(apply, ask, monkeypatch, arguments, environment, namespace):
-    """Where the operator itself would look."""
+def test_lease_namespace_is_resolved_as_in_the_operator(apply, ask, monkeypatch, arguments, environment, namespace):
     apply(*(lease("here", f"{name}_0", namespace=name) for name in ("default", "kube-system", "kube-public")))
     for name, value in environment.items():
         monkeypatch.setenv(name, value)
     assert json.loads(ask("here", "--json", *arguments).stdout)["holder"] == f"{namespace}_0"
 
 
-def test_a_ring_shows_its_members(ring, ask):
-    """Those in the map with their slots, and those who are about to join."""
+def test_ring_lists_shard_counts_and_joining_members(ring, ask):
     lines = ask("ring").stdout.splitlines()
     assert lines[0] == "The ring default/ring has 128 shards, assigned by uid (shard map epoch 1)."
     assert [line.split()[:2] for line in lines[2:]] == [["web-1", "64"], ["web-2", "64"], ["web-3", "0"]]
     assert lines[4].endswith("joining")
 
 
-def test_the_owner_of_an_object(ring, apply, ask):
-    """Whoever has its slot, or holds the Lease."""
+def test_owner_option_shows_the_shard_owner_or_the_leader(ring, apply, ask):
     apply(lease("one", "web-1_0123456789"))
     apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "home", "namespace": "default"}})
     found = json.loads(ask("ring", "--owner", "configmap", "home", "--json").stdout)
@@ -134,15 +129,13 @@ def test_the_owner_of_an_object(ring, apply, ask):
     ],
     ids=["lease", "object", "resource", "word", "context"],
 )
-def test_what_is_not_there_is_told_in_one_line(ring, ask, arguments, status, said):
-    """What does not exist has another status than a mistake of the caller's."""
+def test_not_found_exits_with_3_and_usage_error_with_2(ring, ask, arguments, status, said):
     result = ask(*arguments)
     assert result.exit_code == status and said in result.stderr and result.stderr.count("\n") == 1
 
 
 @pytest.mark.parametrize("verb", ["get", "list"])
-def test_a_missing_right_is_told_with_its_rule(cluster, apply, ask, verb):
-    """In one line. That nobody may ask is no answer to who leads."""
+def test_missing_permission_is_reported_with_the_rbac_rule(cluster, apply, ask, verb):
     apply(lease("one", "web-1_0123456789"))
     message = f'User "me" cannot {verb} resource "leases" in API group "coordination.k8s.io" in the namespace "default"'
     cluster.call(lambda: cluster.faults.fail(verb, "leases").once(403, message=message))
@@ -152,8 +145,8 @@ def test_a_missing_right_is_told_with_its_rule(cluster, apply, ask, verb):
     assert f"add to a Role in the namespace default: {rule}" in result.stderr
 
 
-def test_a_server_without_leases_is_told(cluster, ask):
-    """It is another matter than a Lease that is not there."""
+def test_server_without_the_lease_api_is_reported(cluster, ask):
+    """This differs from a Lease that does not exist."""
     cluster.call(lambda: cluster.faults.fail("get", "leases").once(404, message="could not find the resource"))
     result = ask("one")
     assert result.exit_code == 1 and "the API server does not serve Leases" in result.stderr

@@ -1,4 +1,4 @@
-"""Logs that an author configures: opkit's lines go where the author sends them, and none is lost or doubled."""
+"""Test that opkit's log lines follow the user's logging configuration, without loss or duplicates."""
 
 import ast
 import json
@@ -41,7 +41,7 @@ MANIFEST = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: defa
 
 @pytest.fixture
 def said(tmp_path):
-    """What such an operator says."""
+    """Return a function that runs an operator with extra logging code and returns its stderr."""
 
     def run(at_import="", at_start="pass", in_handler="pass", options=()):
         source = HANDLERS.format(at_import=at_import, at_start=at_start, in_handler=in_handler)
@@ -77,15 +77,13 @@ def said(tmp_path):
         pytest.param({"at_import": "logging.basicConfig(force=True, level='INFO')"}, id="basic"),
     ],
 )
-def test_each_line_is_told_once(said, where):
-    """Whenever logging is configured, the failure and the handler's own line are there, once."""
+def test_each_line_is_logged_once_however_logging_is_configured(said, where):
     text = said(**where)
     assert text.count("WORDS") == 1 and text.count("go failed (attempt 1): ValueError: boom") == 1
 
 
 @pytest.mark.rule("16.10")
-def test_a_line_says_which_run_it_is_about(said):
-    """The handler's own lines as well as opkit's, so that all of one run can be found."""
+def test_handler_and_opkit_lines_share_the_run_fields(said):
     lines = [json.loads(line) for line in said(options=["--log-format", "json"]).splitlines() if line[:1] == "{"]
     own, failed, *_ = (line for line in lines if "object" in line)
     assert (own["message"], failed["message"]) == ("WORDS", "go failed (attempt 1): ValueError: boom")
@@ -94,25 +92,22 @@ def test_a_line_says_which_run_it_is_about(said):
     assert own["controller"] == "go" and own["attempt"] == 1 and re.fullmatch("[0-9a-f]{12}", own["run"])
 
 
-def test_the_first_lines_say_what_is_served(said):
-    """As soon as all of it is listed."""
+def test_cache_sync_is_logged_with_the_resources(said):
     assert "Caches synced: configmaps (1)." in said()
 
 
-def test_level_of_the_author_holds(said):
-    """Who wants only warnings gets those."""
+def test_user_log_level_is_respected(said):
     text = said(at_import=f"logging.config.dictConfig({CONFIG % 'WARNING'})")
     assert "WORDS" not in text and "boom" in text
 
 
-def test_opkit_may_be_silenced_on_purpose(said):
-    """A level that is set for opkit's loggers holds."""
+def test_level_of_the_opkit_logger_can_silence_it(said):
     text = said(at_start="logging.getLogger('opkit').setLevel(logging.CRITICAL)")
     assert "WORDS" not in text and "boom" not in text
 
 
-def test_every_logger_of_opkit_is_kept():
-    """All names under which opkit logs are known where they are kept, so that none is missing when it is made later."""
+def test_list_of_opkit_loggers_is_complete():
+    """The list protects loggers from being disabled, including those that are created later."""
     names = set()
     for path in Path(opkit.__file__).parent.rglob("*.py"):
         module = ".".join(["opkit", *path.relative_to(Path(opkit.__file__).parent).with_suffix("").parts])
@@ -123,8 +118,7 @@ def test_every_logger_of_opkit_is_kept():
     assert {name for name in names if name and name.startswith("opkit")} <= set(logs._OPKIT_LOGGERS)
 
 
-def test_what_is_off_on_purpose_stays_off(said):
-    """A logger that the author has disabled isn't switched on by what configures the others."""
+def test_explicitly_disabled_logger_stays_disabled(said):
     config = (CONFIG % "INFO").replace("{", "{'disable_existing_loggers': False, ", 1)
     text = said(at_start=f"logging.getLogger('opkit.objects').disabled = True; logging.config.dictConfig({config})")
     assert "WORDS" not in text and "Caches synced" in text
@@ -138,8 +132,7 @@ def test_what_is_off_on_purpose_stays_off(said):
         ("json", r'\{.*"process": 2.*\}'),
     ],
 )
-def test_lines_of_several_processes_are_told_apart(capsys, log_format, said):
-    """In each format: all of them write to one place."""
+def test_each_log_format_includes_the_process_number(capsys, log_format, said):
     logs.configure(log_format=logs.LogFormat(log_format), process=2)
     logging.getLogger("opkit.run").warning("words")
     assert re.fullmatch(said, capsys.readouterr().err.strip())

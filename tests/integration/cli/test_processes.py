@@ -1,4 +1,4 @@
-"""`opkit run --processes`: several processes of one operator, as people and Kubernetes meet them."""
+"""Test `opkit run --processes`."""
 
 import collections
 import contextlib
@@ -37,12 +37,12 @@ CONFIGMAPS = "/api/v1/namespaces/default/configmaps"
 
 
 class Group:
-    """One `opkit run --processes 2`."""
+    """Run `opkit run --processes 2`."""
 
     def __init__(self, folder, kubeconfig, *options, handlers=HANDLERS):
         (folder / "handlers.py").write_text(handlers)
         self.output, self.folder = folder / "output", folder
-        # Nobody finds other operators of this machine, nor they this one.
+        # A private TMPDIR isolates this operator's status socket from others on the machine.
         self.environment = {**os.environ, "KUBECONFIG": str(kubeconfig), "TMPDIR": str(folder), "POD_NAME": "shop"}
         self.environment.pop("XDG_RUNTIME_DIR", None)
         with self.output.open("wb") as output:
@@ -60,7 +60,7 @@ class Group:
         return [sys.executable, "-m", "opkit", *arguments]
 
     def ask(self, *arguments):
-        """What another command says, as JSON."""
+        """Run another opkit command, and return its JSON output."""
         command = self.command(*arguments, "-o", "json")
         return json.loads(subprocess.check_output(command, env=self.environment, cwd=self.folder, timeout=30))
 
@@ -72,7 +72,7 @@ class Group:
         return [line for line in self.lines if text in line]
 
     def working(self):
-        """The processes that take part."""
+        """Wait until both processes have joined the shard ring, and return their PIDs."""
         eventually(lambda: len(self.said("Joined the shard ring")) >= 2 or self.process.poll() is not None, 60)
         pids = self.children()
         assert len(pids) == 2, self.output.read_text()
@@ -83,7 +83,7 @@ class Group:
         return [int(pid) for pid in found.stdout.split()]
 
     def runs(self):
-        """The objects whose handler has begun, each with the process."""
+        """Return the process number, object name and PID of each started run."""
         return re.findall(r" ([12]) opkit\.objects .*/(\S+)\] reconcile: begins in (\d+)", self.output.read_text())
 
     def close(self):
@@ -103,7 +103,7 @@ def running(folder, kubeconfig, *options, **more):
 
 
 def manifests(count):
-    """ConfigMaps, and a Lease that is free: else they would have to find out first whether somebody holds it."""
+    """Yield ConfigMaps and a free Lease, which saves the initial wait for a possible holder."""
     lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "op"}, "spec": {}}
     configmap = {"apiVersion": "v1", "kind": "ConfigMap"}
     yield lease
@@ -126,7 +126,7 @@ def api(cluster):
 
 
 def get(url, method="GET", **headers):
-    """The status and the text of an answer."""
+    """Return the status and body of a response."""
     try:
         request = urllib.request.Request(url, method=method, headers=headers)
         with urllib.request.urlopen(request, timeout=10) as answer:
@@ -137,8 +137,7 @@ def get(url, method="GET", **headers):
 
 
 @pytest.mark.rule("10.12")
-def test_they_work_as_one(tmp_path):
-    """They share the objects, a server and its doors; one that is killed comes back, and the end is in order."""
+def test_processes_share_objects_and_endpoints_and_are_restarted(tmp_path):
     (tmp_path / "token").write_text("t")
     (tmp_path / "objects.yaml").write_text("\n---\n".join(map(json.dumps, manifests(20))))
     doors = ["-L", "http://127.0.0.1:0/healthz", "--metrics", ":0", "--trigger", ":0", "--trigger-token", "token"]
@@ -159,20 +158,20 @@ def test_they_work_as_one(tmp_path):
 
 
 def _are_shared(runs):
-    """Each object has a process, and each process has some. What the first one had alone has run twice."""
+    """Return whether all objects are reconciled and both processes own some. A reassigned object runs twice."""
     owners = {name: number for number, name, _ in runs}
     return len(owners) == 20 and set(owners.values()) == {"1", "2"}
 
 
 def _check_log(group):
-    """Each line begins as lines do, also beside long ones."""
+    """Assert that log lines are not interleaved, even long ones."""
     logged = [line for line in group.lines if "opkit." in line]
     assert all(re.match(r"\[[^]]+\] [012] opkit\.\w+ +\[\w+ *\] ", line) for line in logged)
     assert all(line.count("opkit.objects") <= 1 for line in logged)
 
 
 def _check_doors(group):
-    """Whoever asks sees one operator."""
+    """Assert that probes, metrics and triggers cover both processes."""
     health, metrics, triggers = (
         re.search(rf"Serving {what} at (\S+)\.$", group.output.read_text(), re.MULTILINE)[1]
         for what in ("probes", "metrics", "triggers")
@@ -193,7 +192,7 @@ def _check_doors(group):
 
 
 def _check_state(group):
-    """Also `opkit status` and `opkit explain`."""
+    """Assert that the status API, `opkit status` and `opkit explain` cover both processes."""
     page = re.search(r"Serving the web UI at (\S+)\.$", group.output.read_text(), re.MULTILINE)[1]
     names, after = [], ""
     while after is not None:
@@ -209,15 +208,14 @@ def _check_state(group):
         assert [one["outcome"] for one in group.ask("explain", "configmaps", name)["decisions"] if "outcome" in one]
 
 
-def test_a_second_signal_ends_all_at_once(tmp_path, cluster, api):
-    """Whatever runs. The first one waits for it."""
+def test_second_signal_stops_all_processes_immediately(tmp_path, cluster, api):
     api.post(CONFIGMAPS, {"metadata": {"name": "slow"}, "data": {"seconds": "60"}}).ok(201)
     with running(tmp_path, cluster.kubeconfig) as group:
         children = group.working()
         eventually(lambda: [run for run in group.runs() if run[1] == "slow"], 30)
         group.process.send_signal(signal.SIGINT)
         eventually(lambda: group.said("Stopping on SIGINT"))
-        eventually(lambda: len(group.children()) == 1)  # the other one has nothing to end
+        eventually(lambda: len(group.children()) == 1)  # the idle process has exited
         group.process.send_signal(signal.SIGINT)
         assert group.process.wait(5) == 130
         assert not any(map(_is_running, children))
@@ -225,8 +223,7 @@ def test_a_second_signal_ends_all_at_once(tmp_path, cluster, api):
 
 
 @pytest.mark.rule("10.12")
-def test_they_end_with_their_parent(tmp_path, cluster):
-    """Also if it was killed, and can't tell them."""
+def test_workers_exit_when_the_supervisor_is_killed(tmp_path, cluster):
     with running(tmp_path, cluster.kubeconfig) as group:
         children = group.working()
         group.process.kill()
@@ -242,8 +239,7 @@ def _is_running(pid):
 
 
 @pytest.mark.rule("10.12")
-def test_mistakes_in_handlers_are_told_once(tmp_path, cluster):
-    """And end them all, with the status that one process would have."""
+def test_registration_error_is_printed_once_and_exits_with_1(tmp_path, cluster):
     handlers = "import opkit\n@opkit.reconcile('pods')\ndef f(old): pass\n"
     with running(tmp_path, cluster.kubeconfig, handlers=handlers) as group:
         assert group.process.wait(30) == 1
@@ -251,8 +247,8 @@ def test_mistakes_in_handlers_are_told_once(tmp_path, cluster):
 
 
 @pytest.mark.rule("10.12")
-def test_credentials_that_are_refused_end_them_all(tmp_path, cluster):
-    """Nobody would be let in the next time."""
+def test_rejected_credentials_stop_all_processes(tmp_path, cluster):
+    """A restart would be rejected too."""
     config = tmp_path / "kubeconfig"
     config.write_text(cluster.kubeconfig.read_text().replace(cluster.token, "nobody-knows-this"))
     with running(tmp_path, config) as group:
@@ -268,8 +264,7 @@ def test_credentials_that_are_refused_end_them_all(tmp_path, cluster):
         (["--standalone"], "--processes shards the objects"),
     ],
 )
-def test_options_that_exclude_each_other(write, opkit_command, options, said):
-    """Told before anything starts."""
+def test_options_that_conflict_with_processes_are_rejected(write, opkit_command, options, said):
     write(handlers=HANDLERS)
     result = opkit_command("run", "handlers.py", "--processes", "2", *options)
     assert result.exit_code == 2 and said in result.stderr

@@ -1,4 +1,4 @@
-"""Several processes of one operator on the embedded server."""
+"""Test operator replicas as processes against the embedded server."""
 
 import signal
 import time
@@ -18,19 +18,18 @@ def site(embedded_cluster, tmp_path):
 
 
 class TestReplicas(Promises):
-    """The server is not what makes them true."""
+    """Run the replica tests that also run against a real server."""
 
 
-def test_a_leader_that_is_killed_is_followed_at_the_end_of_its_lease(site):
-    """Not earlier, and hardly later."""
+def test_standby_takes_over_when_a_killed_leaders_lease_expires(site):
     site.ask("a", "quick", 1)
     leader, standby = site.pair()
     killed = leader.send(signal.SIGKILL)
     assert DURATION - 0.8 < site.moment(standby, "a 1") - killed < DURATION + 1
 
 
-def test_a_thread_that_outlives_the_lead_ends_its_process(site):
-    """With its name, before another replica begins."""
+def test_thread_that_outlives_leadership_exits_the_process(site):
+    """The process logs the handler's name, and exits before another replica starts the work."""
     site.ask("a", "sleeps", 60)
     leader, standby = site.pair()
     site.moment(leader, "a begins")
@@ -43,7 +42,7 @@ def test_a_thread_that_outlives_the_lead_ends_its_process(site):
 
 @pytest.mark.rule("11.14")
 def test_a_handler_that_blocks_the_loop_keeps_the_lease(site):
-    """For longer than that lasts: renewals come from another thread."""
+    """Another thread renews the Lease."""
     site.ask("a", "blocks", 4)
     leader, _ = site.pair()
     site.moment(leader, "a ends")
@@ -51,8 +50,7 @@ def test_a_handler_that_blocks_the_loop_keeps_the_lease(site):
 
 
 @pytest.mark.rule("11.14")
-def test_a_loop_that_never_turns_again_loses_the_lease(site):
-    """Somebody else has to work. The process ends before that one begins."""
+def test_stalled_event_loop_exits_before_the_standby_takes_over(site):
     site.ask("a", "blocks", 60)
     leader, standby = site.pair()
     site.moment(leader, "a begins")

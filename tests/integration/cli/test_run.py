@@ -1,4 +1,4 @@
-"""`opkit run`: bad input gets one clear line and a defined exit status; signals end it in order."""
+"""Test the errors, exit codes, endpoints and signal handling of `opkit run`."""
 
 import contextlib
 import json
@@ -55,7 +55,7 @@ def folder(tmp_path):
 
 
 def command(folder, *arguments, kubeconfig=None):
-    # Unbuffered, the ends of lines would be written by themselves, and another thread's log come between.
+    # Unbuffered output writes newlines separately, so another thread's log line could land in between.
     dropped = ("KUBECONFIG", "PYTHONUNBUFFERED")
     environment = {key: value for key, value in os.environ.items() if key not in dropped}
     environment["HOME"] = str(folder / "nobody")
@@ -72,7 +72,7 @@ def run(folder, *arguments, kubeconfig=None, timeout=60):
 
 @contextlib.contextmanager
 def started(folder, *arguments, kubeconfig=None):
-    """A process that is killed at the end if it still runs; what it says goes to `output`."""
+    """Start opkit with its output in the file `output`, and kill it on exit if it is still running."""
     with open(folder / "output", "wb") as output:
         process = subprocess.Popen(
             **command(folder, *arguments, kubeconfig=kubeconfig), stdout=output, stderr=subprocess.STDOUT
@@ -86,7 +86,7 @@ def started(folder, *arguments, kubeconfig=None):
 
 
 def wait_for(folder, text, timeout=30):
-    """Wait until the process has said this; all that it said."""
+    """Wait until the output contains `text`, and return all of it."""
     deadline = time.monotonic() + timeout
     while text not in (said := (folder / "output").read_text()):
         assert time.monotonic() < deadline, said
@@ -133,7 +133,6 @@ def kubeconfig_for(folder, server, token="wrong"):
     ],
 )
 def test_usage_errors_are_one_line_and_status_2(folder, arguments, expected):
-    """What is wrong with the command itself is told in one line, with exit status 2."""
     result = run(folder, "run", *arguments)
     assert result.returncode == 2
     assert expected in result.stderr
@@ -149,8 +148,7 @@ def test_usage_errors_are_one_line_and_status_2(folder, arguments, expected):
         pytest.param("", "no handlers in handlers.py", id="no-handlers"),
     ],
 )
-def test_handlers_that_dont_load_are_told_with_the_authors_line(folder, source, expected):
-    """A module that fails to import, or holds no handlers, is told in one line, with exit status 1."""
+def test_load_error_is_one_line_with_the_users_file_and_line(folder, source, expected):
     (folder / "handlers.py").write_text(source)
     result = run(folder, "run", "handlers.py")
     assert result.returncode == 1
@@ -158,8 +156,7 @@ def test_handlers_that_dont_load_are_told_with_the_authors_line(folder, source, 
     assert len(result.stderr.strip().splitlines()) == 1
 
 
-def test_without_a_cluster_it_says_how_to_name_one(folder):
-    """No kubeconfig and no service account: one line that says what to do, exit status 1."""
+def test_missing_credentials_suggest_setting_kubeconfig(folder):
     result = run(folder, "run", "handlers.py")
     assert result.returncode == 1
     assert "set KUBECONFIG to a kubeconfig file" in result.stderr
@@ -167,8 +164,7 @@ def test_without_a_cluster_it_says_how_to_name_one(folder):
 
 
 @pytest.mark.parametrize("content", [pytest.param(None, id="missing"), pytest.param("{not: [yaml", id="broken")])
-def test_a_kubeconfig_that_cant_be_read_is_told(folder, content):
-    """A kubeconfig that is missing or broken is told in one line that names it."""
+def test_unreadable_kubeconfig_is_reported_with_its_path(folder, content):
     path = folder / "config"
     if content is not None:
         path.write_text(content)
@@ -179,8 +175,7 @@ def test_a_kubeconfig_that_cant_be_read_is_told(folder, content):
 
 
 @pytest.mark.rule("10.4")
-def test_a_server_that_cant_be_reached_is_tried_on(folder):
-    """It says so once, keeps trying, and ends in order when it is told to."""
+def test_unreachable_server_is_logged_once_and_retried(folder):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
     config = kubeconfig_for(folder, f"http://127.0.0.1:{port}")
@@ -194,8 +189,7 @@ def test_a_server_that_cant_be_reached_is_tried_on(folder):
     assert "Traceback" not in said
 
 
-def test_wrong_credentials_are_told(folder, embedded_cluster):
-    """Credentials that the server refuses at the start: one line, exit status 1."""
+def test_rejected_credentials_exit_with_status_1(folder, embedded_cluster):
     config = kubeconfig_for(folder, embedded_cluster.url)
     result = run(folder, "run", "handlers.py", "-q", kubeconfig=config)
     assert result.returncode == 1
@@ -204,8 +198,7 @@ def test_wrong_credentials_are_told(folder, embedded_cluster):
     assert len(result.stderr.strip().splitlines()) == 1
 
 
-def test_embedded_until_idle_shows_what_happened(folder):
-    """It applies the manifests, reconciles, prints a table, and ends with status 0."""
+def test_embedded_until_idle_prints_a_summary(folder):
     result = run(folder, "run", "handlers.py", "--embedded", "--apply", "manifests.yaml", "--until-idle")
     assert result.returncode == 0, result.stderr
     lines = [line.split() for line in result.stdout.splitlines()]
@@ -230,8 +223,7 @@ async def reconcile(widget: Widget):
 """
 
 
-def test_embedded_needs_no_definition_of_a_typed_class(folder):
-    """The server has it from the class."""
+def test_embedded_server_installs_the_crd_of_a_typed_class(folder):
     (folder / "handlers.py").write_text(TYPED)
     (folder / "widget.yaml").write_text(DEFINITION.split("\n---\n")[1].replace("n: 1", "size: 1"))
     result = run(folder, "run", "handlers.py", "--embedded", "--apply", "widget.yaml", "--until-idle")
@@ -240,7 +232,6 @@ def test_embedded_needs_no_definition_of_a_typed_class(folder):
 
 
 def test_until_idle_with_a_failure_has_status_1(folder):
-    """What fails for longer than a few retries is shown, and is the exit status."""
     (folder / "handlers.py").write_text(
         HANDLERS.replace('patch.status["seen"] = True', 'raise opkit.PermanentError("never")')
     )
@@ -250,8 +241,7 @@ def test_until_idle_with_a_failure_has_status_1(folder):
     assert "never" in result.stdout
 
 
-def test_embedded_state_in_a_file(folder):
-    """With --data a second run finds the objects of the first, as it left them."""
+def test_data_file_keeps_objects_between_runs(folder):
     arguments = ["run", "handlers.py", "--embedded", "--data", "state.json", "--until-idle"]
     first = run(folder, *arguments, "--apply", "manifests.yaml")
     second = run(folder, *arguments)
@@ -267,7 +257,7 @@ def test_embedded_state_in_a_file(folder):
     ],
 )
 def test_log_formats_name_object_and_controller(folder, log_format, check):
-    """Each line of a handler, from any logger, names the object and the controller."""
+    """This also applies to the user's own loggers."""
     result = run(
         folder,
         "run",
@@ -284,7 +274,6 @@ def test_log_formats_name_object_and_controller(folder, log_format, check):
 
 
 def test_json_logs_have_kopfs_keys(folder):
-    """One JSON object a line: message, timestamp, severity, and the object's reference."""
     result = run(
         folder,
         "run",
@@ -358,8 +347,8 @@ SLOW = textwrap.dedent(
         ),
     ],
 )
-def test_the_first_signal_stops_in_order(folder, grace, handler, expected):
-    """Running handlers get their grace, what does not end is named, the shutdown handler runs, exit status 0."""
+def test_first_signal_shuts_down_gracefully(folder, grace, handler, expected):
+    """Handlers get the grace period, unfinished ones are logged, and the shutdown handler runs."""
     (folder / "handlers.py").write_text(SLOW.format(grace=grace, handler=handler))
     with started(folder, "run", "handlers.py", "--embedded", "--apply", "manifests.yaml") as process:
         wait_for(folder, "in\n")
@@ -371,8 +360,7 @@ def test_the_first_signal_stops_in_order(folder, grace, handler, expected):
 
 
 @pytest.mark.rule("10.9")
-def test_the_second_signal_ends_it_at_once(folder):
-    """Two signals: no grace, no shutdown handler, and the signal's exit status."""
+def test_second_signal_exits_without_running_shutdown_handlers(folder):
     handler = "async def reconcile(name):\n    print('in', flush=True)\n    await asyncio.sleep(60)"
     (folder / "handlers.py").write_text(SLOW.format(grace=60, handler=handler))
     with started(folder, "run", "handlers.py", "--embedded", "--apply", "manifests.yaml") as process:
@@ -385,8 +373,7 @@ def test_the_second_signal_ends_it_at_once(folder):
 
 
 @pytest.mark.rule("10.2")
-def test_a_startup_handler_that_fails_ends_it(folder):
-    """The failure is told in one line with the handler's place, exit status 1."""
+def test_failing_startup_handler_exits_with_status_1(folder):
     (folder / "handlers.py").write_text(HANDLERS + "\n@opkit.startup()\ndef start():\n    raise ValueError('no')\n")
     result = run(folder, "run", "handlers.py", "--embedded", "-q")
     assert result.returncode == 1
@@ -395,7 +382,7 @@ def test_a_startup_handler_that_fails_ends_it(folder):
     assert "Traceback" not in result.stderr
 
 
-# Does something when the client is loaded, which takes long from a cold disk.
+# Run code while the API client is imported, which is slow with a cold disk cache.
 LOADING = """
 import os, signal, sys
 from opkit._cli import main
@@ -426,23 +413,22 @@ def loading(folder, does):
     return subprocess.run(**options, capture_output=True, text=True, timeout=60)
 
 
-def test_no_probe_waits_for_an_import(folder):
-    """It would find the loop late, and the operator ill: the doors are opened afterwards."""
+def test_listeners_open_after_the_client_is_imported(folder):
+    """A probe during the import would see event loop lag and report the operator as unhealthy."""
     result = loading(folder, 'print("doors are open:", meter.is_running, file=sys.stderr)')
     assert result.returncode == 0
     assert "doors are open: False" in result.stderr and "doors are open: True" not in result.stderr
 
 
-def test_a_signal_counts_during_an_import(folder):
-    """As the first process of a container, it would not even be ended by one that nobody hears."""
+def test_signal_during_an_import_is_handled(folder):
+    """PID 1 of a container ignores signals that it has no handler for."""
     result = loading(folder, "os.kill(os.getpid(), signal.SIGTERM)")
     assert "Stopping on SIGTERM" in result.stderr
     assert result.returncode == 0
 
 
 @pytest.mark.rule("12.7")
-def test_liveness_and_triggers(folder):
-    """The health is served where it is asked for, and so are triggers, with their token."""
+def test_liveness_and_authenticated_triggers_are_served(folder):
     import urllib.error
     import urllib.request
 
@@ -490,8 +476,7 @@ def test_liveness_and_triggers(folder):
 
 
 @pytest.mark.rule("16.2")
-def test_doors_are_open_until_the_last_run_has_ended(folder):
-    """One port for all that name it; whoever asks while the operator stops is told so."""
+def test_endpoints_share_a_port_and_stay_open_during_shutdown(folder):
     import urllib.error
     import urllib.request
 
@@ -534,8 +519,8 @@ def test_doors_are_open_until_the_last_run_has_ended(folder):
         assert process.wait(20) == 0
 
 
-def test_a_running_operator_can_be_asked(folder, monkeypatch):
-    """Without any option on either side; and if there are several, each has to be named."""
+def test_status_and_explain_find_a_local_operator(folder, monkeypatch):
+    """No option is needed unless several operators are running."""
     for name in ("XDG_RUNTIME_DIR", "TMPDIR"):
         monkeypatch.setenv(name, str(folder))
     arguments = ["run", "handlers.py", "--embedded", "--apply", "manifests.yaml"]
@@ -576,8 +561,7 @@ HANGING = {
 
 @pytest.mark.rule("10.8")
 @pytest.mark.parametrize("what", HANGING)
-def test_whatever_hangs_the_process_ends(folder, what):
-    """A second after the grace at most (and some, on a busy machine), named, with exit status 0."""
+def test_hanging_user_code_does_not_prevent_exit(folder, what):
     head = "import asyncio, threading, time\nimport opkit\n@opkit.startup()\ndef configure(settings):\n"
     code = f"{head}    settings.shutdown.grace = 1\n{HANGING[what]}"
     if "opkit.reconcile" not in code:

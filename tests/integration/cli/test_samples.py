@@ -1,4 +1,4 @@
-"""The samples: each compiles, and its manifests are of the resources that it serves."""
+"""Test that each sample compiles, runs, and has manifests for its resources."""
 
 import subprocess
 import sys
@@ -15,24 +15,22 @@ FOLDERS = sorted(path for path in SAMPLES.iterdir() if (path / "handlers.py").ex
 
 @pytest.fixture(params=FOLDERS, ids=lambda folder: folder.name)
 def sample(request, folder):
-    """The folder of one sample; what is imported from it is forgotten afterwards."""
+    """Return a sample's folder. Modules imported from it are unloaded afterwards."""
     return request.param
 
 
 def documents(sample):
-    """All manifests of a sample."""
+    """Return all manifests of a sample."""
     files = sorted((sample / "manifests").glob("*.yaml"))
     return [document for file in files for document in yaml.safe_load_all(file.read_text())]
 
 
-def test_sample_compiles(sample, opkit_command):
-    """`opkit check` has nothing to say about a sample."""
+def test_sample_passes_opkit_check(sample, opkit_command):
     result = opkit_command("check", str(sample))
     assert (result.exit_code, result.stderr) == (0, "")
 
 
-def test_sample_has_an_object_of_each_resource(sample):
-    """Each resource of the plan has a definition, unless it is built in, and an example."""
+def test_sample_has_a_crd_and_an_object_for_each_resource(sample):
     crds = {
         one["spec"]["names"]["plural"]: one for one in documents(sample) if "spec" in one and "names" in one["spec"]
     }
@@ -48,7 +46,6 @@ def test_sample_has_an_object_of_each_resource(sample):
 
 
 def test_sample_runs_on_an_embedded_server(sample):
-    """Each sample reconciles its own manifests over HTTP, and has nothing to complain of."""
     command = [sys.executable, "-m", "opkit", "run", str(sample / "handlers.py"), "--embedded", "--until-idle"]
     result = subprocess.run(
         [*command, "--apply", str(sample / "manifests")], capture_output=True, text=True, timeout=60

@@ -1,4 +1,4 @@
-"""The start: an operator loads what it needs for its first list, and nothing that neither plan nor options ask for."""
+"""Test that startup imports only the modules that the handlers and options need."""
 
 import os
 import subprocess
@@ -33,7 +33,7 @@ LIBRARIES = {
 # kopf imports the client libraries if they are installed; `kubernetes` imports the last two.
 IMPORTED_BY_KOPF = {"jsonpatch", "kubernetes", "pykube", "multiprocessing", "pydantic"}
 
-# Each stands for all that is below it.
+# Each entry includes its submodules.
 OPTIONAL_MODULES = {
     "opkit._apiserver",
     "opkit.backlog",
@@ -69,19 +69,19 @@ OPTIONAL_MODULES = {
 
 @pytest.fixture(scope="module")
 def handlers(tmp_path_factory):
-    """A folder with a plain module of handlers."""
+    """Return a folder with a minimal handler module."""
     folder = tmp_path_factory.mktemp("start")
     (folder / "handlers.py").write_text(HANDLERS)
     return folder
 
 
 def command(*arguments):
-    """An opkit that tells of each module when it is imported."""
+    """Return an opkit command that logs every import."""
     return [sys.executable, "-X", "importtime", "-m", "opkit", *arguments]
 
 
 def loaded(told):
-    """The modules that it has told of, with the packages that they are in."""
+    """Return the imported modules and their parent packages."""
     names = {line.rpartition("|")[2].strip() for line in told.splitlines() if line.startswith("import time:")}
     assert "opkit._registry.plan.compiler" in names
     return names | {name[:at] for name in names for at, sign in enumerate(name) if sign == "."}
@@ -89,7 +89,7 @@ def loaded(told):
 
 @pytest.fixture(scope="module")
 def loaded_by_run(handlers):
-    """What `opkit run` has loaded when the server gets its first list."""
+    """Return the modules that `opkit run` has imported by its first list request."""
     asked = threading.Event()
     with EmbeddedCluster() as cluster, (handlers / "told").open("w") as told:
         take = cluster.faults.take
@@ -110,8 +110,7 @@ def loaded_by_run(handlers):
             process.wait()
 
 
-def test_check_loads_the_plan_alone(handlers):
-    """It needs neither an event loop nor a client."""
+def test_check_imports_no_runtime_or_client(handlers):
     result = subprocess.run(command("check", "handlers.py"), cwd=handlers, check=True, capture_output=True, text=True)
     unwanted = LIBRARIES | OPTIONAL_MODULES | {"aiohttp", "asyncio", "kopf", "opkit._runtime", "yaml"}
     assert sorted(loaded(result.stderr) & unwanted) == []
@@ -141,13 +140,12 @@ def test_importing_kopf_does_not_run_files_beside_the_handlers(tmp_path):
     assert result.returncode == 0, result.stderr
 
 
-def test_run_loads_no_room_that_it_does_not_use(loaded_by_run):
-    """What is for elections, shared queues, doors or typed resources waits until it is asked for."""
+def test_run_does_not_import_unused_optional_modules(loaded_by_run):
     assert "opkit._runtime.cache.reflector" in loaded_by_run
     assert sorted(loaded_by_run & OPTIONAL_MODULES) == []
 
 
 @pytest.mark.parametrize("library", sorted(LIBRARIES - IMPORTED_BY_KOPF))
-def test_run_loads_no_library_that_it_does_not_use(loaded_by_run, library):
-    """Each of them costs more than everything of opkit's that has to be there."""
+def test_run_does_not_import_unused_libraries(loaded_by_run, library):
+    """Each takes longer to import than all required opkit modules."""
     assert library not in loaded_by_run

@@ -1,4 +1,4 @@
-"""`opkit status` and `opkit explain`: how they find an operator, and what they say of it."""
+"""Test the output of `opkit status` and `opkit explain`, and how they reach an operator."""
 
 import contextlib
 import http.server
@@ -53,7 +53,7 @@ FOUND = {"operator": OPERATOR, "controllers": [CONTROLLER], "streams": [], "poll
 
 @pytest.fixture(autouse=True)
 def nobody_here(tmp_path, monkeypatch):
-    """No operator of this machine is found."""
+    """Hide other operators on this machine."""
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     monkeypatch.delenv("OPKIT_URL", raising=False)
@@ -61,7 +61,7 @@ def nobody_here(tmp_path, monkeypatch):
 
 @contextlib.contextmanager
 def answering(status, body):
-    """A server that gives this answer to every question; its URL, and the headers that it got."""
+    """Serve a fixed response, and yield the URL and the list of received paths and headers."""
     asked = []
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -85,8 +85,7 @@ def answering(status, body):
         server.server_close()
 
 
-def test_what_fails_is_there_once():
-    """With its message, its attempts and the next one."""
+def test_failing_object_is_listed_once_with_attempts_and_next_run():
     text = "\n\n".join(shown(FOUND))
     assert "shop (shop.py, process 7, opkit 1) is ready. Up 1 h 6 min." in text
     assert [line.split() for line in text.splitlines() if "ValueError" in line] == [
@@ -94,8 +93,8 @@ def test_what_fails_is_there_once():
     ]
 
 
-def test_what_runs_longest_comes_first():
-    """By the operator's own time: clocks differ."""
+def test_longest_running_reconcile_is_listed_first():
+    """Durations use the operator's clock, which may differ from the local one."""
     rows = [
         {**ROW, "name": name, "state": "running", "since": f"2026-01-01T00:00:{at}+00:00"}
         for name, at in (("b", 30), ("a", 10))
@@ -104,8 +103,7 @@ def test_what_runs_longest_comes_first():
     assert text.index("50 s  webapps     default/a") < text.index("30 s  webapps     default/b")
 
 
-def test_troubles_are_named():
-    """What is not ready, late, silent or not there never looks as if all were well."""
+def test_readiness_lag_watch_and_poll_problems_are_shown():
     operator = {**OPERATOR, "ready": False, "phase": "listing", "reason": "not listed yet: pods.v1", "lag": 3.0}
     streams = [
         {"stream": "pods.v1", "listed": False, "silent_for": 1.0, "silent": False, "failures": 3, "problem": None},
@@ -134,15 +132,13 @@ def test_troubles_are_named():
 
 
 @pytest.mark.parametrize(("rate", "said"), [(0, "0"), (0.25, "0.25"), (12.3456, "12.3"), (42200.7, "42201")])
-def test_rates_are_numbers_that_people_read(rate, said):
-    """Few digits for few runs, and no powers of ten for many."""
+def test_rates_are_rounded_without_exponents(rate, said):
     text = "\n".join(shown({**FOUND, "controllers": [{**CONTROLLER, "runs_per_minute": rate}]}))
     (line,) = (line for line in text.splitlines() if line.startswith("webapps ") and "default/" not in line)
     assert said in line.split()
 
 
-def test_what_is_not_known_yet_is_not_missing():
-    """While an operator starts, it watches nothing, and nobody needs to look for definitions."""
+def test_unwatched_resource_is_not_reported_during_startup():
     operator = {**OPERATOR, "ready": False, "phase": "starting", "reason": "it is starting"}
     found = {**FOUND, "operator": operator, "controllers": [{**CONTROLLER, "served": False}]}
     assert "is not watched" not in "\n".join(shown(found))
@@ -172,8 +168,7 @@ def planned(second):
 
 
 @pytest.mark.rule("16.7")
-def test_a_failure_that_goes_on_is_told_once():
-    """Until its message is another one, or a run succeeds; and only the newest plan counts."""
+def test_repeated_failures_with_the_same_error_are_collapsed():
     failures = [one for n in range(1, 6) for one in (run(n, "failure", "no", n), planned(n))]
     lines = list(
         describe_decisions([*failures, run(7, "failure", "other", 6), run(8, "success"), run(9, "failure", "no", 1)])
@@ -187,8 +182,8 @@ def test_a_failure_that_goes_on_is_told_once():
     ]
 
 
-def test_a_plan_is_told_until_something_comes_of_it():
-    """With its moment, which is said in the time zone of whoever reads it."""
+def test_only_the_latest_pending_run_is_shown():
+    """The time is returned separately, so that it can be shown in the reader's time zone."""
     (plan,) = describe_decisions([planned(1), planned(2)])
     assert (plan.text, plan.until) == (
         "Next reconcile (attempt 2), because the previous run failed, at",
@@ -197,8 +192,7 @@ def test_a_plan_is_told_until_something_comes_of_it():
     assert [line.tone for line in describe_decisions([planned(1), run(6, "success")])] == ["success"]
 
 
-def test_what_somebody_does_begins_anew():
-    """What follows from it is told, though the same has happened before."""
+def test_new_event_ends_the_collapsing_of_repeated_runs():
     changed = decision("event", 3, type="UPDATED", controller="webapps", accepted=True, by="every filter", changed=[])
     lines = describe_decisions([run(1, "success"), run(2, "success"), changed, run(4, "success")])
     assert [line.text.partition(",")[0] for line in lines[1:3]] == [
@@ -208,8 +202,7 @@ def test_what_somebody_does_begins_anew():
     assert lines[3].text.startswith("Reconcile ran for")
 
 
-def test_a_write_that_was_not_needed_is_told_once():
-    """A handler that applies the same again and again does nothing."""
+def test_repeated_skipped_writes_are_shown_once():
     apply = {"verb": "apply", "resource": "services", "subresource": None, "sent": False, "why": "changes nothing"}
     lines = describe_decisions([decision("write", second, **apply) for second in range(5)])
     assert [line.text for line in lines] == ["Apply of services was not sent: it changes nothing"]
@@ -236,14 +229,12 @@ def test_a_write_that_was_not_needed_is_told_once():
         ),
     ],
 )
-def test_an_event_says_why_nothing_ran(event, said):
-    """With the filter that decided."""
+def test_event_description_names_the_deciding_filter(event, said):
     (line,) = describe_decisions([decision("event", 1, type="UPDATED", controller="webapps", **event)])
     assert said in line.text
 
 
-def test_nobody_to_ask_is_one_line(opkit_command):
-    """Exit status 1, with what can be done."""
+def test_unreachable_operator_is_reported_in_one_line(opkit_command):
     for command in (["status"], ["explain", "webapps", "a"], ["status", "--url", "http://127.0.0.1:1"]):
         result = opkit_command(*command)
         assert result.exit_code == 1 and len(result.stderr.splitlines()) == 1
@@ -251,30 +242,27 @@ def test_nobody_to_ask_is_one_line(opkit_command):
 
 
 @pytest.mark.parametrize("url", ["http://[::1", "http://a b", f"http://{'a' * 70}", "http://:99999", "ftp://a"])
-def test_a_url_that_leads_nowhere_is_one_line(opkit_command, url):
-    """It is named, whatever is wrong with it."""
+def test_invalid_url_is_named_in_the_error(opkit_command, url):
     result = opkit_command("status", "--url", url)
     assert result.exit_code in (1, 2) and url in result.stderr.splitlines()[-1]
 
 
-def test_an_unknown_object_has_a_status_of_its_own(opkit_command):
-    """3, with the operator's words."""
+def test_unknown_object_exits_with_status_3(opkit_command):
     with answering(404, {"message": "a is not known here"}) as (url, asked):
         result = opkit_command("explain", "web/apps", "a", "--url", url)
     assert (result.exit_code, result.stderr) == (3, "Error: a is not known here\n")
     assert asked[0][0] == "/api/v1/objects/web%2Fapps/-/a"
 
 
-def test_an_object_has_a_name(opkit_command):
-    """An empty variable in a script is a mistake in the command, and the operator is not asked."""
+def test_empty_resource_or_name_is_a_usage_error(opkit_command):
     with answering(200, {}) as (url, asked):
         results = [opkit_command("explain", *words, "--url", url) for words in (("webapps", ""), ("", "a"))]
     assert [result.exit_code for result in results] == [2, 2] and not asked
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_token_comes_from_a_file(opkit_command, folder, encoding):
-    """And never from the command line, where others can read it."""
+def test_token_is_read_from_a_file(opkit_command, folder, encoding):
+    """Other users could read a token on the command line."""
     (folder / "token").write_text("secret\r\n", encoding)
     with answering(200, {**FOUND, "objects": []}) as (url, asked):
         result = opkit_command("status", "--url", url, "--token-file", "token", "-o", "json")
@@ -283,15 +271,13 @@ def test_a_token_comes_from_a_file(opkit_command, folder, encoding):
 
 
 @pytest.mark.parametrize(("status", "said"), [(401, "a token; pass it with --token-file"), (500, "a token")])
-def test_a_refusal_is_told(opkit_command, status, said):
-    """In the operator's words, with what helps."""
+def test_error_response_is_shown_with_a_hint(opkit_command, status, said):
     with answering(status, {"message": "a token"}) as (url, _):
         result = opkit_command("status", "--url", url)
     assert result.exit_code == 1 and result.stderr.strip().endswith(said)
 
 
-def test_both_commands_start_light():
-    """An answer is wanted now: no event loop and no client is loaded for it."""
+def test_status_and_explain_import_no_event_loop_or_client():
     script = (
         "import sys, opkit._cli.status, opkit._cli.explain; print({'asyncio', 'aiohttp', 'kopf'} & set(sys.modules))"
     )
@@ -299,8 +285,8 @@ def test_both_commands_start_light():
     assert result.stdout.strip() == "set()"
 
 
-def test_a_message_is_one_line():
-    """It comes from anybody, and must not change what the terminal shows beside it."""
+def test_newlines_and_control_characters_are_removed_from_messages():
+    """Messages are untrusted and must not control the terminal."""
     assert one_line("no\n  such\x1b[2J thing\r") == "no such [2J thing"
 
 
@@ -308,6 +294,5 @@ def test_a_message_is_one_line():
     ("seconds", "said"),
     [(0.0001, "0 ms"), (0.25, "250 ms"), (59, "59 s"), (60, "1 min"), (7500, "2 h 5 min"), (180_000, "2 d 2 h")],
 )
-def test_durations_are_short(seconds, said):
-    """As much as a person needs."""
+def test_durations_are_formatted_compactly(seconds, said):
     assert duration(seconds) == said

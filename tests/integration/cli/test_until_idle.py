@@ -1,4 +1,4 @@
-"""`opkit run --until-idle`: it ends, with 0 when all is done and with 1 and the reason when that will not be."""
+"""Test when `opkit run --until-idle` exits, and with which status."""
 
 import os
 import shlex
@@ -30,7 +30,7 @@ MANIFEST = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: defa
 
 @pytest.fixture
 def run(tmp_path):
-    """Run handlers until idle."""
+    """Return a function that runs handlers with `--until-idle`."""
 
     def run(source, *arguments, embedded=True, manifest=MANIFEST, timeout=40, **environment):
         (tmp_path / "handlers.py").write_text(source)
@@ -62,47 +62,41 @@ def run(tmp_path):
         pytest.param("", "raise opkit.TemporaryError('not yet', delay=600)", id="much-later"),
     ],
 )
-def test_what_keeps_failing_ends_it(run, options, body):
-    """Three failed attempts in a row are enough, whatever the delays are; the summary names the object and why."""
+def test_persistent_failure_exits_with_status_1(run, options, body):
+    """Three consecutive failed attempts are enough, whatever the delays."""
     result = run(HANDLER.format(options=options, body=body))
     assert result.returncode == 1
     assert "Failed: default/a fails: " in result.stdout and "not yet" in result.stdout
 
 
-def test_what_succeeds_in_the_end_is_a_success(run):
-    """Two failures are no reason to give up."""
+def test_success_after_two_failures_exits_with_status_0(run):
     body = "if next(calls) < 3:\n        raise opkit.TemporaryError('not yet', delay=0.5)"
     result = run(HANDLER.format(options="", body=body))
     assert result.returncode == 0 and "Failed" not in result.stdout
 
 
-def test_repetition_is_no_reason_to_wait(run):
-    """What is asked for again by a success is not waited for."""
+def test_requeue_after_a_success_is_not_awaited(run):
     assert run(HANDLER.format(options="", body="return opkit.success(requeue_after=1)")).returncode == 0
 
 
 @pytest.mark.rule("10.13")
-def test_missing_definition_is_named(run):
-    """Handlers for what is not served do nothing: that is no success."""
+def test_missing_crd_is_reported_as_a_failure(run):
     result = run(MISSING)
     assert result.returncode == 1
     assert "Failed: widgets.v1.example.com is not served: apply its CustomResourceDefinition" in result.stdout
 
 
-def test_definition_that_was_just_applied_is_waited_for(run):
-    """It counts as served, though it takes a moment until it is."""
+def test_newly_applied_crd_is_awaited(run):
     assert run(MISSING, manifest=DEFINITION).returncode == 0
 
 
-def test_timeout_names_what_was_due(run):
-    """After `--timeout` it ends, and says what it waited for."""
+def test_timeout_names_the_pending_run(run):
     result = run(HANDLER.format(options="", body="raise opkit.TemporaryError('not yet', delay=4.9)"), "--timeout", "8")
     assert result.returncode == 1 and "Failed: not idle within 8 s: go of default/a is due in" in result.stdout
 
 
 @pytest.mark.rule("10.13")
-def test_what_can_not_be_listed_ends_it(run):
-    """A stream that is refused for all its life is named."""
+def test_forbidden_list_is_reported_as_a_failure(run):
     with EmbeddedCluster() as cluster:
         cluster.call(lambda: cluster.faults.fail("list", "configmaps").times(1000, status=403))
         source = HANDLER.format(options="", body="pass")
@@ -110,8 +104,7 @@ def test_what_can_not_be_listed_ends_it(run):
     assert result.returncode == 1 and "Failed: cannot list configmaps" in result.stdout
 
 
-def test_timeout_is_for_until_idle(tmp_path):
-    """Alone it would say nothing."""
+def test_timeout_requires_until_idle(tmp_path):
     command = [sys.executable, "-m", "opkit", "run", "handlers.py", "--timeout", "1"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=30)
     assert done.returncode == 2 and "--until-idle" in done.stderr

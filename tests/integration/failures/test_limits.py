@@ -1,4 +1,4 @@
-"""What is large, many, or badly behaved."""
+"""Test large objects, high load and misbehaving handlers."""
 
 import asyncio
 import gc
@@ -16,8 +16,7 @@ SIZE = 2**20
 
 
 @pytest.mark.rule("1.13")
-def test_a_body_of_a_megabyte_and_a_thousand_labels_is_an_object_like_any_other(registry, event_injector):
-    """It is selected by a label, handled, patched, changed and deleted."""
+def test_object_with_a_megabyte_body_and_a_thousand_labels_is_handled(registry, event_injector):
     seen = []
 
     @opkit.reconcile("example.com", "v1", "webapps", label_selector="label-999=on", registry=registry)
@@ -40,8 +39,8 @@ def test_a_body_of_a_megabyte_and_a_thousand_labels_is_an_object_like_any_other(
 
 
 @pytest.mark.rule("5.2")
-def test_ten_thousand_events_of_one_object_are_a_run_or_two(webapps):
-    """A storm of one object is the run under way and one more, which sees the last state; others are not delayed."""
+def test_ten_thousand_events_of_one_object_are_coalesced(webapps):
+    """One more run sees the final state, and other objects are not delayed."""
     seen = []
 
     async def reconcile(name, spec):
@@ -62,8 +61,8 @@ def test_ten_thousand_events_of_one_object_are_a_run_or_two(webapps):
 
 
 @pytest.mark.rule("5.8")
-def test_a_handler_that_never_returns_holds_up_its_object_only(webapps):
-    """Its slot is taken; the others of the budget go on, and the stop gives up on it after its grace."""
+def test_hanging_handler_blocks_only_its_own_object(webapps):
+    """It occupies one worker, and is cancelled after the shutdown grace period."""
 
     async def reconcile(name):
         if name == "stuck":
@@ -82,8 +81,7 @@ def test_a_handler_that_never_returns_holds_up_its_object_only(webapps):
 
 
 @pytest.mark.rule("10.8")
-def test_the_error_of_a_forgotten_task_is_told(capsys):
-    """Nobody waits for it, so it is in the logs of the command line, without any debugging."""
+def test_exception_in_an_unawaited_task_is_logged(capsys):
 
     async def main():
         async def forgotten():
@@ -109,8 +107,7 @@ def test_the_error_of_a_forgotten_task_is_told(capsys):
 
 
 @pytest.mark.rule("9.7")
-def test_nothing_holds_the_bodies_of_what_is_gone(webapps):
-    """Neither of runs that are over, nor of objects that are gone, nor of requests that were cancelled."""
+def test_bodies_of_deleted_objects_are_garbage_collected(webapps):
     bodies = []
 
     async def reconcile(body):
@@ -129,8 +126,7 @@ def test_nothing_holds_the_bodies_of_what_is_gone(webapps):
     assert [body() for body in bodies if body() is not None] == []
 
 
-def test_a_handler_that_holds_bodies_holds_nothing_of_opkits(webapps):
-    """It holds copies of its own: changing them later changes no store, and the next run sees the truth."""
+def test_modifying_a_retained_body_does_not_affect_the_cache(webapps):
     held, seen = [], []
 
     async def reconcile(body):
@@ -148,8 +144,7 @@ def test_a_handler_that_holds_bodies_holds_nothing_of_opkits(webapps):
 
 
 @pytest.mark.rule("6.3")
-def test_a_thousand_failures_do_not_come_back_together(webapps):
-    """Jitter spreads the retries: in no twentieth of their time is more than a fair share and a half again."""
+def test_jitter_spreads_a_thousand_retries_evenly(webapps):
 
     async def reconcile():
         raise ValueError("all at once")
@@ -169,8 +164,8 @@ def test_a_thousand_failures_do_not_come_back_together(webapps):
 
 
 @pytest.mark.rule("6.3")
-def test_a_thousand_objects_that_meet_429_leave_the_server_its_time(webapps):
-    """None of them is sent again before the server wants it, nor all at one moment, and no attempt is spent."""
+def test_429_retries_honor_retry_after_and_are_spread_out(webapps):
+    """They do not count as attempts."""
 
     async def reconcile(patch):
         patch.status["seen"] = True
@@ -221,8 +216,7 @@ async def patches_with_a_set(patch):
     [raises_unspeakable, patches_metadata_with_a_text, patches_in_a_circle, patches_with_a_set],
     ids=lambda handler: handler.__name__,
 )
-def test_nonsense_of_a_handler_is_its_own_failure(webapps, nonsense):
-    """It is told as the author's, retried with backoff, and fails nothing of opkit's."""
+def test_invalid_patch_or_unprintable_error_is_retried_as_a_failure(webapps, nonsense):
 
     async def reconcile(name, patch):
         if name == "bad":
@@ -241,8 +235,9 @@ def test_nonsense_of_a_handler_is_its_own_failure(webapps, nonsense):
 @pytest.mark.rule("1.12")
 @pytest.mark.parametrize("strategy", list(opkit.WatchStrategy), ids=str)
 @pytest.mark.parametrize("odd", [{"labels": ["a"]}, {"labels": "a"}, {"uid": ["x"]}], ids=str)
-def test_odd_metadata_of_one_object_ends_no_stream(registry, event_injector, strategy, odd, caplog):
-    """Skipped like anything else that is no object; the watch goes on without a new list."""
+def test_object_with_invalid_metadata_is_skipped_and_the_watch_continues(
+    registry, event_injector, strategy, odd, caplog
+):
     settings = Settings()
     settings.watch.strategy = strategy
 

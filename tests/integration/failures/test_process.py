@@ -1,4 +1,4 @@
-"""What a process does at its end, with handlers that don't want to end."""
+"""Test process exit with handlers that ignore cancellation."""
 
 import os
 import signal
@@ -36,8 +36,7 @@ async def reconcile():
 
 
 @pytest.mark.rule("10.8")
-def test_what_refuses_to_be_cancelled_is_named_and_left_behind(tmp_path):
-    """A handler and a forgotten task that swallow every cancellation: the process ends all the same, in order."""
+def test_tasks_that_ignore_cancellation_are_logged_and_abandoned(tmp_path):
     (tmp_path / "stubborn.py").write_text(HANDLERS)
     with open(tmp_path / "said", "wb") as said:
         process = subprocess.Popen(
@@ -50,7 +49,7 @@ def test_what_refuses_to_be_cancelled_is_named_and_left_behind(tmp_path):
         try:
             deadline = time.monotonic() + 30
             while "READY" not in (tmp_path / "said").read_text() and time.monotonic() < deadline:
-                time.sleep(0.05)  # a file tells nobody of a change
+                time.sleep(0.05)
             assert "READY" in (tmp_path / "said").read_text()
             process.send_signal(signal.SIGTERM)
             assert process.wait(20) == 0

@@ -1,4 +1,4 @@
-"""Secrets stay secret, doors stay closed, files stay private."""
+"""Test secret redaction, listener defaults, file permissions and input validation."""
 
 import asyncio
 import inspect
@@ -40,7 +40,7 @@ OTHER = "b3RoZXItc2VjcmV0LW5vLW9uZS1tYXktc2Vl"
 
 
 class Everything(logging.Handler):
-    """All that is logged, at any level, with its traceback and its extra fields."""
+    """Record every log line with its traceback and extra fields."""
 
     def __init__(self):
         super().__init__(logging.NOTSET)
@@ -53,7 +53,7 @@ class Everything(logging.Handler):
 
 @pytest.fixture
 def everything():
-    """Logs of all loggers at debug level: also those that opkit keeps to itself."""
+    """Capture all loggers at debug level, including those that do not propagate."""
     handler = Everything()
     ours = ("opkit", "kopf", "aiohttp", "asyncio")
     names = [name for name in logging.root.manager.loggerDict if name.split(".")[0] in ours]
@@ -77,7 +77,7 @@ def assert_nowhere(lines, *secrets):
 
 
 def secrets_operator():
-    """An operator that handles Secrets in all ways: it succeeds, fails, writes, is refused, and cleans up."""
+    """Return an operator for Secrets that succeeds, fails, writes, gets API errors and cleans up."""
     registry = opkit.Registry()
 
     @opkit.reconcile("v1", "secrets", registry=registry, label_selector="handled=yes", on_update=lambda new, old: 1 / 0)
@@ -89,7 +89,7 @@ def secrets_operator():
         if name == "copied" and attempt == 1:
             copy = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "copy"}, "data": body["data"]}
             await cluster.create(copy)
-            await cluster.create(copy)  # refused: it is there
+            await cluster.create(copy)  # raises AlreadyExists
 
     @opkit.finalizer("v1", "secrets", name="example.com/cleanup", registry=registry)
     def cleanup(body, attempt):
@@ -104,8 +104,7 @@ def secrets_operator():
 
 
 @pytest.mark.rule("15.2")
-def test_the_bodies_of_secrets_are_in_no_log(everything):
-    """Handled, failed, refused by the server, cleaned up, told as gone, with broken streams: at debug level."""
+def test_secret_data_is_never_logged(everything):
     with FakeEventInjector(secrets_operator()) as op:
         secrets = [
             op.add("secrets", name, labels={"handled": "yes"}, data={"key": SECRET})
@@ -131,8 +130,7 @@ def test_the_bodies_of_secrets_are_in_no_log(everything):
 
 
 @pytest.mark.rule("1.12")
-def test_an_unusable_secret_is_named_and_not_shown(everything):
-    """A body without the parts that every object has is reported without its content."""
+def test_invalid_secret_is_logged_without_its_data(everything):
     registry = secrets_operator()
     with FakeEventInjector(registry) as op:
         op.add("secrets", "plain", labels={"handled": "yes"}, data={"key": SECRET})
@@ -145,8 +143,7 @@ def test_an_unusable_secret_is_named_and_not_shown(everything):
 
 
 @pytest.mark.rule("21.1")
-def test_no_credential_is_in_any_log(everything, tmp_path, monkeypatch):
-    """A real connection over HTTP, debugging of the loop included: it works, is refused, is cut, and is gone."""
+def test_credentials_are_not_logged_on_connection_failures(everything, tmp_path, monkeypatch):
 
     async def main():
         asyncio.get_running_loop().set_debug(True)
@@ -175,13 +172,13 @@ def test_no_credential_is_in_any_log(everything, tmp_path, monkeypatch):
 
 @pytest.mark.rule("21.1")
 def test_a_failure_of_the_embedded_server_does_not_log_its_token(everything):
-    """kubectl sends the token as a part of the path: the log of a request leaves it out."""
+    """kubectl sends the token as part of the path."""
 
     async def main():
         with FakeEventInjector(secrets_operator()) as op:
             store = op.store
         async with ApiServer(store, token=TOKEN) as server, aiohttp.ClientSession() as session:
-            server._requests.respond = None  # any bug
+            server._requests.respond = None  # simulate a bug
             async with session.get(f"{server.url}/{TOKEN}/api/v1/secrets") as answer:
                 assert answer.status == 500
 
@@ -196,8 +193,8 @@ def test_a_failure_of_the_embedded_server_does_not_log_its_token(everything):
     [f"http://127.0.0.1:1/{TOKEN}", f"https://user:{TOKEN}@api:6443", f"https://api/?token={TOKEN}"],
     ids=["path", "userinfo", "query"],
 )
-def test_credentials_show_where_they_lead_and_nothing_else(server):
-    """The embedded server's token is a part of its address."""
+def test_credentials_repr_shows_only_the_server(server):
+    """The embedded server's token is part of its URL."""
     found = kubeconfig.Credentials(
         server=server, token=TOKEN, password=TOKEN, key_data=TOKEN, proxy_url=f"http://u:{TOKEN}@p"
     )
@@ -206,8 +203,7 @@ def test_credentials_show_where_they_lead_and_nothing_else(server):
 
 
 @pytest.mark.rule("21.1")
-def test_a_login_that_fails_shows_no_credential(everything):
-    """An author's login handler that gives what the server refuses."""
+def test_rejected_login_does_not_expose_the_token(everything):
 
     async def main():
         with FakeEventInjector(secrets_operator()) as op:
@@ -228,12 +224,11 @@ def test_a_login_that_fails_shows_no_credential(everything):
     assert_nowhere([*everything, trace], TOKEN)
 
 
-# Doors.
+# Listeners.
 
 
 @pytest.mark.rule("12.7", "16.1")
-def test_nothing_listens_beyond_loopback_unless_told():
-    """The embedded server and every door: their defaults are this machine only."""
+def test_listeners_default_to_loopback():
     assert inspect.signature(ApiServer).parameters["host"].default == "127.0.0.1"
     assert parse_address(":8090", "--trigger").host == parse_address("8090", "--trigger").host == "127.0.0.1"
     assert parse_address("0.0.0.0:8090", "--trigger").host == "0.0.0.0"
@@ -241,8 +236,7 @@ def test_nothing_listens_beyond_loopback_unless_told():
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "0.0.0.0"])
-def test_a_door_listens_where_it_was_told_only(monkeypatch, host):
-    """Probes of a kubelet come from outside of the pod: that has to be said."""
+def test_listener_binds_only_the_configured_host(monkeypatch, host):
     hosts = []
 
     class Site(aiohttp.web.TCPSite):
@@ -261,8 +255,7 @@ def test_a_door_listens_where_it_was_told_only(monkeypatch, host):
     assert hosts == [host]
 
 
-def test_free_ports_are_asked_for_on_loopback_only():
-    """Also those of a real server under test."""
+def test_test_servers_and_free_ports_bind_only_loopback():
     source = "".join(inspect.getsource(sys.modules[one.__module__]) for one in (KubeServer, free_port))
     opening = re.compile(r"\.bind\(|create_server\(|bind-address|listen-")
     listening = [line for line in source.splitlines() if opening.search(line)]
@@ -285,7 +278,7 @@ def open_umask():
 
 @pytest.mark.rule("21.3")
 def test_a_kubeconfig_is_readable_by_its_owner_only(tmp_path, open_umask):
-    """Also where a file was there before, for all to read."""
+    """This also applies if a world-readable file already exists."""
     path = tmp_path / "kubeconfig"
     path.write_text("")
     path.chmod(0o666)
@@ -295,8 +288,8 @@ def test_a_kubeconfig_is_readable_by_its_owner_only(tmp_path, open_umask):
 
 
 @pytest.mark.rule("21.3")
-def test_the_state_is_readable_by_its_owner_only(tmp_path, open_umask):
-    """It holds whatever Secrets the embedded server holds."""
+def test_state_file_is_readable_by_its_owner_only(tmp_path, open_umask):
+    """It contains the embedded server's Secrets."""
     path = tmp_path / "state"
 
     async def main(store):
@@ -313,7 +306,7 @@ def test_the_state_is_readable_by_its_owner_only(tmp_path, open_umask):
 
 @pytest.mark.rule("21.3")
 def test_key_files_for_other_clients_are_readable_by_their_owner_only(open_umask, monkeypatch, write_pair, tmp_path):
-    """pykube and kubernetes want certificates and keys as files."""
+    """pykube and kubernetes need certificates and keys as files."""
     written = []
     real = tempfile.mkstemp
 
@@ -331,8 +324,7 @@ def test_key_files_for_other_clients_are_readable_by_their_owner_only(open_umask
 
 
 @pytest.mark.rule("10.10")
-def test_loading_puts_the_handlers_folder_on_the_path_and_nothing_else(tmp_path):
-    """Neither its parents, nor the current folder."""
+def test_loading_adds_only_the_handlers_folder_to_sys_path(tmp_path):
     (tmp_path / "inner").mkdir()
     file = tmp_path / "inner" / "secure_handlers.py"
     file.write_text("import opkit\n@opkit.reconcile('v1', 'pods')\ndef reconcile(): ...\n")
@@ -346,7 +338,7 @@ def test_loading_puts_the_handlers_folder_on_the_path_and_nothing_else(tmp_path)
 
 @pytest.mark.rule("21.4")
 def test_yaml_is_loaded_safely_everywhere():
-    """No loader of PyYAML that makes objects: only safe ones, and one of opkit's own that is derived from them."""
+    """Only PyYAML's safe loaders and opkit's subclass of them are allowed."""
     safe = {"json_yaml.py": "Loader=_Loader", "kubeconfig_fields.py": "Loader=safe_loader"}
     found = []
     for path in PACKAGE.rglob("*.py"):
@@ -361,12 +353,8 @@ def test_yaml_is_loaded_safely_everywhere():
 
 
 @pytest.mark.rule("21.4")
-def test_nothing_of_what_comes_in_is_evaluated():
-    """
-    No eval, exec, pickle or shell anywhere in the package.
-
-    Annotations written as text are the author's own code; the store unpacks only what it has packed itself.
-    """
+def test_package_has_no_unexpected_eval_exec_pickle_or_shell():
+    """The exceptions are safe: string annotations are user code, and the cache decodes only what it has encoded."""
     unsafe = r"(?<![\w.])(eval|exec)\(|\bpickle\b|\bmarshal\b|shell=True|os\.system\("
     found = {path.name for path in PACKAGE.rglob("*.py") if re.search(unsafe, path.read_text())}
     assert found == {"signature.py", "store.py"}
@@ -380,8 +368,8 @@ ELSEWHERE = ["", None, ".", "..", "../../kube-system/secrets/admin", "a/b", "a%2
 @pytest.mark.rule("21.5")
 @pytest.mark.parametrize("name", ELSEWHERE, ids=repr)
 @pytest.mark.parametrize("verb", ["get", "delete", "patch", "patch_status"])
-def test_a_name_that_leads_elsewhere_is_refused(event_injector, verb, name):
-    """`cluster.delete("secrets", spec["secretName"])` with no name there must not mean all of them."""
+def test_empty_or_path_traversing_name_is_rejected(event_injector, verb, name):
+    """`cluster.delete("secrets", spec["secretName"])` with an empty name must not delete all Secrets."""
     registry = opkit.Registry()
     raised = []
 
@@ -408,8 +396,7 @@ def test_a_name_that_leads_elsewhere_is_refused(event_injector, verb, name):
 
 @pytest.mark.rule("21.5")
 @pytest.mark.parametrize("namespace", ["", "..", "kube-system/secrets"], ids=repr)
-def test_a_namespace_that_leads_elsewhere_is_refused(event_injector, namespace):
-    """Also where only the namespace comes from an object."""
+def test_empty_or_path_traversing_namespace_is_rejected(event_injector, namespace):
     registry = opkit.Registry()
     raised = []
 
@@ -426,8 +413,8 @@ def test_a_namespace_that_leads_elsewhere_is_refused(event_injector, namespace):
     assert raised == [f"{namespace!r} can't be the namespace of an object"]
 
 
-def test_what_is_no_plain_name_is_quoted_in_paths():
-    """Names of roles have colons; a question mark would begin a query."""
+def test_special_characters_in_names_are_quoted_in_paths():
+    """Role names contain colons, and a question mark would start a query."""
     roles = Resource("rbac.authorization.k8s.io", "v1", "clusterroles", kind="ClusterRole", namespaced=False)
     assert roles.path(None, "system:node").endswith("/clusterroles/system:node")
     assert roles.path(None, "a?b#c d").endswith("/clusterroles/a%3Fb%23c%20d")

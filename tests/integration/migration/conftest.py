@@ -1,4 +1,4 @@
-"""One embedded server for all examples."""
+"""Provide one embedded server for all examples."""
 
 import logging
 
@@ -26,7 +26,7 @@ spec:
 
 @pytest.fixture(scope="package")
 def quiet():
-    """When kopf is stopped it logs the URLs of requests that were cut off. Those of the embedded server are secret."""
+    """Silence kopf, which logs the URLs of interrupted requests at shutdown. They contain the server's token."""
     logger = logging.getLogger("kopf")
     before = logger.level
     logger.setLevel(logging.CRITICAL)
@@ -36,7 +36,7 @@ def quiet():
 
 @pytest.fixture(scope="package")
 def cluster(tmp_path_factory, quiet):
-    """A server that has web applications, and is the one that every client finds."""
+    """Start a server with the WebApp CRD, and make it the default for all clients."""
     definition = tmp_path_factory.mktemp("definitions") / "webapps.yaml"
     definition.write_text(DEFINITION)
     with EmbeddedCluster([definition]) as running, pytest.MonkeyPatch.context() as patch:

@@ -1,8 +1,8 @@
 """
-Sides: one piece of an operator written with kopf, and one with opkit, each in a namespace and a world of its own.
+Run the kopf and opkit versions of an example, each with its own namespace and fake external systems.
 
-Takes their source as it stands in a document; gives what others see of them: the objects, and what was done outside of
-the cluster. Both run in threads of this process, against one embedded server.
+Both run from their documented source, in threads of this process, against one embedded server. Tests compare the
+resulting objects and external effects.
 """
 
 import asyncio
@@ -24,12 +24,12 @@ from opkit._core.api.body import Body
 
 CONFIG_MAPS, EVENTS = ("", "v1", "configmaps"), ("", "v1", "events")
 
-# Seconds for all that follows from one step.
+# Seconds to wait for the effects of one step.
 PATIENCE = 20
 
 
 class Side:
-    """A namespace and the outside world, as one operator finds them; `plural` is what it is for."""
+    """Hold one operator's namespace and fake external systems. `plural` names its primary resource."""
 
     def __init__(self, cluster, framework, title, plural="webapps"):
         self.cluster = cluster
@@ -41,7 +41,7 @@ class Side:
         self._write({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}, None)
 
     def scope(self):
-        """What a document takes for granted."""
+        """Return the globals that the documented examples assume."""
         return {
             "kopf": kopf,
             "opkit": opkit,
@@ -53,7 +53,7 @@ class Side:
             "notify": self.told.append,
         }
 
-    # What others do.
+    # Changes by other clients.
 
     def create(self, kind, name, *, labels=None, annotations=None, finalizers=None, **fields):
         version = "v1" if kind in ("ConfigMap", "Secret") else "example.com/v1"
@@ -79,7 +79,7 @@ class Side:
             lambda: store.delete(store.endpoint(*resource or self.primary), name, self.namespace, DeleteOptions())
         )
 
-    # What others see.
+    # Observable state.
 
     def objects(self, resource):
         store = self.cluster.store
@@ -91,7 +91,7 @@ class Side:
         return self.cluster.call(bodies)
 
     def seen(self):
-        """All that counts, without what either framework notes for itself."""
+        """Return the observable state, without either framework's own bookkeeping."""
         events = {(one["type"], one["reason"], one["message"]) for one in self.objects(EVENTS)}
         return {
             "spec": {one.name: one.spec for one in self.objects(self.primary)},
@@ -105,7 +105,7 @@ class Side:
         }
 
     def await_sight(self, **expected):
-        """Wait until this is seen."""
+        """Wait until the observable state has these values."""
         end = time.monotonic() + PATIENCE
         while (seen := {key: self.seen()[key] for key in expected}) != expected and time.monotonic() < end:
             time.sleep(0.02)
@@ -117,7 +117,7 @@ def _owners(body):
 
 
 def _short(source):
-    """A minute of an example takes a fifth of a second."""
+    """Shorten an example's 60-second intervals to 0.2 seconds."""
     return re.sub(r"\b60\b", "0.2", source)
 
 
@@ -139,7 +139,7 @@ def run_kopf(source, side):
         try:
             kopf.run(**options)
         except TimeoutError:
-            # As it stops, kopf raises what any task ended with: a daemon's `stopped.wait(60)` that was just over, too.
+            # At shutdown, kopf raises any task's exception, even the timeout of a daemon's `stopped.wait(60)`.
             if not stop.is_set():
                 raise
 
@@ -147,7 +147,7 @@ def run_kopf(source, side):
         with _thread(run, stop.set):
             yield
     finally:
-        # If it is stopped while it looks for resources, it leaves connections open. No later test should be blamed.
+        # kopf leaks connections if it is stopped during discovery. Collect them so that no later test fails.
         with warnings.catch_warnings(action="ignore", category=ResourceWarning):
             gc.collect()
 
@@ -160,7 +160,7 @@ def run_opkit(source, side):
     operator = opkit.Operator(registry=registry, namespaces=[side.namespace], kubeconfig=side.cluster.kubeconfig)
     with _thread(lambda: asyncio.run(operator.run()), operator.stop):
         end = time.monotonic() + PATIENCE
-        while not operator.is_ready:  # a delete handler is told of what was there before
+        while not operator.is_ready:  # delete handlers only see objects that were cached
             assert time.monotonic() < end, "the operator does not get ready"
             time.sleep(0.01)
         yield

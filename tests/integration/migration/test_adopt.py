@@ -1,4 +1,4 @@
-"""`opkit adopt-from-kopf`: removes what kopf has left on objects, and nothing else."""
+"""Test that `opkit adopt-from-kopf` removes kopf's metadata and nothing else."""
 
 import itertools
 
@@ -12,7 +12,7 @@ from tests.integration.migration.sides import Side, run_kopf
 FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 LAST = "kopf.zalando.org/last-handled-configuration"
 
-# A handler that needs a finalizer, and one that waits to be tried again.
+# One handler needs a finalizer, and the other waits for a retry.
 HANDLERS = """
 @kopf.on.delete("example.com", "v1", "webapps")
 def clean_up(**_): ...
@@ -33,7 +33,7 @@ def side(cluster):
 
 @pytest.fixture
 def adopt(cluster):
-    """Run the command on web applications; gives the exit status and the lines of both outputs."""
+    """Return a function that runs the command on WebApps and returns its exit code, stdout and stderr lines."""
 
     def adopt(*arguments):
         result = click.testing.CliRunner().invoke(main, ["adopt-from-kopf", "webapps", *arguments])
@@ -43,13 +43,12 @@ def adopt(cluster):
 
 
 def left(side, name="shop"):
-    """The finalizers and the annotations of an object."""
+    """Return the finalizers and annotations of an object."""
     (body,) = [one for one in side.objects(side.primary) if one.name == name]
     return body.metadata.get("finalizers", []), body.annotations
 
 
-def test_what_a_real_one_leaves(side, adopt):
-    """An operator that was stopped in the middle leaves a finalizer and its notes; the rest of the object stays."""
+def test_metadata_from_a_real_kopf_run_is_removed_only_with_yes(side, adopt):
     side.create("WebApp", "shop", spec={"size": 1}, annotations={"example.com/mine": "1"}, finalizers=["example.com/a"])
     with run_kopf(HANDLERS, side):
         side.await_sight(status={"shop": {"waits": True}})
@@ -66,16 +65,15 @@ def test_what_a_real_one_leaves(side, adopt):
     assert adopt("-n", side.namespace) == (0, [], ["No kopf metadata found on 1 object."])
 
 
-def test_notes_in_the_status(side, adopt):
-    """Older versions of kopf kept them there."""
+def test_kopf_progress_is_removed_from_the_status(side, adopt):
+    """Older versions of kopf stored it there."""
     side.create("WebApp", "shop")
     side.modify_status("shop", url="x", kopf={"progress": {"create": {"retries": 3}}})
     assert adopt("-n", side.namespace, "--yes")[1] == [f"webapps {side.namespace}/shop: status.kopf."]
     assert side.seen()["status"] == {"shop": {"url": "x"}}
 
 
-def test_somebody_writes_in_between(side, adopt, monkeypatch):
-    """What has changed since the objects were listed is kept."""
+def test_concurrent_change_is_preserved(side, adopt, monkeypatch):
     side.create("WebApp", "shop", finalizers=[FINALIZER], annotations={LAST: "{}"})
     listed = RemoteCluster.list
 
@@ -89,8 +87,7 @@ def test_somebody_writes_in_between(side, adopt, monkeypatch):
     assert left(side) == (["example.com/new"], {})
 
 
-def test_an_object_that_waits_for_kopf_is_gone(side, adopt):
-    """Nobody would ever clean it up, which is told before."""
+def test_terminating_object_is_released_after_a_warning(side, adopt):
     side.create("WebApp", "shop", finalizers=[FINALIZER])
     side.delete("shop")
     _, (line,), _ = adopt("-n", side.namespace)
@@ -99,8 +96,8 @@ def test_an_object_that_waits_for_kopf_is_gone(side, adopt):
     assert side.seen()["spec"] == {}
 
 
-def test_names_of_an_operators_own(side, adopt):
-    """Its annotations are hinted at, and taken only when asked for: others may have the same prefix."""
+def test_custom_prefix_is_suggested_and_removed_only_on_request(side, adopt):
+    """Other tools may use the same prefix."""
     side.create(
         "WebApp",
         "shop",
@@ -113,8 +110,7 @@ def test_names_of_an_operators_own(side, adopt):
     assert left(side) == ([], {"example.com/mine": ""})
 
 
-def test_a_refusal_is_told_and_the_others_go_on(side, adopt):
-    """By name, with exit status 1."""
+def test_failed_patch_is_reported_and_other_objects_are_processed(side, adopt):
     for name in ("a", "b"):
         side.create("WebApp", name, annotations={LAST: "{}"})
     side.cluster.faults.fail("patch", "webapps").once(status=403)
@@ -133,7 +129,6 @@ def test_a_refusal_is_told_and_the_others_go_on(side, adopt):
         (["-A", "-n", "x"], 2, "either --namespace or --all-namespaces"),
     ],
 )
-def test_what_is_not_there(adopt, arguments, status, told):
-    """One line each."""
+def test_missing_object_and_conflicting_options_are_reported_in_one_line(adopt, arguments, status, told):
     found, _, (line,) = adopt(*arguments)
     assert found == status and told in line

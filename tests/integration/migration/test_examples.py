@@ -1,4 +1,4 @@
-"""The examples for those who come from kopf: both sides of each lead to the same."""
+"""Test that the kopf and opkit versions of each example in the migration guide behave alike."""
 
 import re
 
@@ -14,10 +14,10 @@ PAIRS = {
     for section in re.split(r"^### ", DOCUMENT.read_text(), flags=re.MULTILINE)
     if (blocks := re.findall(r"^```python\n(.*?)^```$", section, re.DOTALL | re.MULTILINE))
 }
-"""By the heading, what stands there for kopf and for opkit."""
+"""The kopf and opkit code blocks, by heading."""
 
 STORY = {}
-"""By the heading, what happens to both: a function that is told of one side, and yields what is to be seen of it."""
+"""The scenarios, by heading (their docstring). Each acts on a `Side` and yields the expected state after each step."""
 
 
 def story(function):
@@ -184,8 +184,7 @@ def kubernetes_events(side):
 
 
 @pytest.mark.parametrize("title", STORY)
-def test_both_sides_lead_to_the_same(title, cluster):
-    """After each step the same is seen of both, and at the end in all that there is to be seen."""
+def test_kopf_and_opkit_examples_have_the_same_effects(title, cluster):
     at_end = []
     for framework, run, source in zip(("kopf", "opkit"), (run_kopf, run_opkit), PAIRS[title], strict=True):
         side = Side(cluster, framework, re.sub("[^a-z]+", "-", title.lower()))
@@ -198,6 +197,5 @@ def test_both_sides_lead_to_the_same(title, cluster):
     assert at_end[0] == at_end[1]
 
 
-def test_every_example_is_run():
-    """What is shown is tried, and nothing else."""
+def test_every_example_has_a_scenario():
     assert set(PAIRS) == set(STORY)

@@ -1,4 +1,4 @@
-"""A whole operator, written with kopf and with opkit: the same happens to both, and the cluster ends up the same."""
+"""Test that the kopf and opkit versions of a complete operator produce the same cluster state."""
 
 import click.testing
 import pytest
@@ -16,13 +16,13 @@ def index(title, *pages):
 
 @pytest.fixture(scope="module")
 def websites(cluster):
-    """The server knows websites, too."""
+    """Install the Website CRD."""
     cluster.apply(SAMPLE / "manifests" / "crd.yaml")
     return cluster
 
 
 def live(side, run, source):
-    """What happens to it, over two starts of the operator."""
+    """Run a scenario across two starts of the operator, and return the final state."""
     side.create("ConfigMap", "hosts")
     side.create("ConfigMap", "prices", labels={"website": "shop"})
     side.create("Website", "old", spec={"title": "Old", "host": "old.example.com"})
@@ -53,16 +53,15 @@ def live(side, run, source):
     return side.seen()
 
 
-def test_both_operators_lead_to_the_same(websites):
-    """In each namespace one of them works, as if it was alone."""
+def test_kopf_and_opkit_operators_reach_the_same_state(websites):
     before, after = (SAMPLE / name for name in ("kopf_handlers.py", "handlers.py"))
     kopf = live(Side(websites, "kopf", "operator", "websites"), run_kopf, before.read_text())
     opkit = live(Side(websites, "opkit", "operator", "websites"), run_opkit, after.read_text())
     assert kopf == opkit
 
 
-def test_one_takes_over_from_the_other(websites):
-    """As the document says it, step by step: what kopf's operator has made goes on with opkit's, and can be deleted."""
+def test_opkit_takes_over_objects_from_kopf(websites):
+    """This follows the steps of the migration guide."""
     side = Side(websites, "both", "operator", "websites")
     side.create("ConfigMap", "hosts")
     with run_kopf((SAMPLE / "kopf_handlers.py").read_text(), side):

@@ -1,4 +1,4 @@
-"""The tables for those who come from kopf: nothing is missing in them, and nothing is made up."""
+"""Test that the tables in the migration guide are complete and correct."""
 
 import inspect
 import re
@@ -15,13 +15,12 @@ from tests.integration.migration.test_examples import DOCUMENT
 
 
 def table(head):
-    """The rows below this head, each with the names in its two cells."""
+    """Return the names in both cells of each row of the table with this header."""
     rows = DOCUMENT.read_text().partition(f"| {head} |")[2].partition("\n\n")[0].splitlines()[2:]
     return [[re.findall(r"`([^`]+)`", cell) for cell in row.strip("|").split(" | ")] for row in rows]
 
 
-def test_settings():
-    """Each branch of kopf's settings stands there, and each name on both sides exists."""
+def test_settings_table_covers_kopf_and_names_existing_settings():
     ours, theirs = opkit.Settings(), kopf.OperatorSettings()
     named = set()
     for left, right in table("setting in kopf"):
@@ -32,8 +31,7 @@ def test_settings():
     assert named == set(vars(theirs))
 
 
-def test_arguments():
-    """Each argument that kopf's handlers of objects can have stands there; those that are the same are opkit's, too."""
+def test_arguments_table_covers_all_kopf_handler_arguments():
     rows = table("argument in kopf")
     named = {name for left, _ in rows for name in left}
     known = {
@@ -46,8 +44,7 @@ def test_arguments():
     assert set(rows[0][0]) <= set(ARGUMENTS)
 
 
-def test_options():
-    """Each option of `kopf run` stands there, and `opkit run` has it."""
+def test_every_kopf_run_option_is_documented_and_recognized():
     named = {name for left, _ in table("`kopf run`") for name in left}
     known = {max(option.opts, key=len) for option in kopf.cli.run.params if isinstance(option, click.Option)}
     assert named == known
@@ -61,8 +58,7 @@ def test_options():
         (["-p", "100", "handlers.py"], "--priority is an option of kopf: for several replicas, use --leader-election"),
     ],
 )
-def test_options_that_are_refused(arguments, told):
-    """With what to use instead."""
+def test_unsupported_kopf_options_suggest_a_replacement(arguments, told):
     result = click.testing.CliRunner().invoke(run, arguments)
     assert result.exit_code == 2
     assert told in result.stderr

@@ -1,4 +1,4 @@
-"""Ways to load handlers in a test: each is a small project of its own, tested by a pytest of its own."""
+"""Test how the injector loads handlers. Each case runs pytest on a small project."""
 
 import importlib
 import os
@@ -61,7 +61,7 @@ NEIGHBOURS = {
 
 @pytest.fixture
 def passes(tmp_path):
-    """Run the tests of a project with these files; `cwd` is below it."""
+    """Return a function that writes a project and asserts that its tests pass. `cwd` is relative to it."""
 
     def run(files, tests, cwd=".", name="test_it.py"):
         for path, text in {**files, name: tests}.items():
@@ -89,8 +89,8 @@ def passes(tmp_path):
     return run
 
 
-def test_the_module_of_the_test_is_the_one_that_runs(passes):
-    """Patches that were made before the injector hit, and classes are the same."""
+def test_injector_uses_the_module_that_the_test_imported(passes):
+    """Earlier patches apply, and classes keep their identity."""
     passes(
         {"handlers.py": HANDLERS},
         """
@@ -126,8 +126,7 @@ def test_the_module_of_the_test_is_the_one_that_runs(passes):
     )
 
 
-def test_what_only_the_injector_loads_is_loaded_anew(passes):
-    """Each injector has module globals of its own."""
+def test_each_injector_gets_fresh_globals_if_the_test_does_not_import(passes):
     passes(
         {"handlers.py": HANDLERS},
         """
@@ -143,8 +142,7 @@ def test_what_only_the_injector_loads_is_loaded_anew(passes):
     )
 
 
-def test_a_path_is_relative_to_the_test(passes):
-    """Wherever pytest was started; a file in the current folder is the second choice."""
+def test_path_is_relative_to_the_test_file_and_then_to_the_cwd(passes):
     other = HANDLERS.replace("len(CACHE)", "'other'")
     passes(
         {"sub/handlers.py": HANDLERS, "elsewhere/handlers.py": other, "elsewhere/only_here.py": other},
@@ -167,8 +165,7 @@ def test_a_path_is_relative_to_the_test(passes):
 
 
 @pytest.mark.parametrize("imported", [True, False], ids=["imported", "by-name-only"])
-def test_packages(passes, imported):
-    """A module and what it imports of its own package, by its object or its name, with mocks that hit."""
+def test_package_can_be_loaded_by_module_or_name_and_mocked(passes, imported):
     by_module = """
         import sys
         import myop.main
@@ -208,8 +205,8 @@ def test_packages(passes, imported):
     )
 
 
-def test_neighbours_of_equal_names_are_kept_apart(passes):
-    """In any order, also when they are imported late; what the test imported itself stays."""
+def test_sibling_modules_with_equal_names_are_isolated(passes):
+    """This holds in any order and for late imports, and the test's own import is kept."""
     passes(
         NEIGHBOURS,
         """
@@ -240,8 +237,7 @@ def test_neighbours_of_equal_names_are_kept_apart(passes):
 
 
 @pytest.mark.parametrize("imported", [True, False], ids=["imported", "loaded"])
-def test_a_restart_loads_the_handlers_anew(passes, imported):
-    """Their globals are gone, patches hold, the module is the same one, and at the end it is as it was."""
+def test_restart_resets_module_globals_and_keeps_mocks(passes, imported):
     passes(
         {"handlers.py": HANDLERS},
         ("import handlers\n" if imported else "")
@@ -277,8 +273,7 @@ def test_a_restart_loads_the_handlers_anew(passes, imported):
     )
 
 
-def test_a_restart_loads_packages_and_neighbours_anew(passes):
-    """What was loaded with the handlers is their code, too."""
+def test_restart_reloads_sibling_modules(passes):
     passes(
         {
             "handlers.py": """
@@ -307,9 +302,9 @@ def test_a_restart_loads_packages_and_neighbours_anew(passes):
 
 
 @pytest.mark.parametrize("option", ["on_update=changed", "when=changed", "generic=~~opkit.filter.generic(changed)", ""])
-def test_a_module_that_was_run_twice_declares_once(tmp_path, monkeypatch, event_injector, option):
-    """What it has declared the second time counts, also where its options are functions that are others by then."""
-    name = f"run_twice_{len(option)}"  # what one test declares stays in this process
+def test_reloaded_module_registers_its_handlers_once(tmp_path, monkeypatch, event_injector, option):
+    """The reload also creates new function objects for the options."""
+    name = f"run_twice_{len(option)}"  # registrations persist in this process
     (tmp_path / f"{name}.py").write_text(
         "import opkit\n"
         "def changed(*bodies): return True\n"
@@ -347,7 +342,6 @@ def go(patch):
 
 @pytest.mark.parametrize("when", ["loaded", "imported", "before"])
 def test_patches_outlive_restarts(passes, when):
-    """Whatever was patched, in what the injector loads and in what the test has imported, there also before."""
     passes(
         {"handlers.py": PATCHED},
         ("" if when == "loaded" else "import handlers\n")
@@ -397,8 +391,7 @@ def test_patches_outlive_restarts(passes, when):
     )
 
 
-def test_patches_of_neighbours_reach_who_imports_from_them(passes):
-    """In a restart as at the first import."""
+def test_patched_sibling_applies_to_from_imports_across_restarts(passes):
     passes(
         {
             "net.py": "def call(): return 'real'\n",
@@ -424,8 +417,7 @@ def test_patches_of_neighbours_reach_who_imports_from_them(passes):
     )
 
 
-def test_two_operators_of_one_folder(passes):
-    """Imported by one test, each is what it declares itself; loaded at once, both can be patched."""
+def test_two_operators_in_one_folder_are_independent(passes):
     other = HANDLERS.replace("webs", "others").replace("def go", "def other")
     passes(
         {"webs.py": HANDLERS, "others.py": other},
@@ -454,8 +446,7 @@ def test_two_operators_of_one_folder(passes):
     )
 
 
-def test_a_package_elsewhere_is_loaded_anew(passes):
-    """Behind a file that only imports it."""
+def test_restart_reloads_an_imported_package_in_another_folder(passes):
     passes(
         {
             "deploy/handlers.py": "from myop import main\n",
@@ -478,8 +469,7 @@ def test_a_package_elsewhere_is_loaded_anew(passes):
     )
 
 
-def test_late_imports_are_loaded_anew(passes):
-    """What handlers import when they are called is their code, too: kept apart, and run again in a restart."""
+def test_imports_inside_handlers_are_isolated_and_reloaded(passes):
     late = "calls = []\ndef call():\n    calls.append(1)\n    return {!r} + str(len(calls))\n"
     handlers = """
         import opkit
@@ -512,8 +502,7 @@ def test_late_imports_are_loaded_anew(passes):
     )
 
 
-def test_neighbours_of_equal_names_in_one_injector_stay_apart_in_restarts(passes):
-    """Each handler file finds what lies beside it, as often as it is run again."""
+def test_equally_named_siblings_in_one_injector_survive_restarts(passes):
     files = {
         f"{which}/{name}.py": text
         for which, plural in {"a": "webs", "b": "gadgets"}.items()

@@ -1,4 +1,4 @@
-"""The pytest plugin, in test sessions of its own."""
+"""Test the pytest plugin in separate pytest sessions."""
 
 import json
 
@@ -30,7 +30,7 @@ TEST = """
 
 @pytest.fixture
 def session(pytester, monkeypatch):
-    """Run a session in a folder with handlers; the plugin comes as it does for everybody, by its entry point."""
+    """Return a function that runs pytest in a folder with handlers. The plugin loads through its entry point."""
     monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
     pytester.makepyfile(handlers=HANDLERS)
 
@@ -44,13 +44,11 @@ def session(pytester, monkeypatch):
     return run
 
 
-def test_the_fixture_makes_injectors(session):
-    """From a path, in a plain test."""
+def test_event_injector_fixture_loads_handlers_from_a_path(session):
     session(TEST).assert_outcomes(passed=1)
 
 
-def test_handlers_are_looked_up_when_they_are_called(session):
-    """So pytest-mock works on the module."""
+def test_functions_of_the_handler_module_can_be_mocked(session):
     session("""
         def test_it(event_injector, mocker):
             op = event_injector("handlers.py")
@@ -61,8 +59,7 @@ def test_handlers_are_looked_up_when_they_are_called(session):
     """).assert_outcomes(passed=1)
 
 
-def test_each_test_has_a_module_of_its_own(session):
-    """What one test does to it is not seen by the next."""
+def test_each_test_gets_a_fresh_handler_module(session):
     session("""
         import sys
 
@@ -77,32 +74,28 @@ def test_each_test_has_a_module_of_its_own(session):
 
 
 def test_a_failing_test_shows_the_timeline_and_its_seed(session):
-    """What happened when, and how to repeat it."""
     result = session(TEST.replace("== 1", "== 7"), "--opkit-seed=3")
     result.assert_outcomes(failed=1)
     result.stdout.fnmatch_lines(["*opkit timeline (repeat with --opkit-seed=3)*", "*call reconcile for default/shop*"])
 
 
 def test_interleavings_run_a_test_with_many_seeds(session):
-    """And only those that use the fixture."""
+    """Tests that do not use the fixture run once."""
     result = session(TEST + "\n    def test_other(): pass\n", "--opkit-interleavings=4", "-v")
     result.assert_outcomes(passed=5)
     result.stdout.fnmatch_lines(["*test_it?seed=0?*", "*test_it?seed=3?*"])
 
 
-def test_a_marker_asks_for_interleavings_of_one_test(session):
-    """With strict markers."""
+def test_marker_sets_the_interleavings_of_one_test(session):
     marked = "\n    import pytest\n    @pytest.mark.opkit_interleavings(3)" + TEST
     session(marked, "--strict-markers").assert_outcomes(passed=3)
 
 
-def test_one_seed_overrules_the_interleavings(session):
-    """To repeat the one that failed."""
+def test_seed_option_overrides_interleavings(session):
     session(TEST, "--opkit-interleavings=4", "--opkit-seed=2", "-v").assert_outcomes(passed=1)
 
 
-def test_a_parametrized_test_is_multiplied(session):
-    """Each of its cases with each seed."""
+def test_each_parametrized_case_runs_with_each_seed(session):
     cases = TEST.replace("def test_it(event_injector)", "@cases\n    def test_it(event_injector, x)")
     head = """
     import pytest
@@ -112,8 +105,7 @@ def test_a_parametrized_test_is_multiplied(session):
 
 
 @pytest.mark.parametrize("options", [(), ("-n2",)], ids=["alone", "with xdist"])
-def test_what_was_used_is_written_down(session, pytester, options):
-    """By all tests together, as rules. What the test itself does is not among it."""
+def test_rbac_option_records_the_operator_requests_of_all_tests(session, pytester, options):
     pytester.makepyfile(
         others="""
         import opkit
@@ -153,16 +145,15 @@ def test_what_was_used_is_written_down(session, pytester, options):
         ("nowhere/used.json", "--opkit-rbac: there is no folder .*nowhere"),
     ],
 )
-def test_nothing_else_is_written_over(session, pytester, file, told):
-    """As if the file was forgotten after the option, and a test comes next."""
+def test_rbac_option_rejects_an_unrelated_file_or_missing_folder(session, pytester, file, told):
+    """If the file name is forgotten, the option consumes the next argument, which may be a test file."""
     result = session(TEST, "--opkit-rbac", file, apart=True)
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.re_match_lines([f".*{told}"])
     assert "def test_it" in (pytester.path / "test_it.py").read_text()
 
 
-def test_towns_are_made_in_the_same_way(session):
-    """With the handlers beside the test, its seed, and the timeline of one that failed."""
+def test_replicas_fixture_supports_paths_seeds_and_timelines(session):
     result = session(
         """
         def test_it(replicas):
@@ -177,8 +168,7 @@ def test_towns_are_made_in_the_same_way(session):
     result.stdout.fnmatch_lines(["*opkit timeline (repeat with --opkit-seed=2)*", "*pod-0  call reconcile for*"])
 
 
-def test_what_goes_wrong_unnoticed_fails_the_test_that_caused_it(session):
-    """At its end: a task that was left running, by its name."""
+def test_leaked_task_fails_the_test_at_teardown(session):
     result = session("""
         import asyncio
         import opkit
@@ -198,15 +188,13 @@ def test_what_goes_wrong_unnoticed_fails_the_test_that_caused_it(session):
     result.stdout.fnmatch_lines(["*LeftRunning*the forgotten one*"])
 
 
-def test_an_error_of_the_test_is_its_own(session):
-    """No story of tools around it."""
+def test_exception_in_the_test_is_reported_unchanged(session):
     result = session(TEST.replace("assert len(op.calls()) == 1", "raise KeyError('of the test')"))
     result.assert_outcomes(failed=1)
     result.stdout.fnmatch_lines(["*KeyError: 'of the test'*"])
 
 
-def test_it_works_inside_of_an_async_test(session):
-    """Whoever runs it."""
+def test_injector_works_inside_a_running_event_loop(session):
     session("""
         import asyncio
 
@@ -233,8 +221,7 @@ ASYNC_TEST = """
 
 
 @pytest.mark.parametrize("mark", ["asyncio", "anyio"])
-def test_it_works_beside_the_plugins_for_async_tests(session, pytester, mark):
-    """Their loop runs the test; the injector's own runs the operator, apart from it."""
+def test_injector_works_with_pytest_asyncio_and_anyio(session, pytester, mark):
     pytester.makeconftest("""
         import pytest
 
@@ -245,16 +232,14 @@ def test_it_works_beside_the_plugins_for_async_tests(session, pytester, mark):
     session(ASYNC_TEST.replace("MARK", mark), apart=True).assert_outcomes(passed=1)
 
 
-def test_it_works_beside_xdist(session):
-    """Seeds multiply tests in the same order in each worker, and what failed is told across."""
+def test_interleavings_and_failure_reports_work_with_xdist(session):
     several = TEST + TEST.replace("test_it", "test_that").replace("== 1", "== 2")
     result = session(several, "-n", "2", "--opkit-interleavings", "3", apart=True)
     result.assert_outcomes(passed=3, failed=3)
     result.stdout.fnmatch_lines(["*opkit-seed*"])
 
 
-def test_it_costs_nothing_where_it_is_not_used(session):
-    """Nothing of opkit but the plugin itself is loaded, and nothing optional."""
+def test_unused_plugin_imports_no_heavy_modules(session):
     session(
         """
         import sys
@@ -268,16 +253,14 @@ def test_it_costs_nothing_where_it_is_not_used(session):
     ).assert_outcomes(passed=1)
 
 
-def test_a_session_without_a_real_server_skips_what_needs_one(session, monkeypatch):
-    """With what to set."""
+def test_kube_cluster_fixture_skips_without_kubebuilder_assets(session, monkeypatch):
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
     result = session("def test_it(kube_cluster): pass", "-rs")
     result.assert_outcomes(skipped=1)
     result.stdout.fnmatch_lines(["*KUBEBUILDER_ASSETS*"])
 
 
-def test_the_embedded_server_is_a_fixture(session):
-    """Over HTTP, for the time of a test."""
+def test_embedded_cluster_fixture_serves_http(session):
     session("""
         import urllib.request
 

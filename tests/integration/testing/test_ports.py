@@ -1,4 +1,4 @@
-"""Free ports for servers of tests."""
+"""Test finding free ports for test servers."""
 
 import errno
 import socket
@@ -9,7 +9,7 @@ from opkit.testing._ports import free_port
 
 
 def refusing(monkeypatch, *numbers):
-    """Let the next ports be refused with these errors."""
+    """Make the next bind attempts fail with these error numbers."""
     create, errors = socket.create_server, [OSError(number, "refused") for number in numbers]
 
     def refuse(address):
@@ -20,15 +20,13 @@ def refusing(monkeypatch, *numbers):
     monkeypatch.setattr(socket, "create_server", refuse)
 
 
-def test_a_port_that_is_taken_is_left_to_its_owner(monkeypatch):
-    """Another one is found."""
+def test_free_port_skips_ports_in_use(monkeypatch):
     refusing(monkeypatch, errno.EADDRINUSE, errno.EADDRINUSE)
     with socket.create_server(("127.0.0.1", free_port())):
         pass
 
 
-def test_without_loopback_there_is_no_port(monkeypatch):
-    """That is told, and not tried for ever."""
+def test_free_port_raises_if_loopback_is_unavailable(monkeypatch):
     refusing(monkeypatch, errno.EADDRNOTAVAIL)
     with pytest.raises(OSError, match="refused"):
         free_port()

@@ -1,4 +1,4 @@
-"""The metrics as Prometheus gets them, and as `prometheus_client` does."""
+"""Test the `/metrics` endpoint and the `prometheus_client` collector."""
 
 import asyncio
 import logging
@@ -22,7 +22,7 @@ from opkit.observer import Observer
 
 
 class Done(Observer):
-    """Tells that a run is over."""
+    """Set an event when a run has ended."""
 
     def __init__(self):
         self.event = asyncio.Event()
@@ -38,7 +38,7 @@ def done():
 
 @pytest.fixture
 def operator(done):
-    """It has reconciled nothing yet."""
+    """Return an operator that has not started yet."""
     registry = opkit.Registry()
 
     @opkit.reconcile("example.com", "v1", "widgets", registry=registry)
@@ -49,7 +49,7 @@ def operator(done):
 
 @pytest.fixture
 def registered():
-    """What an author's code registers, taken away again."""
+    """Return a function that registers a user's collector for the duration of the test."""
     collectors = []
 
     def register(collector):
@@ -63,7 +63,7 @@ def registered():
 
 
 def scrape(operator, times=1, accept="*/*", path="/metrics"):
-    """Ask for the metrics so many times at once; status, type and text of each answer."""
+    """Send concurrent scrapes, and return the status, content type and body of each."""
 
     async def ask(session, address):
         async with session.get(f"http://{address}{path}", headers={"Accept": accept}) as response:
@@ -77,23 +77,22 @@ def scrape(operator, times=1, accept="*/*", path="/metrics"):
     return asyncio.run(main())
 
 
-def test_the_format_is_always_the_same_one(operator):
-    """OpenMetrics would give the buckets of histograms other names."""
+def test_text_format_is_served_even_if_openmetrics_is_requested(operator):
+    """OpenMetrics formats histogram bucket bounds differently."""
     [(status, kind, text)] = scrape(operator, accept="application/openmetrics-text; version=1.0.0")
     assert (status, kind) == (200, "text/plain; version=0.0.4; charset=utf-8")
     assert "# EOF" not in text and "opkit_runs_created" not in text
 
 
-def test_bounds_are_spelled_as_go_does(operator):
-    """Prometheus 2 takes 1 and 1.0 for two series."""
+def test_bucket_bounds_are_formatted_as_in_go(operator):
+    """Prometheus 2 treats 1 and 1.0 as different series."""
     [(_, _, text)] = scrape(operator)
     assert 'controller_runtime_reconcile_time_seconds_bucket{controller="widgets",le="1"} 0.0' in text
     assert 'workqueue_queue_duration_seconds_bucket{controller="widgets",le="1e-08",name="widgets"} 0.0' in text
 
 
 @pytest.mark.rule("16.8")
-def test_every_metric_is_what_it_is_said_to_be(operator):
-    """Types, and labels in their order."""
+def test_metrics_have_their_declared_types_and_labels(operator):
     [(_, _, text)] = scrape(operator)
     found = {family.name: family for family in text_string_to_metric_families(text)}
     for family in ALL:
@@ -103,13 +102,11 @@ def test_every_metric_is_what_it_is_said_to_be(operator):
     assert len(found) > 25
 
 
-def test_nothing_else_is_served(operator):
-    """And only to those who read."""
+def test_other_paths_return_404(operator):
     assert scrape(operator, path="/")[0][0] == 404
 
 
-def test_metrics_of_the_author_are_served_too(operator, registered):
-    """Whatever is in the library's own registry."""
+def test_user_metrics_from_the_default_registry_are_served(operator, registered):
     registered(prometheus_client.Counter("shops_opened", "Shops.", registry=None)).inc(3)
     assert "shops_opened_total 3.0" in scrape(operator)[0][2]
 
@@ -122,8 +119,8 @@ def test_metrics_of_the_author_are_served_too(operator, registered):
         ("Info", "opkit", "opkit_info"),
     ],
 )
-def test_a_metric_of_ours_cannot_be_replaced(operator, registered, caplog, kind, name, taken):
-    """Whoever takes its name is told, once; also where the library makes it of another one."""
+def test_user_metric_with_a_builtin_name_is_ignored_and_logged_once(operator, registered, caplog, kind, name, taken):
+    """The name may collide only after prometheus_client has added a suffix."""
     registered(getattr(prometheus_client, kind)(name, "Mine.", registry=None))
     for _, _, text in scrape(operator, times=2):
         assert "Mine." not in text and text.count(f"# TYPE {taken} ") == 1
@@ -142,7 +139,7 @@ def test_a_metric_of_ours_cannot_be_replaced(operator, registered, caplog, kind,
     ids=["error", "exit", "interrupt"],
 )
 def test_a_collector_that_fails_fails_the_scrape(operator, registered, caplog, error, kind, text):
-    """Half of the metrics would look like all of them. The next scrape tries again; the operator does not end."""
+    """A partial response would look complete."""
 
     class Broken:
         def describe(self):
@@ -166,8 +163,7 @@ def test_a_collector_that_fails_fails_the_scrape(operator, registered, caplog, e
     assert told == [f"Cannot serve metrics because a collector failed: {text}"]
 
 
-def test_who_asks_at_the_same_time_gets_the_same(operator, registered):
-    """It is written down once."""
+def test_concurrent_scrapes_share_one_collection(operator, registered):
 
     class Counting:
         asked = 0
@@ -184,8 +180,7 @@ def test_who_asks_at_the_same_time_gets_the_same(operator, registered):
     assert counting.asked < 5
 
 
-def test_the_collector_works_in_a_program_of_its_own(operator, done):
-    """In any thread, before the operator runs, while it does, and after its end."""
+def test_collector_works_before_during_and_after_the_operator_runs(operator, done):
     registry = prometheus_client.CollectorRegistry()
     registry.register(opkit.metrics.Collector(operator))
 
@@ -209,8 +204,7 @@ def test_the_collector_works_in_a_program_of_its_own(operator, done):
     assert found == [0, 1, 1]
 
 
-def test_the_library_can_serve_the_collector_itself(operator):
-    """With its own server, in its own thread."""
+def test_collector_works_with_the_prometheus_client_server(operator):
     registry = prometheus_client.CollectorRegistry()
     registry.register(opkit.metrics.Collector(operator))
     server, thread = prometheus_client.start_http_server(0, "127.0.0.1", registry)

@@ -1,4 +1,4 @@
-"""What the tests of the doors share: faces."""
+"""Provide endpoints for the listener tests."""
 
 import pytest
 from aiohttp import web
@@ -16,7 +16,7 @@ def say(text):
 
 @pytest.fixture
 def make_door():
-    """A door whose face answers with its name."""
+    """Return a factory for endpoints that respond with their name."""
 
     def make_door(path, name="it", option="--it", address=("127.0.0.1", 0), certificates=None, **options):
         face = RouteGroup(name, (web.get(path, say(name)),), **options)

@@ -1,4 +1,4 @@
-"""TLS from files that are renewed."""
+"""Test serving TLS from certificate files that are rotated."""
 
 import asyncio
 import ssl
@@ -11,12 +11,11 @@ from opkit.testing._virtual_time import VirtualLoop
 
 
 def shown(address):
-    """The certificate that a client is shown that names no server, as Prometheus does for a pod's address."""
+    """Return the certificate served without SNI, as when Prometheus connects to a pod IP."""
     return ssl.get_server_certificate(address)
 
 
-def test_a_door_shows_the_certificate(make_door, write_pair, tmp_path):
-    """The one in its folder."""
+def test_listener_serves_the_certificate_from_its_folder(make_door, write_pair, tmp_path):
     written = write_pair(tmp_path)
 
     async def main():
@@ -27,8 +26,7 @@ def test_a_door_shows_the_certificate(make_door, write_pair, tmp_path):
 
 
 @pytest.mark.rule("16.4")
-def test_a_renewed_pair_is_taken_and_a_broken_one_is_not(write_pair, tmp_path, caplog):
-    """The one before stays, is told of once, and each reading counts."""
+def test_rotated_certificate_is_loaded_and_an_invalid_one_is_ignored(write_pair, tmp_path, caplog):
     first = write_pair(tmp_path)
     certificates = Certificates(tmp_path)
     total, errors = reads.total, reads.errors
@@ -54,8 +52,7 @@ def test_a_renewed_pair_is_taken_and_a_broken_one_is_not(write_pair, tmp_path, c
 
 
 @pytest.mark.rule("16.4")
-def test_files_are_looked_at_every_ten_seconds(write_pair, tmp_path):
-    """For as long as the door is open."""
+def test_certificate_files_are_read_every_ten_seconds(write_pair, tmp_path):
     write_pair(tmp_path)
     loop, before = VirtualLoop(), reads.total
     certificates = Certificates(tmp_path)
@@ -72,15 +69,14 @@ def test_files_are_looked_at_every_ten_seconds(write_pair, tmp_path):
     assert reads.total - before == 1 + 3
 
 
-def test_old_tls_is_refused(write_pair, tmp_path):
-    """1.2 is the least."""
+def test_minimum_tls_version_is_1_2(write_pair, tmp_path):
     write_pair(tmp_path)
     assert Certificates(tmp_path).context.minimum_version == ssl.TLSVersion.TLSv1_2
 
 
 @pytest.mark.parametrize("written, said", [(None, "No such file"), ("", ""), ("nothing", "")])
-def test_a_folder_without_a_pair_is_named(make_door, tmp_path, written, said):
-    """At the start there is no other certificate to go on with. A Secret may have been made with empty fields."""
+def test_missing_or_invalid_certificate_fails_at_startup(make_door, tmp_path, written, said):
+    """There is no previous certificate to fall back on. A Secret can have empty fields."""
     if written is not None:
         for name in ("tls.crt", "tls.key"):
             (tmp_path / name).write_text(written)

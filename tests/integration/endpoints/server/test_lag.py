@@ -1,4 +1,4 @@
-"""By how much the loop is late."""
+"""Test the measurement of event loop lag."""
 
 import asyncio
 
@@ -8,8 +8,7 @@ from opkit._endpoints.server.lag import LagMeter
 from opkit.testing._virtual_time import VirtualLoop
 
 
-def test_it_runs_while_anybody_asks_for_it():
-    """Also when the first of them has gone; and it shows the worst of late, which fades."""
+def test_lag_meter_runs_until_its_last_user_exits_and_peaks_decay():
     loop, stats, lags = VirtualLoop(), LagMeter(), []
 
     async def main():

@@ -1,4 +1,4 @@
-"""Which faces share a port, and when they are open."""
+"""Test port sharing, lifecycle and error handling of HTTP listeners."""
 
 import asyncio
 import contextlib
@@ -23,8 +23,7 @@ async def ask(address, path, method="GET"):
 
 
 @pytest.mark.rule("16.1")
-def test_doors_at_one_address_share_a_port(make_door):
-    """Each path leads to its own face."""
+def test_endpoints_with_the_same_address_share_a_listener(make_door):
     place = ("127.0.0.1", free_port())
     doors = [make_door("/a", "health", address=place), make_door("/b", "metrics", address=place)]
 
@@ -38,8 +37,7 @@ def test_doors_at_one_address_share_a_port(make_door):
     asyncio.run(main())
 
 
-def test_any_free_port_is_one_of_their_own(make_door):
-    """Nobody has asked for the same one."""
+def test_endpoints_on_port_0_get_separate_ports(make_door):
 
     async def main():
         async with opened(arrange([make_door("/a"), make_door("/a")])) as (one, other):
@@ -49,24 +47,21 @@ def test_any_free_port_is_one_of_their_own(make_door):
 
 
 @pytest.mark.rule("16.1")
-def test_a_path_is_served_once(make_door):
-    """Two faces with one path at one address are a mistake that names both options."""
+def test_duplicate_path_on_one_address_names_both_options(make_door):
     doors = [make_door("/x", option=option, address=("127.0.0.1", 8080)) for option in ("--liveness", "--metrics")]
     with pytest.raises(ValueError, match="--liveness and --metrics: /x would be served twice"):
         arrange(doors)
 
 
 @pytest.mark.rule("16.1")
-def test_a_port_has_one_kind_of_tls(make_door, tmp_path):
-    """It is plain for both, or has the same certificates."""
+def test_shared_port_requires_the_same_tls_settings(make_door, tmp_path):
     place = ("127.0.0.1", 8080)
     doors = [make_door("/a", address=place, option="--a"), make_door("/b", address=place, certificates=tmp_path)]
     with pytest.raises(ValueError, match="but have different TLS settings; use different ports"):
         arrange(doors)
 
 
-def test_a_port_of_another_program_is_named(make_door):
-    """With what can't be served there."""
+def test_port_in_use_is_reported_with_the_endpoint_name(make_door):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         listeners = arrange([make_door("/a", "probes", address=taken.getsockname())])
 
@@ -78,8 +73,7 @@ def test_a_port_of_another_program_is_named(make_door):
             asyncio.run(main())
 
 
-def test_a_port_that_another_door_has_taken_is_a_mistake(make_door):
-    """All hosts include each of them: who means the same port says the same host."""
+def test_same_port_with_overlapping_hosts_is_rejected(make_door):
     port = free_port()
     listeners = arrange([make_door("/a", address=(host, port)) for host in ("0.0.0.0", "127.0.0.1")])
 
@@ -91,8 +85,7 @@ def test_a_port_that_another_door_has_taken_is_a_mistake(make_door):
         asyncio.run(main())
 
 
-def test_a_face_has_company_while_it_is_open(make_door):
-    """It comes before the first request, and goes after the last answer; the loop's lag is measured meanwhile."""
+def test_route_group_context_and_lag_meter_run_while_listening(make_door):
     told = []
 
     @contextlib.asynccontextmanager
@@ -130,7 +123,7 @@ def reachable(door):
 @pytest.mark.parametrize(
     ("host", "expected"), [("*", {"127.0.0.1", "::1"}), ("0.0.0.0", {"127.0.0.1"}), ("::", {"::1"})]
 )
-def test_only_the_star_serves_both_ip_families(make_door, host, expected):
+def test_only_the_wildcard_host_serves_both_ip_families(make_door, host, expected):
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError:
@@ -139,7 +132,7 @@ def test_only_the_star_serves_both_ip_families(make_door, host, expected):
 
 
 @pytest.mark.parametrize(("method", "code"), [("__init__", errno.EAFNOSUPPORT), ("bind", errno.EADDRNOTAVAIL)])
-def test_the_star_serves_ipv4_where_ipv6_is_disabled(make_door, monkeypatch, method, code):
+def test_wildcard_host_serves_ipv4_if_ipv6_is_disabled(make_door, monkeypatch, method, code):
     original = getattr(socket.socket, method)
 
     def without_ipv6(self, *args, **options):
@@ -152,7 +145,7 @@ def test_the_star_serves_ipv4_where_ipv6_is_disabled(make_door, monkeypatch, met
     assert reachable(make_door("/a", address=("*", 0))) == {"127.0.0.1"}
 
 
-def test_the_star_fails_if_one_family_has_the_port_in_use(make_door):
+def test_wildcard_host_fails_if_the_port_is_in_use_in_one_family(make_door):
     with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(Unavailable, match="in use"):
         reachable(make_door("/a", address=("*", taken.getsockname()[1])))
 
@@ -188,7 +181,7 @@ def test_a_500_is_logged_with_its_traceback(caplog, error, status):
     assert [(record.getMessage(), record.exc_info[1]) for record in errors(caplog)] == expected
 
 
-def test_a_client_that_disconnects_is_no_error(caplog):
+def test_client_disconnect_is_not_logged_as_an_error(caplog):
     ended = asyncio.Event()
 
     async def stream(request):

@@ -1,4 +1,4 @@
-"""Triggers for objects that another replica has: passed on once, to the one that has them."""
+"""Test forwarding triggers to the replica that owns the object."""
 
 import asyncio
 import types
@@ -14,7 +14,7 @@ from opkit._endpoints.server.routes import HttpEndpoint
 
 
 class Replica:
-    """An operator, as far as triggers are concerned."""
+    """Fake the parts of an operator that the trigger endpoint uses."""
 
     is_ready = True
     _internals = types.SimpleNamespace(queue_client=None)
@@ -39,7 +39,7 @@ class Replica:
 
 
 async def ask(replicas, token="secret"):
-    """Ask the first one; `owner` of each is put into place when the addresses are known."""
+    """Serve all replicas, resolve each `owner` to its address, and send a trigger to the first."""
     doors = [
         HttpEndpoint("--trigger", Address("127.0.0.1", 0), trigger_server.route_group(one, "secret"))
         for one in replicas
@@ -53,16 +53,15 @@ async def ask(replicas, token="secret"):
             return answer.status, answer.headers.get("Retry-After")
 
 
-def test_it_is_passed_on_to_the_replica_that_has_the_object():
-    """Whoever asks need not know which that is."""
+def test_trigger_is_forwarded_to_the_owner():
     first, second = Replica(has_it=False), Replica(has_it=True)
     first.owner = second
     assert asyncio.run(ask([first, second])) == (202, None)
     assert second.asked == [("webapps", "shop", "default")]
 
 
-def test_it_is_passed_on_once():
-    """While objects change hands, two replicas may each take the other for their owner."""
+def test_trigger_is_forwarded_at_most_once():
+    """During a handover, two replicas may each consider the other the owner."""
     first, second = Replica(has_it=False), Replica(has_it=False)
     first.owner, second.owner = second, first
     assert asyncio.run(ask([first, second])) == (503, "1")
@@ -70,11 +69,10 @@ def test_it_is_passed_on_once():
 
 
 @pytest.mark.parametrize("owner", [None, "127.0.0.1:1", opkit.ApiError("busy", status=503)], ids=str)
-def test_without_an_owner_it_is_to_be_tried_again(owner):
-    """Nobody has it at this moment, or that one gives no answer, or nobody can tell."""
+def test_unknown_or_unreachable_owner_returns_503_with_retry_after(owner):
     assert asyncio.run(ask([Replica(has_it=False, owner=owner)])) == (503, "1")
 
 
-def test_what_nobody_can_have_is_not_found():
-    """A replica that keeps its own objects only has to ask the API server for that."""
+def test_nonexistent_object_returns_404():
+    """A replica that caches only its own shards learns this from the API server."""
     assert asyncio.run(ask([Replica(has_it=False, owner=opkit.NotFound("gone", status=404))])) == (404, None)

@@ -1,4 +1,4 @@
-"""An operator's state for the same user, without any option."""
+"""Test the status API on the local Unix socket."""
 
 import asyncio
 import http.client
@@ -19,13 +19,13 @@ pytestmark = pytest.mark.usefixtures("places")
 
 @pytest.fixture
 def places(tmp_path, monkeypatch):
-    """No operator but those of the test is found."""
+    """Hide other operators on this machine."""
     for name in ("XDG_RUNTIME_DIR", "TMPDIR"):
         monkeypatch.setenv(name, str(tmp_path))
 
 
 def ask(path):
-    """The overview, from another thread."""
+    """Fetch the overview. This blocks, so call it in a thread."""
     connection = http.client.HTTPConnection("localhost")
     connection.sock = sockets.connect(path)
     connection.sock.settimeout(10)
@@ -36,8 +36,7 @@ def ask(path):
         connection.close()
 
 
-def test_it_answers_while_the_operator_runs(registry):
-    """Also the second one who asks; and nothing is left of it at the end."""
+def test_socket_serves_requests_and_is_removed_on_exit(registry):
 
     async def main():
         async with serving_status(opkit.Operator(registry=registry)):
@@ -50,8 +49,7 @@ def test_it_answers_while_the_operator_runs(registry):
     asyncio.run(main())
 
 
-def test_nobody_asks_and_no_server_is_loaded():
-    """It costs a socket, and nothing else."""
+def test_aiohttp_is_not_imported_without_a_request():
     script = textwrap.dedent("""
         import asyncio, sys, opkit
         from opkit._endpoints.status.local_socket import serving_status
@@ -70,8 +68,7 @@ def test_nobody_asks_and_no_server_is_loaded():
     assert result.stdout == "False\n"
 
 
-def test_an_operator_goes_on_without_it(registry, monkeypatch, caplog):
-    """Where there can't be a socket, that is worth one line for those who look for it."""
+def test_failure_to_create_the_socket_is_only_logged_at_debug_level(registry, monkeypatch, caplog):
     monkeypatch.delenv("XDG_RUNTIME_DIR")
     monkeypatch.setenv("TMPDIR", "/proc/nowhere")
 

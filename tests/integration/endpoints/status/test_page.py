@@ -1,4 +1,4 @@
-"""The document of the page: one file that needs nobody else, and says nothing by itself."""
+"""Test the HTML document of the web UI."""
 
 import asyncio
 import re
@@ -12,17 +12,15 @@ LARGEST = 60_000
 
 
 @pytest.mark.rule("16.11")
-def test_it_is_one_small_file():
-    """No other file, and no other host, is asked for any part of it."""
+def test_document_is_small_and_self_contained():
     text = document("n0nce")
     assert len(text.encode()) <= LARGEST
-    assert set(re.findall(r"https?://[^'\" ]+", text)) == {"http://www.w3.org/2000/svg"}  # the name of a format
+    assert set(re.findall(r"https?://[^'\" ]+", text)) == {"http://www.w3.org/2000/svg"}  # an XML namespace
     assert re.findall(r"<(?:script|link|img)[^>]+(?:src|href)=.{6}", text) == ['<link rel="icon" href="data:']
 
 
 @pytest.mark.rule("16.11")
-def test_only_its_own_scripts_run():
-    """Each document has a nonce of its own."""
+def test_content_security_policy_has_a_new_nonce_per_response():
 
     async def main():
         async with served(route_group) as (client, _):
@@ -41,8 +39,8 @@ def test_only_its_own_scripts_run():
     asyncio.run(main())
 
 
-def test_it_needs_no_token():
-    """It is where a token is typed. But another host gets nothing at all."""
+def test_document_needs_no_token_but_checks_the_host():
+    """The document contains the sign-in form."""
 
     async def main():
         async with served(route_group, token="secret") as (client, _):

@@ -1,4 +1,4 @@
-"""The JSON API: read-only, for those who may ask, and without a word of an object's body."""
+"""Test that the status API is read-only, authenticated, and never exposes object bodies."""
 
 import asyncio
 import contextlib
@@ -26,7 +26,7 @@ SECRET = "c2VjcmV0LXRoYXQtbm9ib2R5LW1heS1zZWU="
 
 
 class Client:
-    """Asks for paths of an operator's state."""
+    """Send requests to the status API."""
 
     def __init__(self, session, address):
         self.session, self.address = session, address
@@ -39,7 +39,7 @@ class Client:
 
 @contextlib.asynccontextmanager
 async def served(routes=route_group, **options):
-    """A running operator for Secrets, with one of them, and a client for its state."""
+    """Run an operator with one good and one failing Secret, and yield a client and the store."""
     registry = opkit.Registry()
 
     @opkit.reconcile("v1", "secrets", registry=registry)
@@ -69,8 +69,7 @@ async def served(routes=route_group, **options):
 
 
 @pytest.mark.rule("16.6")
-def test_everything_is_there_and_no_body_is():
-    """Neither data, nor labels, nor annotations."""
+def test_responses_contain_no_data_labels_or_annotations():
 
     async def main():
         async with served() as (client, _):
@@ -93,8 +92,7 @@ def test_everything_is_there_and_no_body_is():
 
 
 @pytest.mark.rule("16.6")
-def test_nothing_can_be_changed():
-    """Only GET and HEAD are answered, also where browsers sign in."""
+def test_only_get_and_head_are_allowed():
 
     async def main():
         async with served() as (client, _):
@@ -109,8 +107,7 @@ def test_nothing_can_be_changed():
 
 @pytest.mark.rule("16.5")
 @pytest.mark.parametrize("path", ["/sign-in", *PATHS])
-def test_each_path_is_guarded(path):
-    """For another host and without the token there is nothing."""
+def test_each_path_checks_the_host_and_the_token(path):
 
     path = path.format(resource="secrets", namespace="shop", name="bad")
 
@@ -123,8 +120,7 @@ def test_each_path_is_guarded(path):
 
 
 @pytest.mark.rule("16.5")
-def test_a_browser_signs_in_once():
-    """With what its cookie jar sends by itself it gets everything, streams too."""
+def test_sign_in_cookie_authenticates_requests_and_event_streams():
 
     async def main():
         async with served(token="secret") as (client, _):
@@ -142,8 +138,8 @@ def test_a_browser_signs_in_once():
 
 
 @pytest.mark.rule("16.5")
-def test_a_stream_ends_with_its_token(monkeypatch):
-    """Else whoever may not look any more would look on. A server that can't say so takes nothing from anybody."""
+def test_event_stream_closes_when_its_token_is_revoked(monkeypatch):
+    """A failed token review does not close it."""
     monkeypatch.setattr(module, "_RECHECK_INTERVAL", 0.01)
     verdicts = [None, (500, "no answer"), None, (403, "not any more")]
 
@@ -162,8 +158,7 @@ def test_a_stream_ends_with_its_token(monkeypatch):
     asyncio.run(main())
 
 
-def test_what_is_unknown_or_wrong_is_told():
-    """404 and 400, each with one line."""
+def test_unknown_object_returns_404_and_invalid_query_400():
 
     async def main():
         async with served() as (client, _):
@@ -175,8 +170,7 @@ def test_what_is_unknown_or_wrong_is_told():
     asyncio.run(main())
 
 
-def test_decisions_come_as_they_are_taken(monkeypatch):
-    """All that there are, and then each new one."""
+def test_event_stream_sends_existing_and_then_new_decisions(monkeypatch):
     monkeypatch.setattr(feed, "_INTERVAL", 0.01)
 
     async def main():
@@ -199,8 +193,8 @@ async def event(answer):
             return json.loads(line[6:])
 
 
-def test_a_stream_outlives_a_moment_without_an_answer(monkeypatch):
-    """As when several processes start: it has begun, so nobody can be told by a status any more."""
+def test_event_stream_survives_a_temporarily_unavailable_status(monkeypatch):
+    """This happens while processes start. The headers are already sent, so a 503 is not possible."""
     monkeypatch.setattr(feed, "_INTERVAL", 0.01)
 
     def starting(state, guard):
@@ -223,8 +217,8 @@ def test_a_stream_outlives_a_moment_without_an_answer(monkeypatch):
     asyncio.run(main())
 
 
-def test_a_stream_ends_when_the_door_closes(monkeypatch):
-    """By itself: no stop waits for those who look on."""
+def test_event_stream_ends_when_the_listener_closes(monkeypatch):
+    """Shutdown must not wait for clients."""
     monkeypatch.setattr(listeners, "_SHUTDOWN_TIMEOUT", 60.0)
 
     async def main():
@@ -240,8 +234,7 @@ def test_a_stream_ends_when_the_door_closes(monkeypatch):
     asyncio.run(main())
 
 
-def test_only_so_many_streams_are_open(monkeypatch):
-    """More are refused, until one has gone."""
+def test_number_of_event_streams_is_limited(monkeypatch):
     monkeypatch.setattr(feed, "MOST", 1)
     monkeypatch.setattr(feed, "_INTERVAL", 0.01)
     monkeypatch.setattr(feed, "_HEARTBEAT", 0.01)
@@ -261,7 +254,7 @@ def test_only_so_many_streams_are_open(monkeypatch):
 @pytest.mark.parametrize(
     ("before", "now", "new"), [("", "ab", "ab"), ("ab", "ab", ""), ("ab", "abc", "c"), ("abc", "cde", "de")]
 )
-def test_news_are_what_came_last(before, now, new):
-    """Though the first are forgotten meanwhile."""
+def test_appended_returns_only_new_decisions(before, now, new):
+    """The oldest decisions may have been dropped in between."""
     made = {letter: {"at": float(ord(letter)), "what": "run"} for letter in "abcde"}
     assert feed.appended([made[one] for one in before], [made[one] for one in now]) == [made[one] for one in new]

@@ -1,4 +1,4 @@
-"""Where an operator is found by the same user, and by nobody else."""
+"""Test the location and permissions of status sockets."""
 
 import os
 import stat
@@ -10,7 +10,7 @@ from opkit._endpoints.status import sockets
 
 @pytest.fixture(autouse=True)
 def places(tmp_path, monkeypatch):
-    """No operator but those of the test is found."""
+    """Hide other operators on this machine."""
     for name in ("XDG_RUNTIME_DIR", "TMPDIR"):
         (tmp_path / name).mkdir()
         monkeypatch.setenv(name, str(tmp_path / name))
@@ -18,8 +18,7 @@ def places(tmp_path, monkeypatch):
 
 
 @pytest.mark.rule("16.5")
-def test_only_the_same_user_can_open_it():
-    """The folder is closed to all others, whatever the umask."""
+def test_socket_directory_is_private_regardless_of_umask():
     before = os.umask(0)
     try:
         listener, path = sockets.listen()
@@ -31,8 +30,8 @@ def test_only_the_same_user_can_open_it():
         assert sockets.pid_of(path) == os.getpid()
 
 
-def test_a_folder_that_others_can_open_is_not_used(places):
-    """Somebody else may have made it; there is another place."""
+def test_directory_that_others_can_access_is_skipped(places):
+    """Another user may have created it."""
     (places / "XDG_RUNTIME_DIR" / f"opkit-{os.getuid()}").mkdir(mode=0o777)
     (places / "XDG_RUNTIME_DIR" / f"opkit-{os.getuid()}").chmod(0o777)
     listener, path = sockets.listen()
@@ -40,8 +39,7 @@ def test_a_folder_that_others_can_open_is_not_used(places):
         assert path.parent.parent == places / "TMPDIR"
 
 
-def test_what_a_killed_process_has_left_is_removed():
-    """By whoever looks for operators, and by the next one that starts."""
+def test_stale_sockets_are_removed_on_discovery_and_on_listen():
     listener, dead = sockets.listen()
     listener.close()
     assert dead.exists()
@@ -55,8 +53,8 @@ def test_what_a_killed_process_has_left_is_removed():
         assert not ancient.exists() and living.exists()
 
 
-def test_a_read_only_file_system_has_a_place_left(places, monkeypatch):
-    """Pods are often run with one, and `kubectl exec` should find the operator there, too."""
+def test_read_only_file_system_falls_back_to_dev_shm(places, monkeypatch):
+    """Pods often have one, and `opkit status` must still work through `kubectl exec`."""
     for name in ("XDG_RUNTIME_DIR", "TMPDIR"):
         monkeypatch.delenv(name)
     assert [str(folder.parent) for folder in sockets.folders()] == ["/tmp", "/dev/shm"]
@@ -66,8 +64,7 @@ def test_a_read_only_file_system_has_a_place_left(places, monkeypatch):
         assert path.parent.parent == places and sockets.live_sockets() == [path]
 
 
-def test_where_there_is_no_folder_it_says_so(monkeypatch):
-    """As on a read-only file system."""
+def test_listen_raises_without_a_writable_directory(monkeypatch):
     monkeypatch.delenv("XDG_RUNTIME_DIR")
     monkeypatch.setenv("TMPDIR", "/proc/nowhere")
     with pytest.raises(OSError):
