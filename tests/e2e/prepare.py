@@ -112,7 +112,7 @@ def configured_assets() -> Path | None:
 
 @dataclasses.dataclass(frozen=True)
 class Recipe:
-    """How to get one program."""
+    """Describe how to obtain one program."""
 
     name: str
     make: Callable[[Path], None]

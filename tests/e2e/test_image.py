@@ -47,14 +47,14 @@ def check_image(project, image, capfd, *manifests):
     return json.loads(origin.read_text())["url"]
 
 
-def test_a_new_project(tmp_path, capfd):
+def test_image_of_a_new_project_runs_with_the_vendored_wheel(tmp_path, capfd):
     opkit(tmp_path, "init", "shop")
     (tmp_path / "shop/handlers.py").chmod(0o600)
     origin = check_image(tmp_path / "shop", tmp_path / "image", capfd, "config/crds", "sample.yaml")
     assert origin.endswith(f"/_vendor/{wheel_name()}")
 
 
-def test_the_readme_of_a_new_project_installs_what_its_tests_need(tmp_path):
+def test_readme_of_a_new_project_installs_its_test_dependencies(tmp_path):
     opkit(tmp_path, "init", "shop", "--plain")
     run(tmp_path, sys.executable, "-m", "venv", "venv")
     (command,) = (line for line in (tmp_path / "shop/README.md").read_text().splitlines() if "pip install" in line)
@@ -70,7 +70,7 @@ def test_the_readme_of_a_new_project_installs_what_its_tests_need(tmp_path):
     ],
     ids=["requirements", "pyproject"],
 )
-def test_an_existing_project_that_only_names_opkit(tmp_path, capfd, files):
+def test_image_of_an_existing_project_uses_the_vendored_wheel(tmp_path, capfd, files):
     project = tmp_path / "project"
     for name, text in {**files, "handlers.py": (MINIMAL / "handlers.py").read_text()}.items():
         (project / name).parent.mkdir(parents=True, exist_ok=True)
@@ -79,8 +79,8 @@ def test_an_existing_project_that_only_names_opkit(tmp_path, capfd, files):
     assert check_image(project, tmp_path / "image", capfd, MINIMAL / "manifests").endswith(wheel_name())
 
 
-def test_a_git_url_as_the_source(tmp_path, capfd):
-    """The opkit that pip installs from there packs the same package as this one."""
+def test_image_installs_opkit_from_a_git_url(tmp_path, capfd):
+    """An opkit installed from Git must build a wheel with the same files as this one."""
     if shutil.which("git") is None:
         missing("git is not installed")
     clone = tmp_path / "clone"

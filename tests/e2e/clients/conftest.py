@@ -1,4 +1,4 @@
-"""An embedded server with a kind of its own, and what tests of other people's clients share."""
+"""Provide an embedded server with a CRD for the tests of third-party clients."""
 
 import os
 
@@ -11,7 +11,7 @@ from tests.unit.apiserver.http.conftest import DEFINITION
 
 @pytest.fixture
 def server(tmp_path):
-    """As `opkit apiserver` runs it, with the kind Shop."""
+    """Start a server configured like `opkit apiserver`, with the Shop CRD."""
     definition = tmp_path / "crd.yaml"
     definition.write_text(DEFINITION)
     with EmbeddedCluster([definition], collect_garbage=True) as running:
@@ -20,7 +20,7 @@ def server(tmp_path):
 
 @pytest.fixture
 def api(server):
-    """To look at the server from outside."""
+    """Yield an HTTP client for inspecting the server."""
     client = Api(server.url, server.token)
     yield client
     client.close()
@@ -28,6 +28,6 @@ def api(server):
 
 @pytest.fixture
 def environment(server, tmp_path):
-    """The environment of a client in a process of its own: it finds the server, and no settings of anybody."""
+    """Return an environment that points a client at the server and hides the user's own configuration."""
     folders = {name: str(tmp_path / "helm") for name in ("HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME")}
     return {**os.environ, "KUBECONFIG": str(server.kubeconfig), "HOME": str(tmp_path), **folders}

@@ -13,8 +13,8 @@ from tests.unit.cli.manifests.test_serialization import TEXTS, config_map
 # No shrinking: each example starts a process.
 @settings(max_examples=5, deadline=None, phases=[Phase.generate])
 @given(st.lists(TEXTS, min_size=50, max_size=100))
-def test_kubectl_reads_what_was_written(texts):
-    """Its parser is another one, with other ideas of what a number is."""
+def test_kubectl_reads_generated_strings_unchanged(texts):
+    """kubectl's YAML parser has different rules for what counts as a number."""
     body = config_map(texts)
     command = ["kubectl", "label", "--local", "-f", "-", "read=by-kubectl", "-o", "json"]
     done = subprocess.run(command, input=as_yaml([body]).encode(), capture_output=True, timeout=60)

@@ -1,4 +1,4 @@
-"""Clients in Go work on the embedded server unmodified: client-go, controller-runtime, helm."""
+"""Test client-go, controller-runtime and Helm against the embedded server."""
 
 import subprocess
 
@@ -37,7 +37,7 @@ def clients():
 
 @pytest.fixture
 def run(clients, environment):
-    """Run a client to its end; gives what it prints."""
+    """Return a function that runs a client and returns its output."""
 
     def start(*arguments):
         done = subprocess.run([clients, *arguments], env=environment, capture_output=True, text=True, timeout=60)
@@ -47,13 +47,12 @@ def run(clients, environment):
     return start
 
 
-def test_dynamic_client_and_informer(run):
-    """client-go: whatever the client does, its informer hears of it, once."""
+def test_client_go_informer_sees_each_write_once(run):
     run("dynamic")
 
 
-def test_controller_runtime(clients, api, environment):
-    """A manager with leader election makes built-in objects (in protobuf), writes statuses, and lets objects go."""
+def test_controller_runtime_manager_reconciles_and_releases_its_lease(clients, api, environment):
+    """controller-runtime sends built-in objects as protobuf."""
     manager = subprocess.Popen([clients, "manager"], env=environment, stderr=subprocess.PIPE, text=True)
     try:
         api.post(SHOPS, shop("a")).ok(201)
@@ -78,8 +77,7 @@ def test_controller_runtime(clients, api, environment):
     assert not lease["spec"]["holderIdentity"]
 
 
-def test_helm(run, api, tmp_path):
-    """install, upgrade, rollback and uninstall of a chart."""
+def test_helm_install_upgrade_rollback_and_uninstall(run, api, tmp_path):
     (tmp_path / "chart/templates").mkdir(parents=True)
     (tmp_path / "chart/Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 0.1.0}")
     (tmp_path / "chart/values.yaml").write_text("replicas: 1")

@@ -1,4 +1,4 @@
-"""Clients in Java work on the embedded server unmodified: fabric8, whose watches are WebSockets, and JOSDK."""
+"""Test fabric8 and the Java Operator SDK against the embedded server."""
 
 import subprocess
 
@@ -18,8 +18,7 @@ def clients():
     return programs.java_clients()
 
 
-def test_fabric8(clients, environment, monkeypatch):
-    """Whatever the client does, its watch hears of it, once, over a WebSocket."""
+def test_fabric8_websocket_watch_sees_each_write_once(clients, environment, monkeypatch):
     opened, real = [], transports.Messages.open
 
     async def open(self, request):
@@ -32,8 +31,7 @@ def test_fabric8(clients, environment, monkeypatch):
     assert opened
 
 
-def test_java_operator_sdk(clients, api, environment, tmp_path):
-    """An operator applies objects from the server's side, writes statuses, and lets objects go."""
+def test_java_operator_sdk_reconciles_and_cleans_up(clients, api, environment, tmp_path):
     log = tmp_path / "log"
     with log.open("w") as output:
         operator = subprocess.Popen(
@@ -42,7 +40,7 @@ def test_java_operator_sdk(clients, api, environment, tmp_path):
     try:
         api.post(SHOPS, shop("a")).ok(201)
         eventually(lambda: api.get(f"{SHOPS}/a").ok().get("status") == {"size": 1}, 60)
-        # The status has to change with it: JOSDK loses a deletion that comes while it writes a status that is there.
+        # The status must change too: JOSDK misses a deletion that arrives while it writes an unchanged status.
         api.patch(f"{SHOPS}/a", {"spec": {"size": 2, "color": "red"}}).ok()
         eventually(lambda: api.get(f"{SHOPS}/a").ok()["status"] == {"size": 2}, 30)
         assert api.get(f"{MAPS}/a").ok()["data"] == {"color": "red"}

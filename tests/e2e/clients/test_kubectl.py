@@ -1,4 +1,4 @@
-"""kubectl works on the embedded server, whatever its age: the oldest that is around, and the newest."""
+"""Test an old and a current kubectl against the embedded server."""
 
 import json
 import subprocess
@@ -25,13 +25,13 @@ SHOP = {"apiVersion": "example.com/v1", "kind": "Shop", "metadata": {"name": "co
 
 @pytest.fixture(scope="session", params=["1.20", "1.37"])
 def command(request):
-    """The command's beginning: the new one is built with the other Go clients."""
+    """Return the kubectl command. The current version is built with the other Go clients."""
     return [str(programs.old_kubectl())] if request.param == "1.20" else [str(programs.go_clients()), "kubectl"]
 
 
 @pytest.fixture
 def kubectl(command, environment):
-    """Run it; gives what it prints, and fails the test if it fails."""
+    """Return a function that runs kubectl, checks its exit code and returns its output."""
 
     def run(*arguments, text=None, check=True):
         text = text if text is None else yaml.safe_dump(text)
@@ -43,8 +43,7 @@ def kubectl(command, environment):
     return run
 
 
-def test_apply(kubectl):
-    """Lists are merged by their keys, in built-in kinds; what a file no longer says goes."""
+def test_apply_merges_lists_by_key_and_removes_omitted_items(kubectl):
     assert "created" in kubectl("apply", "-f", "-", text=DEPLOYMENT)
     assert "unchanged" in kubectl("apply", "-f", "-", text=DEPLOYMENT)
     fewer = json.loads(json.dumps(DEPLOYMENT))
@@ -55,8 +54,7 @@ def test_apply(kubectl):
     assert "serverside-applied" in kubectl("apply", "--server-side", "-f", "-", text=SHOP)
 
 
-def test_everyday_commands(kubectl):
-    """create in protobuf, get, patch, scale, label, wait, delete."""
+def test_create_get_patch_scale_label_wait_and_delete(kubectl):
     kubectl("create", "deployment", "web", "--image=one:1")
     kubectl("create", "configmap", "settings", "--from-literal=a=b")
     kubectl("scale", "deployment", "web", "--replicas=3")
@@ -70,8 +68,7 @@ def test_everyday_commands(kubectl):
     assert "NotFound" in kubectl("get", "shop", "corner", check=False)
 
 
-def test_explain(kubectl):
-    """Built-in kinds and one's own."""
+def test_explain_describes_builtin_and_custom_kinds(kubectl):
     assert "How large it is." in kubectl("explain", "shops.spec")
     assert "matchLabels" in kubectl("explain", "deployments.spec.selector")
     assert "<integer>" in kubectl("explain", "pods.spec.containers.ports.containerPort")

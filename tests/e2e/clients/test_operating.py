@@ -1,4 +1,4 @@
-"""What docs/operations/troubleshooting.md tells people to type works beside the sample operator."""
+"""Run the commands in docs/operations/troubleshooting.md against the sample operator."""
 
 import contextlib
 import os
@@ -21,13 +21,13 @@ BLOCKS = re.findall(
     r"^```sh\n(.*?)^```$", (ROOT / "docs/operations/troubleshooting.md").read_text(), re.DOTALL | re.MULTILINE
 )
 START = shlex.split(BLOCKS[0].replace("\\\n", ""))
-# Those that ask for a Deployment need a cluster in which the operator runs.
+# Commands that refer to a Deployment need an operator that runs in a cluster.
 COMMANDS = [line for block in BLOCKS[1:] for line in block.splitlines() if "deploy/" not in line]
 
 
 @pytest.fixture(scope="module")
 def environment(tmp_path_factory):
-    """Beside the operator that the page starts, on a port that is free."""
+    """Start the guide's operator on a free port, and yield the environment for the commands."""
     folder = tmp_path_factory.mktemp("operating")
     for name, command in {"opkit": f"{sys.executable} -m opkit", "kubectl": f"{programs.go_clients()} kubectl"}.items():
         (folder / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
@@ -46,13 +46,12 @@ def environment(tmp_path_factory):
 
 
 @pytest.mark.parametrize("line", COMMANDS)
-def test_a_command_works(environment, line):
-    """As it stands, with an answer."""
+def test_documented_command_succeeds_and_prints_output(environment, line):
     for name in ("curl", "jq"):
         if name in line and shutil.which(name) is None:
             missing(f"{name} is not installed")
     line = line.replace(":8080", f":{environment['PORT']}")
-    # Others may run operators on this machine.
+    # Other operators may be running on this machine.
     line = re.sub(r"^opkit \w+", rf"\g<0> --pid {environment['OPERATOR']}", line)
     done = subprocess.run(["bash", "-euo", "pipefail", "-c", line], env=environment, capture_output=True, text=True)
     assert done.returncode == 0 and done.stdout, done.stderr

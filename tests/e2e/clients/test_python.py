@@ -1,4 +1,4 @@
-"""Python's clients work on the embedded server unmodified."""
+"""Test Python's Kubernetes clients against the embedded server."""
 
 import asyncio
 import subprocess
@@ -20,8 +20,7 @@ def shop(name):
     return {"apiVersion": "example.com/v1", "kind": "Shop", "metadata": {"name": name}, "spec": {"size": 1}}
 
 
-def test_kubernetes(server):
-    """The official client: version, create, replace, patch, status, watch, delete; its models of built-in kinds."""
+def test_official_client_can_read_write_and_watch(server):
     with kubernetes.config.new_client_from_config(str(server.kubeconfig)) as client:
         assert kubernetes.client.VersionApi(client).get_code().major == "1"
         api = kubernetes.client.CustomObjectsApi(client)
@@ -45,8 +44,7 @@ def test_kubernetes(server):
         assert caught.value.status == 404
 
 
-def test_kubernetes_asyncio(server):
-    """Its asynchronous twin."""
+def test_kubernetes_asyncio_can_read_write_and_watch(server):
     import kubernetes_asyncio
 
     async def main():
@@ -73,8 +71,8 @@ def test_kubernetes_asyncio(server):
     asyncio.run(main())
 
 
-def test_pykube(server):
-    """pykube: discovery with a trailing slash, create, update, patch, watch, delete."""
+def test_pykube_can_read_write_and_watch(server):
+    """pykube requests discovery with a trailing slash."""
     api = pykube.HTTPClient(pykube.KubeConfig.from_file(str(server.kubeconfig)))
     try:
         kind = pykube.object_factory(api, "example.com/v1", "Shop")
@@ -97,8 +95,7 @@ def test_pykube(server):
         api.session.close()
 
 
-def test_lightkube(server):
-    """lightkube: typed objects, server-side apply, merge patches, status, watch, delete."""
+def test_lightkube_can_read_write_apply_and_watch(server):
     import lightkube
 
     with lightkube.Client(lightkube.KubeConfig.from_file(server.kubeconfig).get()) as client:
@@ -128,8 +125,7 @@ def use_lightkube(client):
 
 
 @pytest.mark.filterwarnings("ignore:Kubernetes version .* is not supported")
-def test_kr8s(server):
-    """kr8s: discovery, create, patch, status, watch, waiting, delete."""
+def test_kr8s_can_read_write_wait_and_watch(server):
 
     import kr8s.asyncio as kr8s
     from kr8s.asyncio import objects
@@ -154,13 +150,12 @@ def test_kr8s(server):
         )
         await config_map.create()
         assert await config_map.exists()
-        await api._session.aclose()  # which nothing public does
+        await api._session.aclose()  # kr8s has no public way to close it
 
     asyncio.run(main())
 
 
-def test_kopf(api, environment):
-    """A file of handlers, run by kopf's own command: finalizers, progress, status, events and deletion."""
+def test_kopf_operator_handles_create_update_and_delete(api, environment):
     command = [sys.executable, "-m", "kopf", "run", "--standalone", "--all-namespaces", programs.KOPF]
     operator = subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     try:

@@ -8,7 +8,7 @@ from axe_playwright_python.sync_playwright import Axe
 
 from tests.e2e.requirements import unpacked
 
-# Fonts are among what Chromium's libraries need: they are installed already, or unpacked with it.
+# Chromium's libraries depend on fonts, so these are either installed or unpacked with it.
 FONTS = """<?xml version="1.0"?>
 <!DOCTYPE fontconfig SYSTEM "urn:fontconfig:fonts.dtd">
 <fontconfig>
@@ -23,7 +23,7 @@ FONTS = """<?xml version="1.0"?>
 
 
 def chromium(folder):
-    """The browser's program, and what its environment needs; `folder` is for settings and caches."""
+    """Return Chromium's path and environment variables. `folder` holds its configuration and caches."""
     if found := shutil.which("chromium"):
         return found, {}
     package = unpacked("chromium")
@@ -35,14 +35,14 @@ def chromium(folder):
 
 
 def shoot(page, name):
-    """Keep a picture of the whole page, if `OPKIT_SCREENSHOTS` names a folder for that."""
+    """Save a full-page screenshot if `OPKIT_SCREENSHOTS` names a folder."""
     if folder := os.environ.get("OPKIT_SCREENSHOTS"):
         page.screenshot(path=Path(folder) / f"{name}.png", full_page=True)
 
 
 def barriers(page):
-    """What keeps people from using the page, as axe finds it: the elements by rule and description."""
-    # It comes into the page through the debugger, which no Content-Security-Policy keeps out.
+    """Return the accessibility violations that axe finds, as elements by rule."""
+    # axe is injected through the debugger, which the Content-Security-Policy does not restrict.
     results = Axe().run(page)
     return {
         f"{found['id']}: {found['help']}": [element["html"] for element in found["nodes"]]

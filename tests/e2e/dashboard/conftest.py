@@ -1,4 +1,4 @@
-"""A browser, pages that fail their test if anything in them goes wrong, and a shop to look at."""
+"""Provide a browser, pages that fail the test on any error, and an operator to inspect."""
 
 import os
 from urllib.parse import urlsplit
@@ -11,14 +11,14 @@ from tests.e2e.dashboard import chromium
 from tests.e2e.dashboard.shop import opened
 
 
-# Not for the whole session: as long as playwright runs, no other test could have an event loop in this thread.
+# Not session-scoped: while Playwright runs, no other test can run an event loop in this thread.
 @pytest.fixture(scope="package")
 def browser(tmp_path_factory):
-    """A running Chromium."""
+    """Start Chromium."""
     program, environment = chromium(tmp_path_factory.mktemp("chromium"))
     with sync_playwright() as driver:
         running = driver.chromium.launch(
-            # Root has no right to a sandbox, and in containers most others have none either.
+            # The sandbox is unavailable to root, and to most users in containers.
             executable_path=program,
             env={**os.environ, **environment},
             chromium_sandbox=False,
@@ -29,13 +29,13 @@ def browser(tmp_path_factory):
 
 @pytest.fixture
 def complaints():
-    """What went wrong in the test's pages. A test that wants it to go wrong looks at this, and clears it."""
+    """Collect browser errors. A test that expects errors checks and clears this list."""
     return []
 
 
 @pytest.fixture
 def context(browser, complaints):
-    """A visitor who has never been here. The test fails at its end if there is any complaint left."""
+    """Yield a new browser context, and fail the test if any browser errors remain."""
     made = browser.new_context(viewport={"width": 1280, "height": 800})
     made.on("console", lambda told: complaints.append(f"console: {told.text}") if told.type == "error" else None)
     made.on("weberror", lambda told: complaints.append(f"error: {told.error}"))
@@ -46,19 +46,19 @@ def context(browser, complaints):
 
 
 def _leaves(url):
-    """Whether a request goes to another host than that of the operators that tests run."""
+    """Return whether a URL points to a host other than loopback."""
     host = urlsplit(url).hostname
     return host is not None and not is_loopback(host)
 
 
 @pytest.fixture
 def page(context):
-    """An empty page of 1280 x 800 pixels."""
+    """Open an empty page of 1280 x 800 pixels."""
     return context.new_page()
 
 
 @pytest.fixture(scope="package")
 def shop(tmp_path_factory):
-    """A running operator with all kinds of faults, shared by all tests: leave it as it is."""
+    """Start an operator with several faults. All tests share it, so do not change its state."""
     with opened(tmp_path_factory.mktemp("shop")) as running:
         yield running

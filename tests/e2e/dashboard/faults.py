@@ -1,7 +1,7 @@
 """
-What goes wrong outside of the cluster: a DNS provider that refuses some names, and gives no answer for another.
+Simulate a DNS provider that rejects some names and hangs on another.
 
-`opkit run` loads it after the handlers of the sample, and it takes the place of the client that these have imported.
+`opkit run` loads this module after the sample's handlers, and it replaces their DNS client.
 """
 
 import time
@@ -17,7 +17,7 @@ SILENT = "search.example.com"
 
 
 def create_dns(host: str, target: str) -> None:
-    """As the sample's own, where the provider has nothing against it."""
+    """Hang or fail for the faulty names, and call the sample's client for the others."""
     if host == SILENT:
         time.sleep(60 * MINUTE)
     if host in REFUSALS:
@@ -26,5 +26,5 @@ def create_dns(host: str, target: str) -> None:
 
 
 handlers.create_dns = create_dns
-# Five seconds would be too short to see somebody wait.
+# The sample's five seconds are too short to observe a scheduled object.
 handlers.LOOK_AGAIN = 15 * MINUTE

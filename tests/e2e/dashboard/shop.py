@@ -1,7 +1,7 @@
 """
-A shop under faults: the web application sample at work, with all that a person may have to look into.
+Run the webapp sample with the faults that the web UI should help diagnose.
 
-The operator is a process of its own, its API server an embedded one. By hand, until it is interrupted:
+The operator runs in a subprocess against an embedded API server. To run it manually until interrupted:
 
     python -m tests.e2e.dashboard.shop [ADDRESS]
 """
@@ -25,17 +25,17 @@ FAULTS = Path(__file__).with_name("faults.py")
 
 HEALTHY = ("production/blog", "production/docs", "production/shop", "staging/docs", "staging/shop")
 LABELLED = "production/docs"
-"""A healthy one that has got a label since its last run."""
+"""A healthy object that was labelled after its last reconcile."""
 REFUSED = "production/billing"
-"""It fails again and again."""
+"""An object that always fails."""
 FULL = ("production/forum", "production/wiki")
-"""They do, too, both with the same message."""
+"""Two objects that always fail with the same message."""
 SILENT = "production/search"
-"""Its run waits for an answer that does not come."""
+"""An object whose reconcile hangs."""
 WAITING = "staging/calendar"
-"""It has no replicas yet, and is looked at again after a quarter of an hour."""
+"""An object without ready replicas, requeued after 15 minutes."""
 BROKEN = "configmaps"
-"""What can't be watched any more."""
+"""The resource whose watch is forbidden."""
 FORBIDDEN = (
     'configmaps is forbidden: User "opkit" cannot watch resource "configmaps" in API group "" at the cluster scope'
 )
@@ -44,36 +44,36 @@ _WEBAPPS, _DEPLOYMENTS = "example.com/v1", "apps/v1"
 
 
 class Shop:
-    """A running operator with its page, and the cluster that it works on."""
+    """Control a running operator and its cluster."""
 
     def __init__(self, url, operator, cluster, api):
         self.url = url
-        """The page's address, without a slash at its end."""
+        """The URL of the web UI, without a trailing slash."""
         self.operator = operator
-        """Its process."""
+        """The operator's process."""
         self.cluster = cluster
-        """The embedded server, which can be told to go wrong."""
+        """The embedded server, which supports fault injection."""
         self._api = api
 
     def get(self, path):
-        """What the page's API says."""
+        """Return a response of the status API."""
         with urllib.request.urlopen(f"{self.url}/api/v1/{path}", timeout=10) as answer:
             return json.load(answer)
 
     def explain(self, place):
-        """All that the operator knows of a WebApp, given as `namespace/name`."""
+        """Return the status API's details of a WebApp, given as `namespace/name`."""
         return self.get(f"objects/webapps.example.com/{place}")
 
     def objects(self, state):
-        """The WebApps in a state, by their places."""
+        """Return the WebApps in a state, keyed by `namespace/name`."""
         return {f"{one['namespace']}/{one['name']}": one for one in self.get(f"objects?state={state}")["objects"]}
 
     def failures(self):
-        """How often each resource could not be watched, in a row."""
+        """Return the number of consecutive watch failures of each resource."""
         return {one["stream"].partition(".")[0]: one["failures"] for one in self.get("overview")["streams"]}
 
     def add(self, place):
-        """Make a WebApp, as its team does."""
+        """Create a WebApp."""
         namespace, name = place.split("/")
         host = f"{name}.example.com" if namespace == "production" else f"{name}.{namespace}.example.com"
         spec = {"image": "nginx:stable", "replicas": 2, "host": host, "contact": f"{name}-team@example.com"}
@@ -81,11 +81,11 @@ class Shop:
         self._api.post(f"/apis/{_WEBAPPS}/namespaces/{namespace}/webapps", body).ok(201)
 
     def change(self, place, patch):
-        """Change a WebApp by a merge patch."""
+        """Update a WebApp with a merge patch."""
         self._api.patch(_path(_WEBAPPS, "webapps", place), patch).ok(200)
 
     def make_ready(self, place):
-        """Start the replicas of a WebApp, as a cluster does, and wait until the operator has seen it."""
+        """Mark the replicas of a WebApp as ready, and wait until the operator has seen it."""
         deployment, webapp = _path(_DEPLOYMENTS, "deployments", place), _path(_WEBAPPS, "webapps", place)
         eventually(lambda: self._api.get(deployment).status == 200)
         self._api.patch(f"{deployment}/status", {"status": {"replicas": 2, "readyReplicas": 2}}).ok(200)
@@ -99,7 +99,7 @@ def _path(group, plural, place):
 
 @contextlib.contextmanager
 def opened(folder, address="127.0.0.1:0"):
-    """The shop, in the state that the names above describe; `folder` is for the operator's log."""
+    """Yield a shop in the state that the constants above describe. `folder` holds the operator's log."""
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context(EmbeddedCluster([SAMPLE / "manifests/crd.yaml"], collect_garbage=True))
         api = stack.enter_context(contextlib.closing(Api(cluster.url, cluster.token)))
@@ -115,7 +115,7 @@ def opened(folder, address="127.0.0.1:0"):
 
 
 def address_of(operator, log):
-    """Where the page is, as the operator says."""
+    """Read the address of the web UI from the operator's log."""
     pattern = re.compile(r"Serving the web UI at (\S+)\.\n")
     found = eventually(lambda: pattern.search(log.read_text()) or operator.poll() is not None)
     assert operator.poll() is None, log.read_text()
@@ -123,7 +123,7 @@ def address_of(operator, log):
 
 
 def _fill(shop):
-    """Make all WebApps, and let them come to where they stay."""
+    """Create all WebApps, and wait until they reach their steady state."""
     for place in (*HEALTHY, REFUSED, *FULL, SILENT, WAITING):
         shop.add(place)
     for place in HEALTHY:
@@ -134,7 +134,7 @@ def _fill(shop):
 
 
 def _forbid_watch(cluster):
-    """Take from the operator the right to see one of its secondary resources."""
+    """Revoke the operator's permission to list and watch one secondary resource."""
 
     def forbid():
         for verb in ("list", "watch"):
@@ -145,8 +145,8 @@ def _forbid_watch(cluster):
 
 
 def main():
-    """Keep the shop open for a person."""
-    # Who is killed would leave the operator behind.
+    """Run the shop until interrupted."""
+    # Exit cleanly on SIGTERM, so that the operator is stopped too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     with (
         contextlib.suppress(KeyboardInterrupt),

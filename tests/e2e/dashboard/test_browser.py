@@ -1,4 +1,4 @@
-"""The browser shows what the operator serves, and what goes wrong in it does not go unnoticed."""
+"""Test that the browser fixtures render pages and detect errors."""
 
 import pytest
 from playwright import sync_api
@@ -12,23 +12,22 @@ WIDTHS = """font => {
 }"""
 
 
-def test_shows_the_overview(page, shop):
-    """As it is served, without any complaint."""
+def test_browser_shows_the_overview_response(page, shop):
     page.goto(f"{shop.url}/api/v1/overview")
     sync_api.expect(page.locator("body")).to_contain_text("webapps.example.com")
     shoot(page, "overview-api")
 
 
-def test_letters_are_drawn(page):
-    """Without fonts each would be a box of the same width."""
+def test_fonts_are_available(page):
+    """Without fonts, every letter would be a box of the same width."""
     narrow, wide = page.evaluate(WIDTHS, "sans-serif")
     assert 0 < narrow < wide
     narrow, wide = page.evaluate(WIDTHS, "monospace")
     assert 0 < narrow == wide
 
 
-def test_barriers_are_found(page, shop):
-    """Under the strictest policy, too: bare JSON has neither a title nor a language."""
+def test_accessibility_check_finds_violations(page, shop):
+    """A JSON response has no title or language, and has the strictest Content-Security-Policy."""
     page.goto(f"{shop.url}/api/v1/overview")
     assert {"document-title", "html-has-lang"} <= {rule.partition(":")[0] for rule in barriers(page)}
 
@@ -42,8 +41,7 @@ def test_barriers_are_found(page, shop):
     ],
     ids=["console", "error", "request"],
 )
-def test_what_goes_wrong_is_noticed(page, complaints, event, script, complaint):
-    """An error in the console or in a script, and a request to another host."""
+def test_browser_errors_and_external_requests_are_recorded(page, complaints, event, script, complaint):
     with page.context.expect_event(event):
         page.evaluate(script)
     assert complaints[0] == complaint

@@ -1,4 +1,4 @@
-"""How the page stays up to date: with many tabs, when it is left at any moment, and with answers that break off."""
+"""Test live updates of the web UI with many tabs, navigation and truncated responses."""
 
 import json
 from urllib.parse import parse_qs, urlsplit
@@ -21,12 +21,12 @@ OPEN = "opened.filter(one => one.readyState !== EventSource.CLOSED).map(one => n
 
 @pytest.fixture
 def expect():
-    """Looks at the page again until it is as expected."""
+    """Return Playwright's retrying `expect`."""
     return sync_api.expect
 
 
-def test_tabs_in_the_background_keep_nobody_waiting(context, shop, expect):
-    """A browser has six connections to a host: each stream takes one, so only who is looked at has one."""
+def test_background_tabs_do_not_exhaust_connections(context, shop, expect):
+    """Browsers allow six connections per host, so only a visible tab opens an event stream."""
     context.add_init_script(HIDDEN)
     for _ in range(7):
         page = context.new_page()
@@ -34,8 +34,8 @@ def test_tabs_in_the_background_keep_nobody_waiting(context, shop, expect):
         expect(page.get_by_role("heading", name=REFUSED)).to_be_visible()
 
 
-def test_a_view_that_was_left_is_not_followed(page, shop, expect):
-    """Also if that was while the operator was asked whether a stream may be opened again."""
+def test_event_stream_of_a_previous_view_is_not_reopened(page, shop, expect):
+    """The view changes during the request that precedes a reconnect."""
     page.add_init_script(STREAMS)
     page.goto(f"{shop.url}/{OBJECT}")
     expect(page.get_by_role("heading", name=REFUSED)).to_be_visible()
@@ -47,13 +47,12 @@ def test_a_view_that_was_left_is_not_followed(page, shop, expect):
     expect(page.get_by_role("link", name=REFUSED)).to_be_visible()
     with page.expect_response("**/api/v1/overview"):
         held[0].continue_()
-    # Until the answer to one more question it has been read.
+    # One more round trip ensures that the page has processed the response.
     page.evaluate("fetch('/api/v1/overview').then(answer => answer.text())")
     assert page.evaluate(OPEN) == [""]
 
 
-def test_an_object_that_is_made_is_shown(page, shop, complaints, expect):
-    """Whoever waits for it has been told that nobody knows it."""
+def test_object_appears_after_an_initial_404(page, shop, complaints, expect):
     event = f"event: decisions\ndata: {json.dumps(shop.explain(REFUSED))}\n\n"
     page.route("**/api/v1/stream**", lambda route: route.fulfill(content_type="text/event-stream", body=event))
     page.route("**/api/v1/objects/**", lambda route: route.fulfill(status=404, json={"message": "not known here"}))
@@ -63,8 +62,7 @@ def test_an_object_that_is_made_is_shown(page, shop, complaints, expect):
     complaints.clear()
 
 
-def test_an_answer_that_breaks_off_is_none(page, shop, expect):
-    """As when the operator is killed: what was shown stays, and is called old."""
+def test_truncated_response_keeps_the_data_and_marks_it_stale(page, shop, expect):
     page.route("**/api/v1/stream**", lambda route: route.fulfill(content_type="text/event-stream", body=": quiet\n\n"))
     page.goto(shop.url)
     expect(page.get_by_role("link", name=SILENT)).to_be_visible()
@@ -73,8 +71,7 @@ def test_an_answer_that_breaks_off_is_none(page, shop, expect):
     expect(page.get_by_role("link", name=SILENT)).to_be_visible()
 
 
-def test_more_objects_stay(page, shop, expect):
-    """The list is asked for again each second, and each time as long as it was. It ends where a browser would."""
+def test_show_more_survives_a_refresh_and_stops_at_300_rows(page, shop, expect):
     row = shop.get("objects")["objects"][0]
 
     def answer(route):
@@ -92,8 +89,7 @@ def test_more_objects_stay(page, shop, expect):
     assert "limit=300" in again.value.url
 
 
-def test_filters_say_what_is_listed(page, shop, expect):
-    """After a step back, and after a search from above, too."""
+def test_filter_controls_follow_navigation_and_search(page, shop, expect):
     page.goto(f"{shop.url}/#/objects")
     state, name = page.get_by_label("State"), page.get_by_label("Namespace or name")
     state.select_option("failing")
@@ -110,7 +106,6 @@ def test_filters_say_what_is_listed(page, shop, expect):
     expect(name).to_have_value("calendar")
 
 
-def test_an_address_with_a_mistake_leads_somewhere(page, shop, expect):
-    """People type and shorten them."""
+def test_malformed_url_falls_back_to_the_overview(page, shop, expect):
     page.goto(f"{shop.url}/#/object/%")
     expect(page.get_by_role("heading", name="Controllers")).to_be_visible()

@@ -1,4 +1,4 @@
-"""How the page behaves: for everybody, on every screen, and whatever is in the names."""
+"""Test the web UI's accessibility, layout, escaping and status notices."""
 
 import json
 
@@ -16,14 +16,13 @@ MARKUP = "<img src=x onerror=console.error(1)><b>bold</b>"
 
 @pytest.fixture
 def expect():
-    """Looks at the page again until it is as expected."""
+    """Return Playwright's retrying `expect`."""
     return sync_api.expect
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 @pytest.mark.parametrize("view", VIEWS)
-def test_nobody_is_kept_out(page, shop, expect, view, scheme):
-    """Contrast, labels and the order of headings are as WCAG AA asks."""
+def test_views_have_no_accessibility_violations(page, shop, expect, view, scheme):
     page.emulate_media(color_scheme=scheme)
     page.goto(f"{shop.url}/{view}")
     expect(page.locator("main")).to_contain_text("production/")
@@ -31,16 +30,14 @@ def test_nobody_is_kept_out(page, shop, expect, view, scheme):
 
 
 @pytest.mark.parametrize("view", VIEWS)
-def test_a_small_screen_is_enough(page, shop, expect, view):
-    """Nothing stands beyond 360 pixels."""
+def test_views_fit_a_360_pixel_screen(page, shop, expect, view):
     page.set_viewport_size({"width": 360, "height": 640})
     page.goto(f"{shop.url}/{view}")
     expect(page.locator("main")).to_contain_text("production/")
     assert page.evaluate("document.documentElement.scrollWidth") == 360
 
 
-def test_a_keyboard_is_enough(page, shop, expect):
-    """From the first key to an object, and back; what is live takes no focus away."""
+def test_keyboard_navigation_works_and_refresh_keeps_the_focus(page, shop, expect):
     page.goto(shop.url)
     link = page.get_by_role("link", name=SILENT)
     expect(link).to_be_visible()
@@ -48,7 +45,7 @@ def test_a_keyboard_is_enough(page, shop, expect):
         page.keyboard.press("Tab")
         if link.evaluate("link => link === document.activeElement"):
             break
-    # Each second it is drawn anew.
+    # The page is rendered again every second.
     age = page.locator("tr").filter(has_text=SILENT).locator("time")
     expect(age).not_to_have_text(age.inner_text())
     expect(link).to_be_focused()
@@ -65,14 +62,14 @@ TEXTS = {"name", "namespace", "controller", "message", "because", "reason", "pro
 
 
 def spoilt(data):
-    """The same answer, with markup in all that comes from somebody else."""
+    """Return the response with markup in every untrusted string."""
     if isinstance(data, dict):
         return {key: MARKUP + value if key in TEXTS and value else spoilt(value) for key, value in data.items()}
     return [spoilt(one) for one in data] if isinstance(data, list) else data
 
 
 def answer_otherwise(page, change):
-    """Let the page read what this makes of the operator's answers."""
+    """Pass the status API's responses through `change` before the page reads them."""
 
     def answer(route):
         found = route.fetch()
@@ -84,8 +81,7 @@ def answer_otherwise(page, change):
 
 @pytest.mark.rule("16.11")
 @pytest.mark.parametrize("view", VIEWS)
-def test_markup_is_text(page, shop, expect, view):
-    """Nothing that the operator tells becomes an element, or runs."""
+def test_markup_in_responses_is_rendered_as_text(page, shop, expect, view):
     answer_otherwise(page, spoilt)
     page.goto(f"{shop.url}/{view}")
     expect(page.locator("main")).to_contain_text(MARKUP)
@@ -93,7 +89,7 @@ def test_markup_is_text(page, shop, expect, view):
 
 
 def with_long_names(data):
-    """The same answer, with names as long as Kubernetes allows, and messages without a space."""
+    """Return the response with maximum-length names and messages without spaces."""
     if isinstance(data, dict):
         longer = {"name": "n" * 253, "message": "m" * 300} if "namespace" in data else {}
         return {key: longer.get(key) or with_long_names(value) for key, value in data.items()}
@@ -101,8 +97,7 @@ def with_long_names(data):
 
 
 @pytest.mark.parametrize("view", VIEWS)
-def test_long_names_are_broken(page, shop, expect, view):
-    """Else all that stands beside them would be beyond the screen."""
+def test_long_names_wrap(page, shop, expect, view):
     answer_otherwise(page, with_long_names)
     page.goto(f"{shop.url}/{view}")
     expect(page.locator("main")).to_contain_text("n" * 253)
@@ -110,14 +105,14 @@ def test_long_names_are_broken(page, shop, expect, view):
 
 
 def on_standby(data):
-    """The same answer, from a replica that does not lead."""
+    """Return the response as a standby would send it."""
     if "operator" in data:
         data["operator"].update(phase="standby", reason="another replica leads", leads=False)
     return {**data, "failures": []}
 
 
-def test_standby_does_not_say_that_all_is_well(page, shop, expect):
-    """It knows of no failure, since it works on nothing."""
+def test_standby_refers_to_the_leader_for_failures(page, shop, expect):
+    """A standby reconciles nothing, so its empty list of failures means nothing."""
     answer_otherwise(page, on_standby)
     page.goto(shop.url)
     expect(page.get_by_role("region", name="Failing")).to_contain_text("see the leader for failures")
@@ -125,22 +120,21 @@ def test_standby_does_not_say_that_all_is_well(page, shop, expect):
 
 
 def undivided(data):
-    """The same answer, from a replica that has got nothing to do yet."""
+    """Return the response as a replica without shards would send it."""
     if "operator" in data:
         data["operator"]["leadership"].update(mode="scoped", slots=0, divided=128)
     return data
 
 
-def test_a_replica_without_objects_says_so(page, shop, expect):
-    """It is ready, though for some seconds after a start nobody works on anything."""
+def test_replica_without_shards_shows_a_notice(page, shop, expect):
+    """A replica is ready some seconds before shards are assigned."""
     answer_otherwise(page, undivided)
     page.goto(shop.url)
     expect(page.get_by_role("status")).to_contain_text("This replica has no shards yet")
 
 
 @pytest.mark.rule("16.11")
-def test_what_is_old_says_so(page, shop, complaints, expect):
-    """It stays on the screen, and is brought up to date as soon as the operator answers again."""
+def test_data_is_marked_stale_while_offline(page, shop, complaints, expect):
     page.goto(shop.url)
     expect(page.get_by_role("link", name=SILENT)).to_be_visible()
     page.context.set_offline(True)
@@ -153,8 +147,7 @@ def test_what_is_old_says_so(page, shop, complaints, expect):
     complaints.clear()
 
 
-def test_a_token_is_typed_once(page, complaints, expect, tmp_path):
-    """A wrong one is told; with the right one it stays open, after a reload too."""
+def test_invalid_token_is_reported_and_valid_token_survives_a_reload(page, complaints, expect, tmp_path):
     (tmp_path / "token").write_text("öffne dich, Сезам", encoding="utf-8")
     options = ("--embedded", "--page", "127.0.0.1:0", "--page-token", str(tmp_path / "token"))
     with process(SAMPLE.parent / "minimal/handlers.py", "", *options, log=tmp_path / "log") as operator:
@@ -165,6 +158,6 @@ def test_a_token_is_typed_once(page, complaints, expect, tmp_path):
             expect(page.get_by_text("Invalid token") if token == "wrong" else page.get_by_text("Ready")).to_be_visible()
         page.reload()
         expect(page.get_by_role("heading", name="Controllers")).to_be_visible()
-        page.goto("about:blank")  # before the operator is gone, of which the browser would complain
+        page.goto("about:blank")  # or the browser logs errors when the operator exits
     assert all("401 (Unauthorized)" in complaint for complaint in complaints)
     complaints.clear()

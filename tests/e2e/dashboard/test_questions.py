@@ -1,4 +1,4 @@
-"""What people want to know, and where on the page they read it."""
+"""Test that the web UI answers common troubleshooting questions."""
 
 import re
 
@@ -11,19 +11,18 @@ from tests.e2e.dashboard.shop import BROKEN, FULL, LABELLED, REFUSED, SILENT, WA
 
 @pytest.fixture
 def expect():
-    """Looks at the page again until it is as expected."""
+    """Return Playwright's retrying `expect`."""
     return sync_api.expect
 
 
 @pytest.fixture
 def panel(page, shop):
-    """A part of the overview, by its title."""
+    """Return a function that finds a panel of the overview by its title."""
     page.goto(shop.url)
     return lambda title: page.get_by_role("region", name=title)
 
 
-def test_which_object_fails_and_why(panel, expect):
-    """By what is wrong, with each object, its attempts and its next run."""
+def test_failing_objects_are_grouped_by_error(panel, expect):
     ways = panel("Failing").locator(".way")
     expect(ways).to_have_count(2)
     both, one = ways.filter(has_text="no more names"), ways.filter(has_text="belongs to another account")
@@ -32,22 +31,19 @@ def test_which_object_fails_and_why(panel, expect):
     expect(one.get_by_role("link")).to_have_text([REFUSED])
 
 
-def test_what_is_running_longest(panel, expect):
-    """The first row, with what is usual."""
+def test_longest_running_reconcile_is_listed_first(panel, expect):
     first = panel("Running now").locator("tbody tr").first
     expect(first).to_contain_text(SILENT)
     expect(first.locator("td").first).to_have_text(re.compile(r"^\d+ (s|min.*)$"))
 
 
-def test_which_stream_is_broken(panel, expect):
-    """Above all others, with what helps."""
+def test_broken_watch_is_listed_first_with_a_fix(panel, expect):
     first = panel("Watches").locator("tbody tr").first
     expect(first).to_contain_text(BROKEN)
     expect(first).to_contain_text("grant list and watch")
 
 
-def test_why_a_label_led_to_no_run(page, panel, expect):
-    """Among what happened to the object, which is found by its name."""
+def test_object_history_explains_an_ignored_label_change(page, panel, expect):
     panel("Controllers")
     page.get_by_role("searchbox", name="Find an object").fill(LABELLED)
     page.keyboard.press("Enter")
@@ -58,8 +54,7 @@ def test_why_a_label_led_to_no_run(page, panel, expect):
     )
 
 
-def test_when_an_object_is_due(page, shop, expect):
-    """On its own page, and in the list of all."""
+def test_next_run_is_shown_in_the_object_view_and_the_list(page, shop, expect):
     page.goto(f"{shop.url}/#/object/webapps.example.com/{WAITING}")
     expect(page.get_by_role("region", name="Now")).to_contain_text(
         re.compile(r"Next run in 1\d min.*requested a requeue")
@@ -68,8 +63,7 @@ def test_when_an_object_is_due(page, shop, expect):
     expect(page.locator("tr").filter(has_text=WAITING)).to_contain_text(re.compile(r"in 1\d min"))
 
 
-def test_it_is_live(page, shop, expect):
-    """What happens is shown without asking for it."""
+def test_object_history_updates_without_a_reload(page, shop, expect):
     page.goto(f"{shop.url}/#/object/webapps.example.com/{LABELLED}")
     lines = page.locator(".story li").filter(has_text="only labels changed")
     expect(lines).to_have_count(1)
@@ -78,8 +72,8 @@ def test_it_is_live(page, shop, expect):
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_pictures(page, panel, expect, scheme):
-    """The overview, as people see it first."""
+def test_overview_renders_in_both_color_schemes(page, panel, expect, scheme):
+    """This test takes the screenshots of the overview."""
     page.emulate_media(color_scheme=scheme)
     expect(panel("Failing").locator(".way")).to_have_count(2)
     shoot(page, f"page-{scheme}")

@@ -1,4 +1,4 @@
-"""The shop has the faults that it says it has, and the operator's API tells of each."""
+"""Test that the status API reports each fault of the shop fixture."""
 
 import pytest
 
@@ -6,37 +6,33 @@ from tests.e2e.dashboard.shop import BROKEN, FORBIDDEN, FULL, HEALTHY, LABELLED,
 from tests.support.client import eventually
 
 
-def test_who_fails_and_why(shop):
-    """Three objects, each with the words of the DNS provider."""
+def test_failing_objects_report_the_dns_error(shop):
     failing = {place: row["message"] for place, row in shop.objects("failing").items()}
     assert failing.keys() == {REFUSED, *FULL}
     assert "billing.example.com" in failing[REFUSED]
     assert failing[FULL[0]] == failing[FULL[1]] != failing[REFUSED]
 
 
-def test_what_is_running_long(shop):
-    """One run does not come to its end. The others that fail are tried now and then."""
+def test_hanging_reconcile_is_reported_as_running(shop):
+    """The failing objects also run now and then, when they are retried."""
     eventually(lambda: shop.objects("running").keys() == {SILENT})
     assert shop.explain(SILENT)["controllers"][0]["since"] < shop.get("overview")["operator"]["time"]
 
 
-def test_when_an_object_is_due(shop):
-    """It asked to be looked at again after a quarter of an hour, and nothing else will happen to it before."""
+def test_requeued_object_reports_when_it_is_due(shop):
     waiting = shop.objects("scheduled")[WAITING]
     assert waiting["triggers"] == ["REQUEUE"]
     assert 0 < waiting["due_in"] < 900
 
 
-def test_why_a_label_led_to_no_run(shop):
-    """The last decision about the object is that its event was refused, and by whom."""
-    # Before it are the echoes of the operator's own writes, which are refused, too.
+def test_label_change_is_reported_as_filtered_out(shop):
+    # Earlier decisions concern the events of the operator's own writes, which are also filtered out.
     eventually(lambda: shop.explain(LABELLED)["decisions"][-1].get("by") == "default")
     refused = shop.explain(LABELLED)["decisions"][-1]
     assert (refused["what"], refused["type"], refused["accepted"]) == ("event", "UPDATED", False)
 
 
-def test_which_stream_is_broken_and_why(shop):
-    """One of four, with the words of the API server; and the operator is at work all the same."""
+def test_forbidden_watch_is_reported_and_the_operator_stays_ready(shop):
     overview = shop.get("overview")
     (broken,) = (one for one in overview["streams"] if one["failures"])
     assert broken["stream"].startswith(BROKEN)
@@ -45,7 +41,6 @@ def test_which_stream_is_broken_and_why(shop):
 
 
 @pytest.mark.parametrize("place", HEALTHY)
-def test_the_others_are_well(shop, place):
-    """Nothing is ahead of them but the resync."""
+def test_healthy_objects_only_wait_for_the_resync(shop, place):
     (row,) = shop.explain(place)["controllers"]
     assert (row["state"], row["triggers"], row["failing"]) == ("scheduled", ["RESYNC"], False)

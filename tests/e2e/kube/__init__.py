@@ -1,1 +1,1 @@
-"""What only a real API server can show of an operator."""
+"""Test the behavior that needs a real kube-apiserver."""

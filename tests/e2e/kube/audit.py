@@ -1,4 +1,4 @@
-"""What service accounts have asked of a real server, by its audit log."""
+"""Read the requests of service accounts from a real server's audit log."""
 
 import collections
 import json
@@ -14,7 +14,7 @@ rules:
 
 
 class Audit:
-    """The log of one server, in a folder of its own."""
+    """Hold the audit policy and log of one server."""
 
     def __init__(self, folder):
         self._log = folder / "audit.log"
@@ -23,30 +23,30 @@ class Audit:
 
     @property
     def options(self):
-        """Those that the server needs to be started with."""
+        """Return the kube-apiserver flags that enable the audit log."""
         return [f"--audit-policy-file={self._policy}", f"--audit-log-path={self._log}"]
 
     def requests(self, namespace, account):
-        """All requests of a service account."""
+        """Return all requests of a service account."""
         user = f"system:serviceaccount:{namespace}:{account}"
         lines = self._log.read_text().splitlines() if self._log.exists() else []
         return [one for one in map(json.loads, lines) if one["user"]["username"] == user]
 
 
 def refused(requests):
-    """Verb and path of those that were forbidden."""
+    """Return the verb and path of each forbidden request."""
     return [(one["verb"], one["requestURI"]) for one in requests if one["responseStatus"].get("code") == 403]
 
 
 def verbs(requests):
-    """What was asked of which resource, as rules name both."""
+    """Return the verbs used on each resource, as RBAC rules name them."""
     found = collections.defaultdict(set)
     for one in requests:
         if about := one.get("objectRef"):
             names = filter(None, (about["resource"], about.get("subresource")))
             key = about.get("apiGroup", ""), "/".join(names)
             found[key].add(one["verb"])
-            # An apply of what is not there yet is a creation to the authorizer, too.
+            # An apply that creates the object also needs the `create` permission.
             if one["verb"] == "patch" and one["responseStatus"].get("code") == 201:
                 found[key].add("create")
     return found

@@ -1,4 +1,4 @@
-"""Operators at work on a real API server: in a thread of the test, or in a process of their own."""
+"""Run operators against a real API server, in a thread or a subprocess."""
 
 import asyncio
 import contextlib
@@ -27,7 +27,7 @@ def definition(plural, kind):
 
 
 class Things:
-    """The objects of one custom resource in one namespace."""
+    """Manage the objects of one custom resource in one namespace."""
 
     def __init__(self, api, namespace, plural="things", kind="Thing"):
         self.api = api
@@ -54,7 +54,7 @@ class Things:
 
 
 class Watcher(Observer):
-    """Keeps the calls, and notices when one object is run twice at once."""
+    """Record handler calls, writes and internal errors."""
 
     def __init__(self):
         self.calls = []
@@ -78,7 +78,7 @@ class Watcher(Observer):
 
 
 class Running:
-    """An operator in a thread."""
+    """Run an operator in a thread."""
 
     def __init__(self, registry, kubeconfig, settings=None, namespaces=()):
         self.watcher = Watcher()
@@ -110,7 +110,7 @@ class Running:
             assert self.watcher.bugs == []
 
     def quiet(self, seconds=0.7):
-        """Wait until nothing has been called for a while."""
+        """Wait until no handler has been called for `seconds`."""
         import time
 
         count, since = len(self.watcher.calls), time.monotonic()
@@ -153,7 +153,7 @@ def registry():
 
 @pytest.fixture
 def running(kube, namespace):
-    """Runs an operator on the test's namespace."""
+    """Return a function that runs an operator in the test's namespace."""
 
     def run(registry, settings=None, namespaces=None):
         return Running(registry, kube.kubeconfig, settings, namespaces if namespaces is not None else [namespace])
@@ -163,14 +163,14 @@ def running(kube, namespace):
 
 @pytest.fixture
 def own_server(kube_assets):
-    """A server of the test's own, to be stopped and started as it likes."""
+    """Start a server that only this test uses, so that the test may restart it."""
     with KubeServer() as server:
         yield server
 
 
 @contextlib.contextmanager
 def process(handlers, kubeconfig, *options, log):
-    """`opkit run` in a process of its own, which is killed at the end if it still runs."""
+    """Start `opkit run` in a subprocess, and kill it on exit if it is still running."""
     environment = {**os.environ, "KUBECONFIG": str(kubeconfig), "PYTHONUNBUFFERED": "1"}
     with open(log, "ab") as output:
         started = subprocess.Popen(

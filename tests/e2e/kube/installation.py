@@ -20,14 +20,14 @@ SAMPLES = ROOT / "samples"
 
 
 def generate(*arguments):
-    """What `opkit generate` prints."""
+    """Return the output of `opkit generate`."""
     done = click.testing.CliRunner().invoke(main, ["generate", *map(str, arguments)])
     assert done.exit_code == 0, done.output
     return done.stdout
 
 
 class Site:
-    """A server, maybe with its audit log, as its administrator sees it."""
+    """Administer a server and, optionally, read its audit log."""
 
     def __init__(self, server, audit=None):
         self.server = server
@@ -47,7 +47,7 @@ class Site:
         self.kubectl("wait", "--for=condition=Established", *files)
 
     def account(self, namespace, name, folder):
-        """A kubeconfig with the credentials that the pods of an operator have."""
+        """Write a kubeconfig with a token of the ServiceAccount, and return its path."""
         config = yaml.safe_load(self.server.kubeconfig.read_text())
         config["users"][0]["user"] = {"token": self.kubectl("create", "token", name, "-n", namespace).strip()}
         path = folder / "kubeconfig"
@@ -57,7 +57,7 @@ class Site:
 
 @contextlib.contextmanager
 def at_work(deployment, folder, kubeconfig, log):
-    """The container of a Deployment as a process: with its arguments, but for what is elsewhere on this machine."""
+    """Run a Deployment's container as a local process, with local paths and ports in its arguments."""
     (container,) = deployment["spec"]["template"]["spec"]["containers"]
     places = {"/app": str(folder), "*:": "127.0.0.1:"}
     places |= {f":{port}": f":{free_port()}" for port in (HEALTH_PORT, METRICS_PORT, PAGE_PORT)}
@@ -83,7 +83,7 @@ def at_work(deployment, folder, kubeconfig, log):
 
 
 class Installed:
-    """An operator whose manifests are applied, and which works as its service account."""
+    """Apply an operator's manifests, and run it as its ServiceAccount."""
 
     def __init__(self, site, folder, *options):
         self.site = site
@@ -106,7 +106,7 @@ class Installed:
         return self.site.audit.requests(self.namespace, self.name)
 
     def unused(self):
-        """What is granted and was not asked for, as verbs and resources."""
+        """Return the permissions that were granted but not used, as "verb resource" strings."""
         used = verbs(self.requests)
         return {
             f"{verb} {resource}"

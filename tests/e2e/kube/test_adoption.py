@@ -1,4 +1,4 @@
-"""`opkit adopt-from-kopf` on a real server, whose own tests guard its patches."""
+"""Test `opkit adopt-from-kopf` on a real server, which evaluates the `test` operations of its patches."""
 
 import click.testing
 import pytest
@@ -10,8 +10,7 @@ FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 pytestmark = pytest.mark.smoke
 
 
-def test_all_that_kopf_leaves(kube, things, monkeypatch):
-    """Finalizer, annotations and status go; what others have put there stays."""
+def test_only_kopf_finalizer_annotations_and_status_are_removed(kube, things, monkeypatch):
     notes = {"kopf.zalando.org/last-handled-configuration": '{"a~/b":1}\n', "example.com/mine": "1"}
     things.create("one", finalizers=["example.com/a", FINALIZER], annotations=notes)
     things.create("two")

@@ -1,4 +1,4 @@
-"""The table of types that opkit ships is that of the newest server."""
+"""Test that the bundled table of built-in types matches the newest server."""
 
 import pytest
 
@@ -7,6 +7,5 @@ from .builtin_types import make
 pytestmark = pytest.mark.kube_version("==1.37")
 
 
-def test_the_table_is_what_its_script_makes(kube):
-    """Whoever changes it by hand, or forgets to make it anew, is told."""
+def test_type_table_matches_the_generator_output(kube):
     assert make.TARGET.read_text() == make.make(kube)

@@ -1,4 +1,4 @@
-"""Definitions that change while they are served, on a real API server: discovery that lags, watches that it cuts."""
+"""Test CRD changes on a real API server, where discovery lags and watches are closed."""
 
 import asyncio
 
@@ -24,7 +24,7 @@ def version(name, *, served=True, storage=False, status=True):
 
 
 class Definition:
-    """One definition, and its objects in one namespace."""
+    """Manage one CRD and its objects in one namespace."""
 
     def __init__(self, api, namespace, *versions):
         self.api, self.namespace = api, namespace
@@ -59,8 +59,7 @@ def defined(api, namespace):
 
 
 @pytest.mark.parametrize("gains", [True, False], ids=["gains", "loses"])
-def test_a_status_subresource_that_changes_during_a_run(running, registry, defined, gains):
-    """The status of that run arrives, and that of the next one."""
+def test_status_is_written_if_the_subresource_changes_during_a_run(running, registry, defined, gains):
     one = defined(version("v1", storage=True, status=not gains))
     begun = []
 
@@ -87,8 +86,7 @@ def test_a_status_subresource_that_changes_during_a_run(running, registry, defin
 
 
 @pytest.mark.parametrize("old_stays", [True, False], ids=["old-stays", "old-is-withdrawn"])
-def test_a_new_version_takes_over(running, registry, defined, old_stays):
-    """A run that is under way ends, its status arrives, and what changes next is run once, in the new version."""
+def test_new_crd_version_takes_over_without_lost_or_repeated_runs(running, registry, defined, old_stays):
     one = defined(version("v1", storage=True))
     runs, busy = [], set()
 
@@ -121,8 +119,7 @@ def test_a_new_version_takes_over(running, registry, defined, old_stays):
 
 
 @pytest.mark.rule("14.4")
-def test_two_versions_by_name_share_the_lock(running, registry, defined):
-    """Each change is run once by each, one after the other; the cleanup is done once."""
+def test_controllers_of_two_versions_share_the_object_lock(running, registry, defined):
     one = defined(version("v1", storage=True), version("v2"))
     rows, busy = [], set()
 
@@ -153,8 +150,7 @@ def test_two_versions_by_name_share_the_lock(running, registry, defined):
     assert sorted(rows) == [("clean", False)] + [("v1", False)] * 2 + [("v2", False)] * 2
 
 
-def test_another_scope_is_another_resource(running, registry, defined, namespace):
-    """Made anew for the whole cluster: the old objects are gone, the new ones are run."""
+def test_crd_recreated_with_another_scope_is_a_new_resource(running, registry, defined, namespace):
     one = defined(version("v1", storage=True))
     rows = []
 

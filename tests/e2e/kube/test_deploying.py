@@ -1,4 +1,4 @@
-"""What docs/operations/deploying.md tells people to type works, from the first line to the last."""
+"""Run the commands in docs/operations/deploying.md against a real server."""
 
 import os
 import re
@@ -22,7 +22,7 @@ DEPLOYMENTS = "/apis/apps/v1/namespaces/webapp-operator-system/deployments"
 
 
 class Controllers(threading.Thread):
-    """Stands in for what starts the pods of Deployments, which this cluster has nobody for: all are ready at once."""
+    """Mark every Deployment as ready, because this cluster has no controllers or kubelets."""
 
     def __init__(self, api):
         super().__init__(name="controllers", daemon=True)
@@ -46,7 +46,7 @@ class Controllers(threading.Thread):
 
 
 def libraries(folder):
-    """All that opkit needs, from where it is installed for the tests: nothing has to be fetched."""
+    """Link the installed dependencies into a folder, so that nothing has to be downloaded."""
     for path in Path(sysconfig.get_path("purelib")).iterdir():
         if "opkit" not in path.name:
             (folder / path.name).symlink_to(path)
@@ -54,7 +54,7 @@ def libraries(folder):
 
 @pytest.fixture
 def environment(kube, tmp_path):
-    """Commands as people have them, but for docker: its place takes what follows the Dockerfile on this machine."""
+    """Return an environment with opkit, pytest and a fake docker that runs the Dockerfile locally."""
     programs, others = folders = [tmp_path / name for name in ("programs", "libraries")]
     for folder in folders:
         folder.mkdir()
@@ -77,8 +77,8 @@ def environment(kube, tmp_path):
     }
 
 
-def test_the_page_works_from_top_to_bottom(kube, environment, tmp_path):
-    """As one script in a copy of the samples; each command is shown before it runs, so the last one is to blame."""
+def test_deployment_guide_runs_from_top_to_bottom(kube, environment, tmp_path):
+    """Each command is echoed before it runs, so the last one in the output is the one that failed."""
     shutil.copytree(ROOT / "samples", tmp_path / "clone/samples", ignore=shutil.ignore_patterns("__pycache__"))
     api = Api(kube.url, kube.token, kube.certificate)
     with Controllers(api):

@@ -1,4 +1,4 @@
-"""Events and conditions on real servers: that people find them where they look."""
+"""Test that Events and conditions work with kubectl on a real server."""
 
 import json
 import subprocess
@@ -62,8 +62,8 @@ def test_an_operator_name_and_a_reason_may_have_spaces(kube, things, registry):
 
 
 @pytest.mark.rule("17.1")
-def test_ten_thousand_equal_events_are_hardly_any_writes(kube, things, registry, kubectl):
-    """And their exact count is there when the operator has stopped, for readers of both APIs and for people."""
+def test_ten_thousand_identical_events_take_at_most_two_writes(kube, things, registry, kubectl):
+    """After shutdown, both Event APIs and kubectl show the exact count."""
 
     @opkit.reconcile(*TALES, registry=registry)
     async def reconcile(event):
@@ -83,8 +83,8 @@ def test_ten_thousand_equal_events_are_hardly_any_writes(kube, things, registry,
     assert "Normal" in line and "(x10000 over" in line and "opkit" in line and "to 3 replicas" in line
 
 
-def test_a_failure_and_an_event_about_another_object_are_found(kube, things, registry, kubectl):
-    """Also one that is in no namespace: its Events are in `default`."""
+def test_failure_event_and_event_about_another_object_are_recorded(kube, things, registry, kubectl):
+    """Events about cluster-scoped objects go to the `default` namespace."""
 
     @opkit.reconcile(*TALES, registry=registry)
     async def reconcile(body, event):
@@ -102,8 +102,8 @@ def test_a_failure_and_an_event_about_another_object_are_found(kube, things, reg
     assert (used["count"] % 2, used["related"]["name"], used["action"]) == (0, "a", "Use")
 
 
-def test_a_restarted_operator_goes_on_counting(kube, things, registry, monkeypatch):
-    """And counts that have to wait are written while it runs, too."""
+def test_event_count_continues_after_a_restart(kube, things, registry, monkeypatch):
+    """Delayed count updates are written while the operator runs, not only at shutdown."""
     monkeypatch.setattr(recorder, "_PAUSE", 0.5)
 
     @opkit.reconcile(*TALES, registry=registry)
@@ -117,8 +117,8 @@ def test_a_restarted_operator_goes_on_counting(kube, things, registry, monkeypat
             eventually(lambda count=count: [one["count"] for one in events(things)] == [count], 20)
 
 
-def test_people_can_wait_for_a_condition(kube, things, registry, kubectl):
-    """`kubectl wait` looks at the generation too, and conditions of others stay."""
+def test_kubectl_wait_sees_a_condition_and_other_conditions_are_kept(kube, things, registry, kubectl):
+    """`kubectl wait` also checks `observedGeneration`."""
 
     @opkit.reconcile(*TALES, registry=registry)
     def reconcile(spec, conditions):

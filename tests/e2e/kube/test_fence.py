@@ -1,4 +1,4 @@
-"""The policy that `opkit fence` prints, on a server that carries it out: who holds no Lease writes nothing."""
+"""Test on a real server that the `opkit fence` policy denies writes from pods without the Lease."""
 
 import asyncio
 import time
@@ -25,7 +25,7 @@ PATHS = {
 
 
 class Shop:
-    """A namespace with an operator's service account, and pods whose tokens are bound to them."""
+    """Manage a namespace with an operator's service account and pod-bound tokens."""
 
     def __init__(self, kube):
         self.users = [Api(kube.url, kube.token, kube.certificate)]
@@ -50,7 +50,7 @@ class Shop:
         return self.admin.post(path, {"spec": spec}).ok(201)["status"]["token"]
 
     def pod(self, name, account="operator"):
-        """The API as a pod sees it, with a token as the kubelet mounts it."""
+        """Create a pod, and return a client with a token bound to it."""
         spec = {"serviceAccountName": account, "containers": [{"name": "main", "image": "none"}]}
         body = self.admin.post(f"{self.core}/pods", {"metadata": {"name": name}, "spec": spec}).ok(201)
         bound = {"apiVersion": "v1", "kind": "Pod", "name": name, "uid": body["metadata"]["uid"]}
@@ -61,7 +61,7 @@ class Shop:
         return self.users[-1]
 
     def hold(self, lease, holder, **labels):
-        """Write a Lease as replicas do."""
+        """Write a Lease with this holder."""
         body = {
             "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",
@@ -71,7 +71,7 @@ class Shop:
         self.admin.patch(f"{self.leases}/{lease}", body, type=APPLY, fieldManager="test", force="true").ok()
 
     def fence(self, *options):
-        """Apply what the command prints, as kubectl would."""
+        """Apply the output of `opkit fence`."""
         arguments = ["fence", "--lease", "web", "--service-account", f"{self.name}/operator", *options]
         result = click.testing.CliRunner().invoke(main, arguments, prog_name="opkit", catch_exceptions=False)
         assert result.exit_code == 0, result.output
@@ -80,7 +80,7 @@ class Shop:
             self.admin.patch(path, body, type=APPLY, fieldManager="test", force="true").ok()
 
     def write(self, api):
-        """A write of no consequence, as this user; what the server says to it."""
+        """Create a throwaway ConfigMap with this client, and return the response."""
         return api.post(f"{self.core}/configmaps", {"metadata": {"generateName": "any-"}})
 
     def passes(self, api):
@@ -91,12 +91,12 @@ class Shop:
         return answer.status == 403 and is_refused(ApiError.of_body(answer.body, http_status=403))
 
     def tried(self, api, timeout=1.0):
-        """What this pod is told when it tries the fence, as an operator does."""
+        """Probe the fence with this client, as an operator does."""
         return tried(api, self.name, timeout)
 
 
 def tried(api, namespace, timeout=1.0):
-    """What the fence for the Lease `web` says to this user."""
+    """Probe the fence of the Lease `web`, and return the denial or None."""
     info = kopf.ConnectionInfo(server=api.url, ca_path=api.certificate, token=api.token)
 
     async def ask():
@@ -120,13 +120,13 @@ def shop(module_kube):
 
 @pytest.fixture
 def pods(shop):
-    """Two replicas, the name of one of which begins with that of the other."""
+    """Create two pods, where one name is a prefix of the other."""
     return {name: shop.pod(name) for name in ("web-1", "web-10")}
 
 
 @pytest.fixture
 def fenced(shop, pods):
-    """The first of them holds the Lease, and the fence is up: servers look at new policies once a second."""
+    """Give the Lease to the first pod and wait for the fence. The server loads new policies once a second."""
     shop.hold("web", "web-1_0123456789")
     shop.fence()
     eventually(lambda: shop.refuses(pods["web-10"]))
@@ -134,8 +134,8 @@ def fenced(shop, pods):
 
 
 @needs_policies
-def test_only_the_holder_writes(fenced, pods):
-    """Names are compared as a whole; nobody writes while nobody holds the Lease."""
+def test_only_the_lease_holder_can_write(fenced, pods):
+    """Names must match exactly, and no pod can write while the Lease has no holder."""
     for holder, able in (("web-1_0123456789", ["web-1"]), ("web-10_0123456789", ["web-10"]), ("", [])):
         fenced.hold("web", holder)
         eventually(lambda able=able: [name for name, api in pods.items() if fenced.passes(api)] == able)
@@ -143,8 +143,7 @@ def test_only_the_holder_writes(fenced, pods):
 
 
 @needs_policies
-def test_the_former_holder_is_refused_at_once(fenced, pods):
-    """That is what the fence is for: nothing waits for the end of a Lease."""
+def test_former_holder_is_denied_before_the_lease_expires(fenced, pods):
     took = []
     for _ in range(5):
         fenced.hold("web", "web-1_0123456789")
@@ -158,8 +157,7 @@ def test_the_former_holder_is_refused_at_once(fenced, pods):
 
 
 @needs_policies
-def test_what_standbys_write_passes(fenced, pods):
-    """They create and take Leases, tell what they do, and ask for their rights."""
+def test_standby_can_write_leases_events_and_reviews(fenced, pods):
     standby = pods["web-10"]
     assert fenced.refuses(standby)
     standby.post(fenced.leases, {"metadata": {"name": "another"}}).ok(201)
@@ -175,8 +173,7 @@ def test_what_standbys_write_passes(fenced, pods):
 
 @pytest.mark.parametrize("write", ["delete", "status", "execute"])
 @needs_policies
-def test_all_ways_to_change_something_are_closed(fenced, pods, write):
-    """Subresources and commands in pods, too."""
+def test_standby_cannot_delete_patch_status_or_exec(fenced, pods, write):
     pod = f"{fenced.core}/pods/web-1"
     standby = pods["web-10"]
     answer = {
@@ -188,8 +185,7 @@ def test_all_ways_to_change_something_are_closed(fenced, pods, write):
 
 
 @needs_policies
-def test_others_are_left_alone(fenced):
-    """Another service account and an administrator, whoever holds the Lease, and if there is none."""
+def test_other_users_are_not_affected(fenced):
     others = [fenced.admin, fenced.pod("any", "other")]
     for change in (lambda: fenced.hold("web", ""), lambda: fenced.admin.delete(f"{fenced.leases}/web").ok(200)):
         change()
@@ -197,22 +193,20 @@ def test_others_are_left_alone(fenced):
 
 
 @needs_policies
-def test_without_the_lease_everybody_writes(fenced, pods):
-    """The server can't refuse only the operator's writes then, and nobody else's may suffer."""
+def test_all_pods_can_write_if_the_lease_does_not_exist(fenced, pods):
+    """Without the Lease, the server could only deny the writes of all users."""
     fenced.admin.delete(f"{fenced.leases}/web").ok(200)
     eventually(lambda: fenced.passes(pods["web-10"]))
 
 
 @needs_policies
-def test_a_token_that_no_pod_has_is_refused(fenced):
-    """Nobody knows who uses it."""
+def test_token_that_is_not_bound_to_a_pod_is_denied(fenced):
     answer = fenced.write(fenced.user(fenced.token()))
     assert answer.status == 403 and "not bound to a pod" in answer.text
 
 
 @needs_policies
-def test_a_member_without_its_lease_is_refused(shop, pods):
-    """In a ring all members write; one that was taken for dead, or that has left, does not."""
+def test_sharded_replica_without_its_lease_is_denied(shop, pods):
     shop.hold("web", None, **{"opkit/ring": "web"})
     for name in pods:
         shop.hold(f"web-{name}", f"{name}_0123456789", **{"opkit/ring": "web"})
@@ -226,8 +220,8 @@ def test_a_member_without_its_lease_is_refused(shop, pods):
 
 
 @needs_policies
-def test_the_fence_can_be_changed_and_turned_off(fenced, pods):
-    """Without being deleted, so that the server goes on to read Leases."""
+def test_fence_can_be_changed_and_disabled_in_place(fenced, pods):
+    """The policy is not deleted, so the server keeps watching Leases."""
     name = f"opkit-fence.{fenced.name}.web"
     path = f"{PATHS['ValidatingAdmissionPolicyBinding']}/{name}"
     fenced.admin.patch(path, {"spec": {"validationActions": ["Audit"]}}).ok(200)
@@ -242,8 +236,7 @@ def test_the_fence_can_be_changed_and_turned_off(fenced, pods):
 
 
 @needs_policies
-def test_the_fence_can_be_tried(fenced, pods):
-    """A process learns whether it would be refused, and writes nothing for that, not even a Lease."""
+def test_probing_the_fence_reports_a_denial_without_writing(fenced, pods):
     assert fenced.tried(pods["web-1"]) is None
     assert "does not hold the Lease" in str(fenced.tried(pods["web-10"]))
     fenced.admin.delete(f"{fenced.leases}/web").ok(200)
@@ -252,10 +245,10 @@ def test_the_fence_can_be_tried(fenced, pods):
 
 
 @needs_policies
-def test_a_fence_that_was_deleted_goes_by_old_leases(module_kube, fenced, pods):
-    """Up to 1.37, and until the server is started again: whoever has got the Lease since can find that out."""
+def test_recreated_fence_uses_stale_leases_until_the_server_restarts(module_kube, fenced, pods):
+    """Kubernetes behaves this way up to 1.37. The new holder can detect it by probing the fence."""
     for path in PATHS.values():
-        fenced.admin.delete(path).ok(200)  # all of them: one that reads Leases would keep the server following them
+        fenced.admin.delete(path).ok(200)  # all of them: any policy on Leases keeps the server's watch open
     eventually(lambda: fenced.passes(pods["web-10"]))
     fenced.hold("web", "web-10_0123456789")
     fenced.fence()
@@ -266,8 +259,8 @@ def test_a_fence_that_was_deleted_goes_by_old_leases(module_kube, fenced, pods):
 
 
 @pytest.mark.smoke
-def test_a_server_without_policies_refuses_nobody(api, namespace):
-    """It may be older than they are. Whoever tries the fence there is told that it may write."""
+def test_probe_succeeds_on_a_server_without_policies(api, namespace):
+    """The server may predate ValidatingAdmissionPolicy."""
     leases = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
     assert tried(api, namespace) is None
     assert api.get(leases).ok(200)["items"] == []

@@ -1,4 +1,4 @@
-"""What `opkit generate` makes, on real servers: it is taken as it is, and operators work under the rights in it."""
+"""Test that real servers accept the output of `opkit generate`, and that its RBAC rules suffice."""
 
 import json
 import shutil
@@ -23,19 +23,20 @@ def site(kube_assets, tmp_path_factory):
     options = [*audit.options, "--enable-admission-plugins=OwnerReferencesPermissionEnforcement"]
     with KubeServer(options=options) as server:
         site = Site(server, audit)
-        # All before the first object with an owner: the server learns new kinds of owners only now and then.
+        # Install all CRDs before the first owned object, because the server discovers owner kinds only periodically.
         site.define(*SPARE)
         yield site
 
 
-# What no request of a sample asks for, beside `get` and `delete`. An `update` of finalizers is what servers look for
-# when an owner is named. A handler with `patch` may change more than the status, and any may fail, which is an Event.
+# Permissions that a sample is granted but does not use, apart from `get` and `delete`. The server checks `update` on
+# finalizers when an owner is set. A handler with `patch` may change more than the status, and any handler may fail,
+# which creates an Event.
 SPARE = {
     "configmap_mirror": {"update configmaps/finalizers", "create events", "patch events"},
     "from_kopf": {"update websites/finalizers", "create events", "patch events"},
     "minimal": {"update greetings/finalizers", "patch greetings", "create events", "patch events"},
     "webapp": {"update webapps/finalizers", "patch events"},
-    # Without a volume, a claim can't grow.
+    # A claim without a volume cannot be resized.
     "with_kubernetes_client": {
         "update disks/finalizers",
         "patch disks",
@@ -47,20 +48,19 @@ SPARE = {
 }
 
 
-def test_all_samples_are_there():
+def test_every_sample_is_covered():
     assert {path.parent.name for path in SAMPLES.glob("*/handlers.py")} == {*SPARE, "database"}  # see test_database.py
 
 
 @pytest.mark.parametrize("sample", SPARE)
-def test_a_sample_works_under_the_rights_that_are_generated(site, sample, tmp_path):
-    """It is refused nothing from its first list to its last finalizer, and uses what it is granted."""
+def test_sample_works_with_its_generated_rbac_and_uses_it(site, sample, tmp_path):
     manifests = [path for path in (SAMPLES / sample / "manifests").glob("*.yaml") if path.stem != "crd"]
-    for manifest in sorted(manifests, reverse=True):  # namespaces before what is in them
+    for manifest in sorted(manifests, reverse=True):  # namespaces before their contents
         site.kubectl("apply", "-f", manifest)
     installed, log = Installed(site, SAMPLES / sample), tmp_path / "log"
     with installed.at_work(tmp_path):
         eventually(lambda: " succeeded in " in log.read_text(), 30)
-        if sample == "webapp":  # which posts an Event when all is ready
+        if sample == "webapp":  # it records an Event once it is ready
             ready = '{"status": {"replicas": 2, "readyReplicas": 2}}'
             site.kubectl("patch", "deployment", "shop", "--subresource=status", "--type=merge", "-p", ready)
             eventually(lambda: "create" in verbs(installed.requests)["", "events"])
@@ -69,7 +69,7 @@ def test_a_sample_works_under_the_rights_that_are_generated(site, sample, tmp_pa
         for one in sorted(objects, key=lambda one: one["apiVersion"] == "v1"):
             if one["kind"] != "Namespace":
                 site.kubectl("delete", "-f", "-", "--timeout=20s", text=yaml.safe_dump(one))
-        if sample == "minimal":  # its resource goes, too: the operator asks whether that is for good
+        if sample == "minimal":  # the operator reads the CRD to confirm that it was deleted
             site.kubectl("delete", "-f", SAMPLES / sample / "manifests/crd.yaml")
             definitions = ("apiextensions.k8s.io", "customresourcedefinitions")
             eventually(lambda: "get" in verbs(installed.requests)[definitions])
@@ -77,8 +77,8 @@ def test_a_sample_works_under_the_rights_that_are_generated(site, sample, tmp_pa
     assert {one for one in installed.unused() if one.split()[0] not in ("get", "delete")} == SPARE[sample]
 
 
-def test_an_owner_needs_a_right_on_its_finalizers(site, tmp_path):
-    """Without it, no child can be made where servers look for it; the log says what to grant, since they don't."""
+def test_missing_permission_on_owner_finalizers_is_logged_with_the_fix(site, tmp_path):
+    """The server's own error does not name the permission."""
     installed, log = Installed(site, SAMPLES / "webapp", "--name", "bare"), tmp_path / "log"
     role = installed.object("ClusterRole")
     role["rules"] = [rule for rule in role["rules"] if "webapps/finalizers" not in rule["resources"]]
@@ -90,8 +90,7 @@ def test_an_owner_needs_a_right_on_its_finalizers(site, tmp_path):
         site.kubectl("delete", "-f", manifest, "--timeout=20s")
 
 
-def test_a_missing_right_is_told(site, tmp_path):
-    """As the service account of an operator: it has what its handlers declare, until they declare more."""
+def test_rbac_check_lists_missing_permissions(site, tmp_path):
     handlers = tmp_path / "handlers.py"
     handlers.write_text((SAMPLES / "minimal" / "handlers.py").read_text())
     installed = Installed(site, handlers, "--name", "greedy")
@@ -117,8 +116,8 @@ def test_a_missing_right_is_told(site, tmp_path):
 
 
 @pytest.mark.parametrize("mode", ["single", "scoped"])
-def test_an_election_has_its_rights(site, mode, tmp_path):
-    """In one namespace, without any right in others. Only new definitions are noticed more slowly then."""
+def test_leader_election_works_with_namespaced_rbac(site, mode, tmp_path):
+    """Without cluster-wide permissions, the only effect is that new CRDs are noticed later."""
     site.kubectl("create", "namespace", f"shop-{mode}")
     options = ("-n", f"shop-{mode}", "--leader-election", mode, "--name", f"shop-{mode}")
     installed, log = Installed(site, SAMPLES / "webapp", *options), tmp_path / "log"
@@ -133,8 +132,7 @@ def test_an_election_has_its_rights(site, mode, tmp_path):
 
 @pytest.mark.parametrize("options", [(), ("--leader-election", "scoped", "--metrics-tls", "/tls", "-n", "default")])
 @pytest.mark.smoke
-def test_what_is_applied_is_what_is_there(site, options, tmp_path):
-    """`kubectl diff` finds nothing to change, nor does it in what kustomize makes of the files."""
+def test_kubectl_diff_is_empty_after_apply(site, options, tmp_path):
     handlers = shutil.copy(SAMPLES / "minimal" / "handlers.py", tmp_path)
     text = generate("all", handlers, *options)
     site.kubectl("apply", "-f", "-", text=text)
@@ -144,8 +142,7 @@ def test_what_is_applied_is_what_is_there(site, options, tmp_path):
 
 
 @pytest.mark.kube_version(">=1.25")  # Pod Security admission
-def test_the_pods_are_allowed_where_all_is_restricted(site):
-    """In the namespace that is generated with them, which refuses others."""
+def test_pods_meet_the_restricted_pod_security_standard(site):
     text = generate("operator", SAMPLES / "minimal", "--name", "strict", "--metrics-tls", "/tls", "--lease", "strict")
     site.kubectl("apply", "-f", "-", text=text)
     template = list(yaml.safe_load_all(text))[-1]["spec"]["template"]

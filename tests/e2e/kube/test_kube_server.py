@@ -1,4 +1,4 @@
-"""The real server as a fixture: it starts, answers, restarts, and leaves nothing behind."""
+"""Test starting, restarting and cleaning up `KubeServer`."""
 
 import shutil
 import socket
@@ -19,13 +19,11 @@ def kubectl(server, *args):
 
 
 def test_kubeconfig_is_private_and_works(kube):
-    """The kubeconfig is readable by its owner only, and kubectl accepts it."""
     assert stat.S_IMODE(kube.kubeconfig.stat().st_mode) == 0o600
     assert "kube-system" in kubectl(kube, "get", "namespaces")
 
 
-def test_restart_keeps_the_objects(kube_assets):
-    """Restarting the API server alone keeps its address and its objects; compaction does no harm to them."""
+def test_restart_and_compaction_keep_the_address_and_objects(kube_assets):
     with KubeServer() as server:
         kubectl(server, "create", "namespace", "kept")
         url = server.url
@@ -48,8 +46,7 @@ sys.stdin.read()
 """
 
 
-def test_server_ends_with_a_process_that_is_killed(kube_assets):
-    """Even a test run that is killed leaves no server running."""
+def test_server_exits_when_its_parent_is_killed(kube_assets):
     command = [sys.executable, "-c", FOREVER]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         port = int(process.stdout.readline())
@@ -63,13 +60,11 @@ def test_server_ends_with_a_process_that_is_killed(kube_assets):
 
 
 def test_missing_binaries_are_named(tmp_path):
-    """A folder without the programs is an error that names what is missing."""
     with pytest.raises(KubeServerError, match="etcd"):
         KubeServer(tmp_path)
 
 
-def test_server_that_ends_at_once_is_reported(tmp_path):
-    """A program that does not come up is an error with the end of its log, and nothing is left running."""
+def test_exit_during_startup_is_reported_and_cleaned_up(tmp_path):
     shutil.copy("/bin/false", tmp_path / "etcd")
     shutil.copy("/bin/false", tmp_path / "kube-apiserver")
     server = KubeServer(tmp_path)

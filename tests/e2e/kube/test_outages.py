@@ -1,4 +1,4 @@
-"""What happens around an operator: definitions, servers and processes that come and go."""
+"""Test an operator while CRDs, namespaces, servers and processes come and go."""
 
 import logging
 import signal
@@ -31,8 +31,7 @@ def names(registry):
 
 
 @pytest.mark.rule("1.15")
-def test_a_definition_that_comes_after_the_start_goes_and_comes_back(running, registry, api, namespace, caplog):
-    """It is waited for, served without a restart, and its end is the end of its objects."""
+def test_crd_can_be_installed_deleted_and_reinstalled_at_runtime(running, registry, api, namespace, caplog):
     seen = []
 
     @opkit.reconcile(GROUP, "v1", "laters", registry=registry)
@@ -65,8 +64,7 @@ def test_a_definition_that_comes_after_the_start_goes_and_comes_back(running, re
 
 
 @pytest.mark.rule("1.15")
-def test_namespaces_by_pattern_come_and_go(running, registry, api, namespace, names):
-    """A namespace that matches is served from its creation on."""
+def test_new_namespace_that_matches_a_pattern_is_watched(running, registry, api, namespace, names):
     with running(registry, namespaces=[f"{namespace}-*"]) as operator:
         operator.quiet()
         for suffix in ("one", "two"):
@@ -79,8 +77,7 @@ def test_namespaces_by_pattern_come_and_go(running, registry, api, namespace, na
 
 
 @pytest.mark.smoke
-def test_the_api_server_goes_and_comes_back(own_server, registry, names):
-    """What was deleted in between is told, what was created is reconciled, and nothing is run twice."""
+def test_changes_during_an_api_server_outage_are_handled_once(own_server, registry, names):
     api = Api(own_server.url, own_server.token, own_server.certificate)
     api.post(CRDS, definition("things", "Thing")).ok(201)
     eventually(lambda: api.get(f"/apis/{GROUP}/v1/things").status == 200)
@@ -95,7 +92,7 @@ def test_the_api_server_goes_and_comes_back(own_server, registry, names):
         own_server.stop_apiserver()
         api.close()
         own_server.start_apiserver()
-        # Before the operator is back: its streams wait for their backoff.
+        # The operator has not reconnected yet: its watches are in backoff.
         things.delete("goes")
         things.create("new")
         eventually(lambda: len(names) >= 2, 60)
@@ -105,8 +102,7 @@ def test_the_api_server_goes_and_comes_back(own_server, registry, names):
     assert {name[1] for name in names if isinstance(name, tuple)} == {"goes"}
 
 
-def test_a_history_that_etcd_has_forgotten(own_server, registry, names):
-    """A version that is compacted away leads to a new list, and nothing is lost."""
+def test_compacted_resource_version_causes_a_relist(own_server, registry, names):
     api = Api(own_server.url, own_server.token, own_server.certificate)
     api.post(CRDS, definition("things", "Thing")).ok(201)
     eventually(lambda: api.get(f"/apis/{GROUP}/v1/things").status == 200)
@@ -133,8 +129,7 @@ def test_a_history_that_etcd_has_forgotten(own_server, registry, names):
 
 
 @pytest.mark.smoke
-def test_an_operator_killed_in_a_finalizer_goes_on_after_its_start(kube, things, namespace, tmp_path):
-    """What a dead process had finished is not done again; what it had not is."""
+def test_restart_after_a_kill_runs_only_unfinished_finalizers(kube, things, namespace, tmp_path):
     log = tmp_path / "handlers.log"
     handlers = tmp_path / "handlers.py"
     handlers.write_text(
@@ -180,8 +175,8 @@ def test_an_operator_killed_in_a_finalizer_goes_on_after_its_start(kube, things,
     assert log.read_text().split() == ["reconcile", "first", "second", "second"]
 
 
-def test_a_missing_permission_for_one_resource_leaves_the_others(kube, api, namespace, tmp_path, registry, caplog):
-    """403 is told once with what to do; the others work, and the grant is enough for it to work too."""
+def test_forbidden_resource_is_logged_once_and_does_not_block_others(kube, api, namespace, tmp_path, registry, caplog):
+    """Granting the permission fixes it without a restart."""
     seen = []
 
     @opkit.reconcile(*THINGS, registry=registry)

@@ -1,4 +1,4 @@
-"""Exactly as many runs as there should be, against a real API server."""
+"""Test the exact number of reconciles against a real API server."""
 
 import asyncio
 
@@ -17,7 +17,7 @@ COUNT = 100
 
 @pytest.fixture
 def counted(registry):
-    """A handler that writes status on each run, two finalizers and a delete handler; who was called, in order."""
+    """Register a reconciler that writes status, two finalizers and a delete handler, and record their calls."""
     calls = []
 
     @opkit.reconcile(*THINGS, registry=registry)
@@ -47,8 +47,7 @@ def counted(registry):
         pytest.param("by-resource-version", 1, id="by-resource-version"),
     ],
 )
-def test_each_change_that_counts_is_one_run(running, registry, things, counted, strategy, runs_per_patch):
-    """Objects from before and after the start, label and status patches, own writes, and deletions."""
+def test_each_relevant_change_causes_exactly_one_run(running, registry, things, counted, strategy, runs_per_patch):
     settings = opkit.Settings()
     settings.reconcile.strategy = opkit.ReconcileStrategy(strategy)
     for number in range(COUNT):
@@ -81,8 +80,7 @@ def test_each_change_that_counts_is_one_run(running, registry, things, counted, 
             assert [call[0] for call in counted if call[1] == name] == ["first", "second", "DELETED"]
 
 
-def test_changes_during_a_run_make_one_more(running, registry, things):
-    """20 changes of one object during a run of 2 s make one more run, which sees the last change."""
+def test_changes_during_a_run_are_coalesced_into_one_run(running, registry, things):
     seen = []
 
     @opkit.reconcile(*THINGS, registry=registry)
@@ -100,8 +98,7 @@ def test_changes_during_a_run_make_one_more(running, registry, things):
 
 
 @pytest.mark.rule("5.2")
-def test_no_overlap_and_no_more_than_the_limit(running, registry, things):
-    """Whatever is thrown at it, one object is run once at a time, and not more than the limit at once."""
+def test_runs_of_an_object_never_overlap_and_respect_the_limit(running, registry, things):
     active, most, overlaps = set(), [0], []
 
     @opkit.reconcile(*THINGS, registry=registry)
@@ -126,8 +123,7 @@ def test_no_overlap_and_no_more_than_the_limit(running, registry, things):
     assert most[0] == 3
 
 
-def test_requeue_and_retry(running, registry, things):
-    """A result that asks to come back is run again; a failure is retried with its attempt."""
+def test_failure_is_retried_and_requeue_runs_again(running, registry, things):
     seen = []
 
     @opkit.reconcile(*THINGS, retry=opkit.Retry(initial=0.1), registry=registry)
@@ -146,8 +142,7 @@ def test_requeue_and_retry(running, registry, things):
     assert seen == [(1, "ADDED"), (2, "RETRY"), (3, "RETRY"), (1, "REQUEUE")]
 
 
-def test_a_conflict_in_a_handler_is_tried_again_at_once(running, registry, things):
-    """409 from the API is retried within a second, and is no failed attempt yet."""
+def test_conflict_is_retried_without_counting_as_an_attempt(running, registry, things):
     attempts = []
     somebody = Things(things.api.clone(), things.namespace)
 
@@ -167,8 +162,7 @@ def test_a_conflict_in_a_handler_is_tried_again_at_once(running, registry, thing
     assert things.get("x")["spec"] == {"n": "from the handler"}
 
 
-def test_an_object_made_again_under_one_name_is_another(running, registry, things, counted):
-    """Deleted and created again: the old one is cleaned up and told as gone, the new one is reconciled."""
+def test_recreated_object_is_treated_as_a_new_object(running, registry, things, counted):
     with running(registry) as operator:
         things.create("x", {"n": 1})
         eventually(lambda: ("reconcile", "x", 1) in counted)
@@ -181,8 +175,7 @@ def test_an_object_made_again_under_one_name_is_another(running, registry, thing
     assert [call[0] for call in counted] == ["reconcile", "first", "second", "DELETED", "reconcile"]
 
 
-def test_a_trigger_and_an_explanation(running, registry, things, counted):
-    """A run can be asked for from outside, and every run is explained."""
+def test_manual_trigger_causes_a_run_that_explain_lists(running, registry, things, counted):
     with running(registry) as operator:
         things.create("x", {"n": 1})
         eventually(lambda: len(counted) == 1)

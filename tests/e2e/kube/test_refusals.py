@@ -1,4 +1,4 @@
-"""What a real server says to who lacks a right, and what opkit makes of it: the versions of Kubernetes differ."""
+"""Test opkit's RBAC hints against real 403 responses, which differ between Kubernetes versions."""
 
 import asyncio
 
@@ -20,7 +20,7 @@ RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces"
 
 @pytest.fixture
 def refused(kube, api, namespace):
-    """What is said to a service account that may patch config maps, and nothing else."""
+    """Return a function that gets the 403 message for a service account that may only patch ConfigMaps."""
     accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
     api.post(accounts, {"metadata": {"name": "op"}}).ok(201)
     token = api.post(f"{accounts}/op/token", {"spec": {}}).ok(201)["status"]["token"]
@@ -58,8 +58,8 @@ def refused(kube, api, namespace):
 
 
 @pytest.mark.rule("20.6")
-def test_an_apply_that_lacks_create(refused, namespace):
-    """An older server does not say what is missing."""
+def test_apply_without_create_permission_names_the_missing_verb(refused, namespace):
+    """Older servers do not say which verb is missing."""
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "shop"}}
     told = refused(lambda cluster: cluster.apply(MAPS, "shop", namespace, body, manager="me"))
     assert "apply needs both patch and create (create is missing)" in told
@@ -68,20 +68,17 @@ def test_an_apply_that_lacks_create(refused, namespace):
     )
 
 
-def test_an_apply_that_lacks_patch(refused, namespace):
-    """Both are named, whichever the server asks for first."""
+def test_apply_without_patch_permission_suggests_both_verbs(refused, namespace):
     body = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "shop"}}
     told = refused(lambda cluster: cluster.apply(SECRETS, "shop", namespace, body, manager="me"))
     assert "(patch is missing)" in told and "resources: [secrets], verbs: [patch, create]" in told
 
 
-def test_a_patch_of_the_status(refused, namespace):
-    """Its resource is another one."""
+def test_forbidden_status_patch_names_the_subresource(refused, namespace):
     told = refused(lambda cluster: cluster.patch(DEPLOYMENTS, "a", namespace, {"status": {}}, subresource="status"))
     assert "{apiGroups: [apps], resources: [deployments/status], verbs: [patch]}" in told
 
 
-def test_a_watch_of_all_namespaces(refused):
-    """It takes a ClusterRole."""
+def test_forbidden_cluster_wide_watch_suggests_a_cluster_role(refused):
     told = refused(lambda cluster: anext(cluster.watch(WatchScope(SECRETS), since="1")))
     assert told.endswith('ClusterRole: {apiGroups: [""], resources: [secrets], verbs: [list, watch]}')

@@ -1,4 +1,4 @@
-"""Several processes of one operator on a real API server, which is stopped, cut off, and edited by hand."""
+"""Test operator replicas on a real API server under outages, network partitions and Lease edits."""
 
 import time
 
@@ -17,7 +17,7 @@ def site(kube, api, namespace, tmp_path):
 
 
 def copied(kubeconfig, folder, **user_or_server):
-    """The same kubeconfig with another user (`token`) or another way to the server (`server`)."""
+    """Copy a kubeconfig with another `token` or `server`."""
     config = yaml.safe_load(kubeconfig.read_text())
     if "token" in user_or_server:
         config["users"][0]["user"] = user_or_server
@@ -29,12 +29,11 @@ def copied(kubeconfig, folder, **user_or_server):
 
 
 class TestReplicas(Promises):
-    """The embedded server keeps them too."""
+    """Run the replica tests that also run against the embedded server."""
 
 
 @pytest.mark.smoke
-def test_a_lease_that_is_deleted_costs_the_leader_nothing(site):
-    """It makes it anew, and nothing is run again."""
+def test_leader_recreates_a_deleted_lease_without_repeating_runs(site):
     site.ask("a", "quick", 1)
     leader, _ = site.pair()
     site.moment(leader, "a 1")
@@ -48,8 +47,8 @@ def test_a_lease_that_is_deleted_costs_the_leader_nothing(site):
 
 @pytest.mark.rule("11.6")
 @pytest.mark.parametrize("way", ["requests", "replies"])
-def test_a_leader_that_is_cut_off_is_followed_and_writes_nothing_afterwards(kube, site, tmp_path, way):
-    """In either direction: what it has sent by then does not arrive when the network is whole again."""
+def test_partitioned_leader_is_replaced_and_writes_nothing_afterwards(kube, site, tmp_path, way):
+    """Requests that it sent during the partition must not arrive after the network recovers."""
     with Road(kube.port) as road:
         (tmp_path / "by-road").mkdir()
         first = site.start(
@@ -69,8 +68,7 @@ def test_a_leader_that_is_cut_off_is_followed_and_writes_nothing_afterwards(kube
         assert first.process.poll() is None
 
 
-def test_an_api_server_that_is_away_for_longer_than_a_lease_changes_no_leader(own_server, tmp_path):
-    """Nobody exits, and nothing is run again."""
+def test_api_server_outage_longer_than_the_lease_keeps_the_leader(own_server, tmp_path):
     api = Api(own_server.url, own_server.token, own_server.certificate)
     with opened(tmp_path, api, own_server.kubeconfig, "default") as site:
         site.ask("a", "quick", 1)
@@ -89,8 +87,7 @@ def test_an_api_server_that_is_away_for_longer_than_a_lease_changes_no_leader(ow
     api.close()
 
 
-def test_missing_rights_are_told_with_the_rule_to_add(kube, api, site, namespace, tmp_path):
-    """Before anything else is tried."""
+def test_missing_lease_permissions_are_logged_with_the_rule_to_add(kube, api, site, namespace, tmp_path):
     accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
     api.post(accounts, {"metadata": {"name": "op"}}).ok(201)
     request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"audiences": []}}

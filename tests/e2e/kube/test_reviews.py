@@ -1,4 +1,4 @@
-"""`--page-token kubernetes` on a server that knows its users: a service account may look, or may not."""
+"""Test `--page-token kubernetes` with real TokenReviews and SubjectAccessReviews."""
 
 import asyncio
 
@@ -15,7 +15,7 @@ RBAC = "/apis/rbac.authorization.k8s.io/v1"
 
 
 class Standby:
-    """An operator as the reviewer sees it, which may write nothing."""
+    """Fake a standby operator, which may not write."""
 
     cluster = None
 
@@ -42,8 +42,8 @@ def allow(api, namespace, account, role):
 
 
 @pytest.mark.rule("16.5")
-def test_the_server_decides_who_may_see_the_state(kube, api, namespace, caplog):
-    """Asked by an operator that has the role for it and stands by; without that role it says what is missing."""
+def test_api_server_authorizes_access_to_the_status_api(kube, api, namespace, caplog):
+    """Reviews work on a standby, and a missing permission to create them is logged."""
     operator, viewer, stranger = (token_of(api, namespace, name) for name in ("operator", "viewer", "stranger"))
     rule = {"nonResourceURLs": ["/opkit"], "verbs": ["get"]}
     api.post(f"{RBAC}/clusterroles", {"metadata": {"name": namespace}, "rules": [rule]}).ok(201)
@@ -62,7 +62,7 @@ def test_the_server_decides_who_may_see_the_state(kube, api, namespace, caplog):
             allow(api, namespace, "operator", "system:auth-delegator")
             async with asyncio.timeout(10):
                 while (found := await review(viewer)) is not None:
-                    assert found[0] == 500  # the server learns of a new right after a moment
+                    assert found[0] == 500  # the server needs a moment to see the new role
                     await asyncio.sleep(0.05)
             return [await review(token) for token in (stranger, "nobody's")]
         finally:

@@ -1,4 +1,4 @@
-"""Several controllers with overlapping selectors, while labels change at random, on a real API server."""
+"""Test controllers with overlapping selectors under random label changes on a real API server."""
 
 import asyncio
 import random
@@ -16,8 +16,7 @@ SELECTORS = {"one": "a=1", "two": "a in (1,2),!c", "three": "b"}
 
 
 @pytest.mark.parametrize("strategy", list(WatchStrategy), ids=str)
-def test_each_controllers_view_is_its_selectors_result(running, registry, things, strategy):
-    """After 2,000 flips each controller knows just what its selector matches; nothing overlapped, the budget held."""
+def test_each_controller_sees_exactly_the_objects_its_selector_matches(running, registry, things, strategy):
     views = {name: set() for name in SELECTORS}
     active, overlaps, most = set(), [], [0]
 

@@ -1,4 +1,4 @@
-"""Replicas that keep their own objects only, on real servers: whether those know of shards or not."""
+"""Test replicas that cache only their own shards, on servers with and without ShardedListAndWatch."""
 
 import contextlib
 
@@ -16,7 +16,7 @@ GATE = "--feature-gates=ShardedListAndWatch={}"
 
 @contextlib.contextmanager
 def prepared(server):
-    """A client, when things are served."""
+    """Install the CRD, and yield a client."""
     api = Api(server.url, server.token, server.certificate)
     try:
         api.post(CRDS, definition("things", "Thing")).ok(201)
@@ -30,7 +30,7 @@ def prepared(server):
     params=["default", *(pytest.param(gate, marks=pytest.mark.kube_version("==1.37")) for gate in ("off", "on"))]
 )
 def site(request, kube_assets):
-    """A server with its client, and who leaves out the others' objects: of custom resources, and of others."""
+    """Yield a server, a client, and the side that filters by shard for custom and for built-in resources."""
     if request.param == "default":
         server = request.getfixturevalue("kube")
         yield server, request.getfixturevalue("api"), ("client", "client")
@@ -38,21 +38,19 @@ def site(request, kube_assets):
     is_open = request.param == "on"
     options = [GATE.format("true" if is_open else "false")]
     with KubeServer(options=options) as server, prepared(server) as api:
-        # 1.37 sends a part of custom resources, and forgets to say so.
+        # Kubernetes 1.37 filters custom resources by shard, but does not report that it did.
         yield server, api, ("client", "server" if is_open else "client")
 
 
 def replica(server, name, namespace):
-    """An operator of things and of Secrets."""
+    """Return an operator that reconciles Things and Secrets."""
     registry, settings = opkit.Registry(), opkit.Settings()
 
     @opkit.reconcile(GROUP, "v1", "things", registry=registry)
-    async def thing():
-        """Content with everything."""
+    async def thing(): ...
 
     @opkit.reconcile("", "v1", "secrets", registry=registry)
-    async def secret():
-        """Content with everything."""
+    async def secret(): ...
 
     election = settings.leader_election
     election.mode, election.warm, election.lease_name, election.lease_namespace = "scoped", False, "op", namespace
@@ -61,7 +59,7 @@ def replica(server, name, namespace):
 
 
 def kept(running, resource):
-    """The names of the objects that a replica has in memory."""
+    """Return the names of the objects in a replica's cache."""
 
     def names():
         return {
@@ -73,8 +71,7 @@ def kept(running, resource):
     return running.operator.in_loop(names)
 
 
-def test_they_divide_the_objects(site):
-    """What one has, the other has not; together they have all, also of what comes later."""
+def test_replica_caches_partition_existing_and_new_objects(site):
     server, api, does = site
     namespace = unique("shards")
     api.post("/api/v1/namespaces", {"metadata": {"name": namespace}}).ok(201)

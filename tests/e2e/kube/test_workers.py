@@ -1,4 +1,4 @@
-"""A watcher and three workers as processes, over PostgreSQL and a real API server. Some of them are killed."""
+"""Test a watcher and three worker processes with PostgreSQL and a real API server, killing some of them."""
 
 import asyncio
 import json
@@ -18,7 +18,7 @@ def look(url, *arguments):
 
 @pytest.mark.rule("19.1")
 def test_killed_workers_lose_nothing(kube, tmp_path):
-    """Each change is run at least once after it, and never two at once on one object."""
+    """Each change is followed by at least one run, and runs of one object never overlap."""
 
     async def work(url):
         async with working(kube, tmp_path, url, 300) as crew:

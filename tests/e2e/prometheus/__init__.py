@@ -28,7 +28,7 @@ def program(name):
 
 
 def promtool(*arguments, text=None):
-    """Run promtool; the test fails with its words unless it is content."""
+    """Run promtool, and fail the test with its output if it fails."""
     done = subprocess.run([program("promtool"), *arguments], input=text, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout + done.stderr
@@ -36,9 +36,9 @@ def promtool(*arguments, text=None):
 
 def check_rules(folder, rules, series, minute, expected):
     """
-    Fail unless these rules, given series with one value a minute, make what is expected at this minute.
+    Assert the results of rules at a given minute, for input series with one value per minute.
 
-    `expected` has expressions with what each gives: values by the labels, as Prometheus writes them.
+    `expected` maps each expression to its values, keyed by labels in Prometheus notation.
     """
     test = {
         "interval": "1m",
@@ -58,18 +58,18 @@ def check_rules(folder, rules, series, minute, expected):
 
 
 class Prometheus:
-    """A running server."""
+    """Query a running Prometheus."""
 
     def __init__(self, url):
         self._url = url
 
     def get(self, path, **query):
-        """What its API says."""
+        """Return the data of an API response."""
         with urllib.request.urlopen(f"{self._url}/api/v1/{path}?{urllib.parse.urlencode(query)}", timeout=10) as answer:
             return json.load(answer)["data"]
 
     def query(self, expression):
-        """The series that an expression gives now."""
+        """Return the current result of an expression."""
         return self.get("query", query=expression)["result"]
 
     def is_ready(self):
@@ -79,7 +79,7 @@ class Prometheus:
 
 @contextlib.contextmanager
 def prometheus(folder, target, labels, rules=()):
-    """A Prometheus that scrapes this address every second, and evaluates these files of rules as often."""
+    """Start a Prometheus that scrapes the target and evaluates the rule files every second."""
     config = {
         "global": {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"},
         "rule_files": [str(path) for path in rules],

@@ -1,4 +1,4 @@
-"""The alerts: each fires for what it is about and for nothing else, and none for a healthy operator."""
+"""Test that each alert fires for its own problem only."""
 
 import pytest
 import yaml
@@ -35,7 +35,7 @@ ALL = series("opkit_slots", 'state="all"')
 HELD = series("opkit_slots", 'state="held"')
 HELD_ELSEWHERE = series("opkit_slots", 'state="held"', OTHER_TARGET)
 
-# One value a minute, for two hours. Now and then something fails, takes its time, or waits.
+# One value per minute for two hours, with occasional failures, slow runs and queued objects.
 HEALTHY = {
     INFO: "1x120",
     ERRORS: "0+1x120",
@@ -54,7 +54,7 @@ HEALTHY = {
     HELD_ELSEWHERE: "0 32 64x118",
 }
 
-# The alerts that fire, and what is different then. A finalizer that fails is a failure, too.
+# The expected alerts, and the series that differ from HEALTHY. A failing finalizer also counts as a failure.
 TROUBLES = {
     "the pod is gone": (
         "OperatorDown",
@@ -100,13 +100,13 @@ TROUBLES = {
 
 
 def check_firing(folder, series, minute, *names, rules=ALERTS):
-    """Fail unless, at this minute, exactly these alerts fire."""
+    """Assert that exactly these alerts fire at this minute."""
     expression = 'count by (alertname) (ALERTS{alertstate="firing"})'
     check_rules(folder, rules, series, minute, {expression: {f'{{alertname="{name}"}}': 1 for name in names}})
 
 
 def generated(folder, name):
-    """The alerts that `opkit generate` makes for one operator, as a rule file."""
+    """Write the alerts that `opkit generate` creates for one operator to a rule file."""
     operator = Installation(name=name, namespace="shop", image="", handlers=())
     file = folder / "generated.yaml"
     file.write_text(yaml.safe_dump({"groups": alerts(operator)}))
@@ -114,34 +114,31 @@ def generated(folder, name):
 
 
 def test_the_rules_are_valid():
-    """As promtool sees them."""
     assert "10 rules found" in promtool("check", "rules", str(ALERTS))
 
 
 @pytest.mark.parametrize("minute", [5, 30, 60, 119])
-def test_none_fires_for_a_healthy_operator(tmp_path, minute):
-    """Though some runs fail, and some take their time."""
+def test_no_alert_fires_for_a_healthy_operator(tmp_path, minute):
     check_firing(tmp_path, HEALTHY, minute)
 
 
 @pytest.mark.parametrize("trouble", TROUBLES)
-def test_a_trouble_has_its_alert(tmp_path, trouble):
-    """And no other one fires. Those that are generated for one operator know no other one's trouble."""
+def test_problem_fires_only_its_own_alerts(tmp_path, trouble):
+    """Alerts generated for one operator ignore the problems of another."""
     names, values = TROUBLES[trouble]
     check_firing(tmp_path, {**HEALTHY, **values}, 100, *names.split())
     check_firing(tmp_path, {**HEALTHY, **values}, 100, *names.split(), rules=generated(tmp_path, "operator"))
     check_firing(tmp_path, {**HEALTHY, **values}, 100, rules=generated(tmp_path, "other"))
 
 
-def test_every_alert_has_its_trouble():
-    """None is there of which nobody knows whether it fires."""
+def test_every_alert_has_a_test_case():
     (group,) = yaml.safe_load(ALERTS.read_text())["groups"]
     assert {rule["alert"] for rule in group["rules"]} == set(" ".join(names for names, _ in TROUBLES.values()).split())
 
 
 @pytest.mark.parametrize("minute", [62, 66, 75, 100])
-def test_none_fires_for_a_restart(tmp_path, minute):
-    """Counters begin at zero again, after some minutes without any series; all objects wait for their first run."""
+def test_no_alert_fires_for_a_restart(tmp_path, minute):
+    """The series vanish for some minutes, counters reset, and all objects wait for their first run."""
     values = {
         name: f"{value.removesuffix('120')}57 stale _x2 {value.removesuffix('120')}60"
         for name, value in HEALTHY.items()
@@ -150,8 +147,8 @@ def test_none_fires_for_a_restart(tmp_path, minute):
     check_firing(tmp_path, {**HEALTHY, **values, DEPTH: "0x57 stale _x2 5000 3000 1000 0x57"}, minute)
 
 
-def test_other_programs_are_left_alone(tmp_path):
-    """Those of other frameworks have metrics of the same names, and their own alerts."""
+def test_metrics_of_other_frameworks_fire_no_alert(tmp_path):
+    """Other frameworks export metrics with the same names."""
     values = {**HEALTHY, LONGEST: "0+60x120", DEPTH: "4x120", SUCCEEDED: "9x120", FAILED: "9x120", LEADS: "0x120"}
     del values[INFO]
     check_firing(tmp_path, values, 100)

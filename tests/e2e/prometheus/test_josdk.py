@@ -1,4 +1,4 @@
-"""The rules that give opkit's metrics the names that the Java Operator SDK has for them."""
+"""Test the recording rules that expose opkit's metrics under Java Operator SDK names."""
 
 import pytest
 
@@ -23,7 +23,7 @@ SERIES = {
     f'opkit_objects{{{TARGET}, resource="webapps.example.com"}}': 9,
     f'opkit_events_total{{{CONTROLLER}, type="modified", verdict="accepted", by=""}}': 20,
     f'opkit_events_total{{{CONTROLLER}, type="modified", verdict="refused", by="default"}}': 10,
-    # Another program's.
+    # A series from another program.
     'workqueue_adds_total{job="apiserver", instance="b", name="crd"}': 99,
 }
 
@@ -46,20 +46,18 @@ def check(folder, series, expected):
 
 
 def test_the_rules_are_valid():
-    """As promtool sees them."""
     promtool("check", "rules", str(JOSDK))
 
 
 @pytest.mark.parametrize("name", MADE)
-def test_a_metric_has_its_name_there(tmp_path, name):
-    """For each controller, and only for operators made with opkit."""
+def test_metric_is_recorded_under_its_josdk_name(tmp_path, name):
     labels = '{controller_name="webapps", service_name="josdk"}'
     check(tmp_path, SERIES, {f"sum by (controller_name, service_name) ({name})": {labels: MADE[name]}})
 
 
 @pytest.mark.parametrize("one", ["1", "1.0"])
 def test_buckets_are_in_milliseconds(tmp_path, one):
-    """Whether Prometheus stores a bound as it is written, as version 2 does, or as a number, as version 3."""
+    """Prometheus 2 stores a bucket bound as written, and Prometheus 3 normalizes it."""
     bounds = {"0.05": 2, "0.4": 3, "0.5": 4, one: 5, "+Inf": 6}
     metric = "controller_runtime_reconcile_time_seconds_bucket"
     series = {f'{metric}{{{CONTROLLER}, le="{bound}"}}': count for bound, count in bounds.items()}

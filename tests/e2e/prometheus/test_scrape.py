@@ -1,7 +1,7 @@
 """
-Prometheus scrapes an operator beside a real API server: dashboards and alerts find what they ask for.
+Test dashboard and alert queries against a Prometheus that scrapes a real operator.
 
-The operator has something of everything to do: an object that is well, one that fails, and one stuck in deletion.
+The operator has one healthy object, one that fails, and one that is stuck in deletion.
 """
 
 import json
@@ -48,7 +48,7 @@ TARGET = 'job="operator", namespace="shop"'
 
 @pytest.fixture(scope="module")
 def scraped(module_kube, tmp_path_factory):
-    """The address of a running operator, and the Prometheus that scrapes it and knows all rules."""
+    """Yield the operator's metrics address, and a Prometheus that scrapes it and loads all rules."""
     program("prometheus")
     folder = tmp_path_factory.mktemp("scraped")
     (folder / "handlers.py").write_text(HANDLERS)
@@ -56,14 +56,14 @@ def scraped(module_kube, tmp_path_factory):
     api.post(CRDS, permissive("webapps", "WebApp", GROUP)).ok(201)
     eventually(lambda: api.get(f"/apis/{GROUP}/v1/webapps").status == 200)
     things, log = Things(api, "default", "webapps", "WebApp"), folder / "operator.log"
-    # A Lease that is free: some of the metrics are only there where replicas take turns.
+    # Create a free Lease, because some metrics exist only with leader election.
     lease = {"metadata": {"name": "operator"}, "spec": {}}
     api.post("/apis/coordination.k8s.io/v1/namespaces/default/leases", lease).ok(201)
     options = ("--metrics", "127.0.0.1:0", "--lease", "operator", "--lease-namespace", "default")
     with process(folder / "handlers.py", module_kube.kubeconfig, *options, log=log):
         address = eventually(lambda: re.search(r"Serving metrics at (\S+)\.\n", log.read_text()), 30).group(1)
         with prometheus(folder, address, LABELS, [ALERTS, JOSDK]) as server:
-            # What happens before the first scrape is no increase.
+            # Increments before the first scrape do not show up in rates.
             eventually(lambda: server.query("opkit_objects"), 30)
             for name, spec in {"well": {}, "fails": {"fails": True}, "stays": {"stays": True}}.items():
                 things.create(name, spec)
@@ -78,27 +78,24 @@ def scraped(module_kube, tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def text(scraped):
-    """The metrics as the operator writes them."""
+    """Return the operator's `/metrics` response."""
     address, server = scraped
     eventually(lambda: server.query("opkit_objects_terminating == 1"))
     with urllib.request.urlopen(f"http://{address}/metrics", timeout=10) as answer:
         return answer.read().decode()
 
 
-def test_the_operator_is_up(scraped):
-    """Prometheus takes all that it says."""
+def test_scrape_succeeds(scraped):
     _, server = scraped
     (up,) = server.query("up")
     assert up["value"][1] == "1"
 
 
-def test_promtool_finds_no_fault(text):
-    """Neither in the format nor in the names."""
+def test_metrics_pass_promtool_check(text):
     promtool("check", "metrics", text=text)
 
 
-def test_metrics_are_as_in_controller_runtime(text):
-    """Each that both have: its type, its labels and the spelling of its buckets."""
+def test_metric_types_labels_and_buckets_match_controller_runtime(text):
     manager = yaml.safe_load((ROOT / "tests/unit/endpoints/metrics/controller_runtime.yaml").read_text())
     compared = set()
     for metric in text_string_to_metric_families(text):
@@ -110,30 +107,29 @@ def test_metrics_are_as_in_controller_runtime(text):
         bounds = dict.fromkeys(sample.labels["le"] for sample in metric.samples if "le" in sample.labels)
         assert (name, " ".join(bounds)) == (name, known.get("buckets", ""))
         compared.add(name)
-    # Certificates are only there with TLS.
+    # Certificate metrics exist only with TLS.
     assert {name for name in set(manager) & set(FAMILIES) if "certwatcher" not in name} <= compared
 
 
-def test_no_time_of_creation_is_a_series(text):
-    """Of opkit's own metrics: it would be one more for each set of labels."""
+def test_builtin_metrics_have_no_created_series(text):
+    """They would add one series per label set."""
     assert not [name for name in re.findall(r"^(\w+)_created\b", text, re.MULTILINE) if name != "shop_orders"]
 
 
-def test_the_authors_own_metrics_are_there(scraped):
-    """What handlers count with prometheus_client is served, too."""
+def test_user_metrics_are_scraped(scraped):
     _, server = scraped
     assert eventually(lambda: server.query("shop_orders_total > 0"))
 
 
 def quantiles(metric):
-    """As dashboards ask for them."""
+    """Return the quantile queries that dashboards use."""
     return [
         f"histogram_quantile({share}, sum(rate({metric}_bucket{{{TARGET}}}[5m])) by (instance, name, le))"
         for share in ("0.50", "0.90", "0.99")
     ]
 
 
-# What the two dashboards ask for that kubebuilder generates (its plugin grafana/v1-alpha).
+# The queries of kubebuilder's two dashboards (plugin grafana/v1-alpha).
 KUBEBUILDER = [
     f"controller_runtime_active_workers{{{TARGET}}}",
     f"sum(rate(controller_runtime_reconcile_total{{{TARGET}}}[5m])) by (instance, pod)",
@@ -148,7 +144,7 @@ KUBEBUILDER = [
     f'process_resident_memory_bytes{{{TARGET}, pod="operator-1"}}',
 ]
 
-# And that of the Java Operator SDK, of the metrics that the rules make.
+# The queries of the Java Operator SDK's dashboard, which use the recording rules.
 JAVA = [
     *(
         f'sum(rate({name}_total{{service_name="josdk"}}[5m])) by (controller_name)'
@@ -168,7 +164,7 @@ JAVA = [
 
 
 def of_our_dashboard():
-    """Each query, with the values of the dashboard's variables."""
+    """Yield the queries of opkit's dashboard, with its variables substituted."""
     values = {"$namespace": "shop", "$job": "operator", "$controller": ".*", "$__rate_interval": "1m"}
     for panel in json.loads((DOCS / "dashboards/opkit.json").read_text())["panels"]:
         for target in panel.get("targets", ()):
@@ -176,28 +172,26 @@ def of_our_dashboard():
 
 
 def of_alerts():
-    """What each alert looks at, without the limits. Those of elections are left out: there is none here."""
+    """Yield the alert expressions without their thresholds, except those for leader election and shards."""
     for rule in yaml.safe_load(ALERTS.read_text())["groups"][0]["rules"]:
         if "leader_election" not in rule["expr"] and "opkit_slots" not in rule["expr"]:
             yield from re.sub(r" (==|>|<) [\d.]+", "", rule["expr"]).split("unless")
 
 
 @pytest.mark.parametrize("expression", [*KUBEBUILDER, *JAVA, *of_our_dashboard(), *of_alerts()])
-def test_queries_find_something(scraped, expression):
-    """A number, for each query of a dashboard or an alert."""
+def test_dashboard_and_alert_queries_return_numbers(scraped, expression):
     _, server = scraped
     assert eventually(lambda: [one for one in server.query(expression) if one["value"][1] != "NaN"], 15)
 
 
 @pytest.mark.parametrize("label", ["namespace", "job", "pod"])
-def test_dashboards_find_their_variables(scraped, label):
-    """They offer for choice what this metric has."""
+def test_labels_for_dashboard_variables_exist(scraped, label):
     _, server = scraped
     assert all(one["metric"][label] for one in server.query("controller_runtime_reconcile_total"))
 
 
 def test_all_rules_can_be_evaluated(scraped):
-    """Also those whose series are not there."""
+    """This includes rules whose series do not exist."""
     _, server = scraped
     eventually(lambda: all(group["lastEvaluation"] > "1" for group in server.get("rules")["groups"]))
     rules = [rule for group in server.get("rules")["groups"] for rule in group["rules"]]

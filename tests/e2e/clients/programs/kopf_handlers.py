@@ -1,4 +1,4 @@
-"""What an author of a kopf operator writes: it is run by `kopf run`, unmodified."""
+"""Define a plain kopf operator for `kopf run`."""
 
 import kopf
 
@@ -21,4 +21,4 @@ def update(new, patch, **_):
 
 @kopf.on.delete("example.com", "v1", "shops")
 def delete(**_):
-    """Needs a finalizer."""
+    """Make kopf add a finalizer."""

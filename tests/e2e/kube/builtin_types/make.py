@@ -1,8 +1,8 @@
 """
-Make the file that tells the simulation what built-in kinds are made of.
+Generate the simulated API server's table of built-in types.
 
-Takes a running server's OpenAPI document and what a small Go program reads from the Go types; writes
-`opkit/_apiserver/builtins/types.json`. Needs version 1.37 in KUBEBUILDER_ASSETS:
+Combine a running server's OpenAPI document with the Go types, which a small Go program reads, and write
+`opkit/_apiserver/builtins/types.json`. KUBEBUILDER_ASSETS must hold version 1.37:
 
     python tests/e2e/prepare.py go-types
     python -m tests.e2e.kube.builtin_types.make
@@ -23,7 +23,7 @@ from tests.support import ROOT
 
 TARGET = ROOT / "opkit" / "_apiserver" / "builtins" / "types.json"
 
-# What clients send beside the objects of kinds that are served.
+# Kinds that clients send but that are not stored resources.
 OTHERS = (
     "authentication.k8s.io/v1 SelfSubjectReview",
     "authentication.k8s.io/v1 TokenRequest",
@@ -37,7 +37,7 @@ OTHERS = (
     "v1 Binding",
     "v1 DeleteOptions",
 )
-# Fields of features that are off unless somebody switches them on: a server takes them, and drops them without a word.
+# Fields behind feature gates that are off by default: the server accepts and silently drops them.
 OFF = frozenset(
     {
         "batch.v1.JobSpec.scheduling",
@@ -64,7 +64,7 @@ PACKAGES = ("io.k8s.apimachinery.pkg.apis.", "io.k8s.apiextensions-apiserver.pkg
 
 
 def kinds():
-    """All kinds with a version, as Go's program wants them."""
+    """Return every kind with its API version, in the Go program's input format."""
     served = [
         f"{kind.endpoint(name).api_version} {kind.kind}" for kind in builtin_kinds() for name in kind.served_versions
     ]
@@ -72,12 +72,12 @@ def kinds():
 
 
 def go_types():
-    """The kinds, and the fields of their types."""
+    """Return the kinds and the fields of their Go types."""
     return json.loads(subprocess.check_output([cached("go-types") / "types"], input="\n".join(kinds()), text=True))
 
 
 def schemas(server):
-    """All schemas of a server's OpenAPI document (version 3)."""
+    """Return all schemas of a server's OpenAPI v3 document."""
     context = ssl.create_default_context(cafile=server.certificate)
 
     def get(path):
@@ -93,14 +93,14 @@ def schemas(server):
 
 
 def short(text):
-    """`[]io.k8s.api.core.v1.Container` as `[]core.v1.Container`."""
+    """Shorten `[]io.k8s.api.core.v1.Container` to `[]core.v1.Container`."""
     for package in PACKAGES:
         text = text.replace(package, "")
     return text
 
 
 def compact(type, schemas):
-    """The fields of one Go type, joined with what the server says of them; whatever is usual is left out."""
+    """Merge the fields of a Go type with their OpenAPI schemas, omitting default values."""
     described = schemas.get(type["model"], {})
     fields = {}
     for field in type["fields"]:
@@ -127,7 +127,7 @@ def compact(type, schemas):
 
 
 def merging(field, schema, schemas):
-    """How a field is merged by strategic merge patches (`patch...`), and by server-side apply (`list...`, `atomic`)."""
+    """Return a field's rules for strategic merge patch (`patch...`) and server-side apply (`list...`, `atomic`)."""
     entry = {}
     if field["strategy"]:
         entry["patch"] = field["strategy"].split(",")
@@ -137,7 +137,7 @@ def merging(field, schema, schemas):
         entry["list"] = schema["x-kubernetes-list-type"]
     if keys := schema.get("x-kubernetes-list-map-keys"):
         items = schemas[schema["items"].get("$ref", schema["items"].get("allOf", [{}])[0].get("$ref")).split("/")[-1]]
-        # An item without one of its keys has the default of that key, if there is any.
+        # A key that an item omits takes its default value, if it has one.
         entry["keys"] = {key: items["properties"][key].get("default") for key in keys}
     below = schemas.get(field["type"].removeprefix("[]"), {})
     if "atomic" in (schema.get("x-kubernetes-map-type"), below.get("x-kubernetes-map-type")):
@@ -146,9 +146,9 @@ def merging(field, schema, schemas):
 
 
 def text(go, schemas):
-    """The file: a JSON object with one kind or one type in each line, so that a line can be read on its own."""
+    """Format the table as JSON with one kind or type per line, so that each line can be parsed alone."""
     entries = {kind: short(name) for kind, name in go["kinds"].items()}
-    # The server describes the fields of an embedded type where it is embedded only.
+    # The server describes the fields of an embedded type only in the embedding type.
     for outer, fields in go["types"].items():
         for field in fields:
             if not field["name"] and outer in schemas:
@@ -160,7 +160,7 @@ def text(go, schemas):
 
 
 def make(server):
-    """The text of the file, made anew."""
+    """Generate the contents of the file."""
     return text(go_types(), schemas(server))
 
 
