@@ -12,8 +12,7 @@ import pytest
 from opkit._core.api.body import clone
 from opkit._runtime.cache import store
 
-# `benchmarks` is no part of the package that is installed, but found beside it. At the end, so that the installed opkit
-# stays the one that is tested.
+# `benchmarks` is not installed with the package. Append the path, so that the installed opkit is still the one tested.
 sys.path.append(str(Path(__file__).parents[1]))
 
 # The recorded projects in it have tests of their own, which run in a subprocess.
@@ -22,7 +21,7 @@ collect_ignore = ["compat"]
 
 @pytest.fixture
 def write_pair():
-    """Write a new certificate for loopback, and its key, into a folder; gives the certificate."""
+    """Return a function that writes a loopback certificate and its key to a folder, and returns the certificate."""
 
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
@@ -58,9 +57,9 @@ def outside_a_pod(monkeypatch):
 @pytest.fixture(autouse=True)
 def unchanged_bodies(monkeypatch):
     """
-    Fail a test in which anybody changes the body of an object that a store has.
+    Fail a test that modifies a cached body.
 
-    Each is packed at once, so that no test passes only because a body is still the one that came.
+    Each body is serialized immediately, so that no test depends on getting the original object back.
     """
     held = collections.deque(maxlen=10_000)
     hold = store.Bodies._hold
@@ -76,14 +75,13 @@ def unchanged_bodies(monkeypatch):
         assert raw == before, "a body was changed that a store has"
 
 
-# What secrets look like in this suite: servers' random tokens, headers, keys, and those that tests make up, as they
-# are and as they stand in the data of a Secret.
+# The secrets in this suite: random server tokens, headers, keys, and made-up values in plain text or base64.
 SECRETS = re.compile(r"\b[0-9a-f]{32}\b|Bearer [^\s*.]|PRIVATE KEY|nobody-may-see|bm9ib2R5LW1heS1zZW|m9ib2R5LW1heS1zZW")
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item, call):
-    """Fail a test whose logs or output, which a user would see too, have a secret in them."""
+    """Fail a test whose logs or output contain a secret."""
     report = yield
     told = [title for title, text in report.sections if SECRETS.search(text)]
     if told and report.passed:

@@ -1,4 +1,4 @@
-"""A client of an API server that hides nothing: requests with any body, watches line by line."""
+"""Provide a low-level API server client that sends arbitrary bodies and reads watches line by line."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _numbers = itertools.count()
 
 
 class Answer:
-    """The status, the decoded body and the warnings of an answer, and whether an older server gave it."""
+    """Hold the status, decoded body and warnings of a response, and whether the server predates 1.37."""
 
     def __init__(self, status, text, warnings=(), older=False):
         self.status = status
@@ -38,15 +38,15 @@ class Answer:
         return f"{self.status} {self.text[:600]!r}"
 
     def ok(self, status=None):
-        """The body; the test fails unless the status is this one (or any of success)."""
+        """Assert this status, or any 2xx by default, and return the body."""
         assert (200 <= self.status < 300) if status is None else self.status == status, self
         return self.body
 
     def refused(self, *statuses, reason=None, older=None):
         """
-        The Status; the test fails unless the request was refused with one of these codes.
+        Assert that the request failed with one of these codes, and return the Status object.
 
-        `older` is the code that servers before 1.37 may give instead, with whatever reason.
+        `older` is the code that servers before 1.37 may return instead, with any reason.
         """
         if self.older and self.status == older:
             return self.body
@@ -57,7 +57,7 @@ class Answer:
 
 
 class Api:
-    """One server, one user, one connection that is kept alive. `minor` is the server's minor version."""
+    """Send requests as one user over a persistent connection. `minor` is the server's minor version."""
 
     def __init__(self, url, token, certificate=None, minor=37):
         self.minor = minor
@@ -123,7 +123,7 @@ class Api:
 
 
 class Watch:
-    """An open watch; a context manager. `start` tells when the headers arrived."""
+    """Read an open watch. Use it as a context manager."""
 
     def __init__(self, api, path, accept, timeout, query):
         query = {"watch": "true", "timeoutSeconds": 30, **query}
@@ -144,7 +144,7 @@ class Watch:
         self._connection.close()
 
     def next(self):
-        """The next event; `None` at a clean end of the stream."""
+        """Return the next event, or `None` if the watch ended cleanly."""
         line = self._response.readline()
         return json.loads(line) if line else None
 
@@ -152,11 +152,11 @@ class Watch:
         return [self.next() for _ in range(count)]
 
     def rest(self):
-        """All that comes until the stream ends."""
+        """Return all events until the watch ends."""
         return list(iter(self.next, None))
 
     def until(self, name):
-        """All events up to the one about an object of this name."""
+        """Return all events up to and including the first one for the named object."""
         events = []
         while not events or events[-1]["object"]["metadata"].get("name") != name:
             event = self.next()
@@ -166,7 +166,7 @@ class Watch:
 
 
 def brief(events):
-    """Events as (type, name, version)."""
+    """Return events as (type, name, resource version)."""
     return [
         (event["type"], event["object"]["metadata"]["name"], event["object"]["metadata"]["resourceVersion"])
         for event in events
@@ -178,14 +178,12 @@ def types(events):
 
 
 def unique(prefix):
-    """A name that nothing else in this run has."""
+    """Return a name that is unique in this test run."""
     return f"{prefix}-{next(_numbers)}-{time.time_ns() % 10**9}"
 
 
 def eventually(check, timeout=30):
-    """
-    Wait until `check` gives something true, and give that: real servers establish kinds in the background.
-    """
+    """Poll until `check` returns a true value, and return that value."""
     deadline = time.monotonic() + timeout
     while not (result := check()):
         assert time.monotonic() < deadline, "it did not happen in time"

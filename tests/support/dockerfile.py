@@ -1,10 +1,10 @@
 """
-A stand-in for `docker` where there is none: it follows a Dockerfile on this machine, in folders instead of containers.
+Fake `docker` by running a Dockerfile locally, with a folder for each stage.
 
-Each stage has a folder. Only instructions that `opkit generate` writes are known, and those in a form without a shell.
-What lies outside of `/app` and `/venv` is this machine's own: so Python is, and the user.
+Only the instructions that `opkit generate` writes are supported, in exec form. Everything outside `/app` and `/venv`,
+including Python and the user, comes from this machine. This builds the image in $IMAGES/IMAGE, without its tag:
 
-    python dockerfile.py build -t IMAGE CONTEXT      gives the image as a folder, $IMAGES/IMAGE without its tag
+    python dockerfile.py build -t IMAGE CONTEXT
 """
 
 import json
@@ -17,7 +17,7 @@ from pathlib import Path
 
 
 class Stage:
-    """One stage: a base image that was built on."""
+    """Represent one build stage."""
 
     def __init__(self, folder):
         self.folder = folder
@@ -26,13 +26,13 @@ class Stage:
         self.user = self.entrypoint = self.command = None
 
     def place(self, path):
-        """Where a path of the container is on this machine. A virtual environment can't be moved, so all share one."""
+        """Map a container path to a local one. Virtual environments cannot be moved, so all stages share one."""
         path = Path(self.home, path)
         root = self.folder.parent if path.parts[1] == "venv" else self.folder
         return root / path.relative_to("/")
 
     def word(self, word):
-        """A word of a command, with the paths in it as they are here."""
+        """Replace the container paths in a command argument with local ones."""
         return re.sub(r"(?<![\w/.])/(app|venv)\b", lambda match: str(self.place(match[0])), word)
 
     def run(self, words):
@@ -41,7 +41,7 @@ class Stage:
         path = environment.get("PATH", "$PATH").replace("$PATH", os.environ["PATH"])
         self.place(self.home).mkdir(parents=True, exist_ok=True)
         words = [self.word(word) for word in words]
-        if words[0] in ("pip", "uv"):  # those of the base image, which must not change this machine's Python
+        if words[0] in ("pip", "uv"):  # use a stand-in base image, to leave this machine's Python alone
             base = self.folder.parent / "base"
             if not base.exists():
                 subprocess.run([sys.executable, "-m", "venv", base], check=True)
@@ -52,7 +52,7 @@ class Stage:
 
 
 def build(context, image):
-    """Follow the Dockerfile of a folder; gives the last stage."""
+    """Run the Dockerfile of a folder, and return the last stage."""
     stages, stage, arguments = {}, None, {}
     text = (context / "Dockerfile").read_text()
     for line in re.sub(r"^#.*\n", "", text, flags=re.MULTILINE).split("\n"):
@@ -92,7 +92,7 @@ def copy(stage, context, stages, words):
     source, target = words[-2:]
     if words[0].startswith("--from="):
         assert stages[words[0].removeprefix("--from=")].place(source) == stage.place(target)
-        return  # the virtual environment, which is where it has to be
+        return  # the shared virtual environment is already in place
     place = stage.place(target)
     if (context / source).is_dir():
         shutil.copytree(context / source, place, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".*", "__pycache__"))
@@ -108,10 +108,10 @@ def main():
     assert command == "build" and words[0] == "-t"
     image = Path(os.environ["IMAGES"]) / re.sub(r":.*", "", words[1])
     if image.exists():
-        return  # as docker does, it takes what it has: the tests that use this change no file in between
+        return  # reuse the image: the tests change no files between builds
     stage = build(Path(words[2]).absolute(), image)
     assert stage.user == "65532:65532"
-    # What the image is for: it finds its handlers, and can serve all that a Deployment asks for.
+    # Check that the image finds its handlers and has the dependencies that the Deployment needs.
     assert stage.command[0] == "run"
     stage.run([*stage.entrypoint, "check", *stage.command[1:]])
     stage.run(["/venv/bin/python", "-c", "import prometheus_client"])

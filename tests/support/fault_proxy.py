@@ -1,12 +1,12 @@
 """
-The road to a server: a TCP proxy that can be cut in either direction, as a network can.
+Provide a TCP proxy that simulates a network partition in either direction.
 
-    with Road(server.port) as road:
-        road.cut()                  # both directions; connections stay open
-        road.held.wait(5)           # something is under way
-        road.heal()                 # it arrives, unless its sender has reset the connection
+    with FaultProxy(server.port) as proxy:
+        proxy.cut()         # both directions; connections stay open
+        proxy.held.wait(5)  # data is in flight
+        proxy.heal()        # it arrives, unless its sender has reset the connection
 
-An orderly end travels behind what was sent before it, as the kernel does it. A reset takes back what has not arrived.
+As in the kernel, a clean close follows the data sent before it, and a reset discards undelivered data.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _AT_ONCE = struct.pack("ii", 1, 0)
 
 
 class _Way:
-    """One direction."""
+    """Hold the state of one direction."""
 
     def __init__(self):
         self.is_open = asyncio.Event()
@@ -29,13 +29,13 @@ class _Way:
 
 
 class Road:
-    """A context manager, with a thread of its own. All methods can be called from any thread."""
+    """Run the proxy in its own thread, as a context manager. All methods are thread-safe."""
 
     def __init__(self, port: int):
         self.port = 0
-        """Where clients find it, on loopback."""
+        """The loopback port that clients connect to."""
         self.held = threading.Event()
-        """Set when something has come to a cut."""
+        """Set when traffic is held back by a cut."""
         self._target = ("127.0.0.1", port)
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._run, name="road", daemon=True)
@@ -51,12 +51,12 @@ class Road:
         self._thread.join(10)
 
     def cut(self, *, requests: bool = True, replies: bool = True) -> None:
-        """Let nothing pass in these directions."""
+        """Hold back all traffic in these directions."""
         self.held.clear()
         self._call(lambda: [way.is_open.clear() for way in [self._requests] * requests + [self._replies] * replies])
 
     def heal(self) -> None:
-        """Let everything pass."""
+        """Resume traffic in both directions."""
         self._call(lambda: [way.is_open.set() for way in (self._requests, self._replies)])
 
     def _call(self, function) -> None:

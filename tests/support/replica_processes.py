@@ -1,8 +1,7 @@
 """
-Replicas of one operator as processes, as people run them: what is true of them on any API server.
+Run operator replicas as processes against any API server, and record their handler calls.
 
-Takes a server by its kubeconfig; gives processes that write down what their handlers do. `Promises` are tests for a
-subclass that has a fixture `site`.
+`Promises` holds shared tests; a subclass must have a `site` fixture.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ import time
 
 from tests.support.client import eventually
 
-# So long is a Lease here, in seconds.
+# The Lease duration, in seconds.
 DURATION = 3.0
 
 HANDLERS = """
@@ -62,7 +61,7 @@ async def blocks(name, body):
 
 
 class Replica:
-    """One process."""
+    """Run one replica in a subprocess."""
 
     def __init__(self, site, name, kubeconfig):
         self.name = name
@@ -92,7 +91,7 @@ class Replica:
 
 
 class Site:
-    """Where they run. `api` is a client for the test itself."""
+    """Manage the replicas in one namespace. `api` is the test's own client."""
 
     def __init__(self, folder, api, kubeconfig, namespace):
         self.folder, self.api, self.kubeconfig, self.namespace = folder, api, kubeconfig, namespace
@@ -102,7 +101,7 @@ class Site:
         self._replicas = []
         self._configmaps = f"/api/v1/namespaces/{namespace}/configmaps"
         self.leases = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
-        # One that is free: else all would have to find out first whether somebody holds it.
+        # A free Lease saves the initial wait for a possible holder.
         api.post(self.leases, {"metadata": {"name": "op"}, "spec": {}}).ok(201)
 
     def start(self, name, kubeconfig=None):
@@ -111,7 +110,7 @@ class Site:
         return replica
 
     def pair(self):
-        """A leader and a standby, both ready."""
+        """Start two replicas, and return the leader and the standby once both are ready."""
         both = [self.start("first"), self.start("second")]
         eventually(lambda: any(one.said("Acquired leader lease") for one in both), 30)
         eventually(lambda: any(one.said("Waiting for leader lease") for one in both), 30)
@@ -124,7 +123,7 @@ class Site:
             replica.process.wait(10)
 
     def holder(self):
-        """The name of the pod that holds the Lease."""
+        """Return the name of the pod that holds the Lease."""
         answer = self.api.get(f"{self.leases}/op")
         return ((answer.body or {}).get("spec") or {}).get("holderIdentity", "").rpartition("_")[0]
 
@@ -137,12 +136,12 @@ class Site:
         return self.api.get(f"{self._configmaps}/{name}").body
 
     def notes(self):
-        """What the handlers have written down, as (moment, replica, what)."""
+        """Return the handlers' records as (time, replica, text)."""
         lines = [line.split(" ", 2) for line in self.log.read_text().splitlines()]
         return [(float(moment), who, what) for moment, who, what in lines]
 
     def moment(self, replica, what, within=20):
-        """When a replica has noted that."""
+        """Wait until a replica has recorded this text, and return the time of the record."""
         return eventually(lambda: [at for at, *note in self.notes() if note == [replica.name, what]], within)[0]
 
 
@@ -156,10 +155,9 @@ def opened(*arguments):
 
 
 class Promises:
-    """To be kept on each server."""
+    """Test the leader election guarantees that hold on every API server."""
 
-    def test_a_leader_that_is_told_to_stop_is_followed_at_once(self, site):
-        """As in each rolling upgrade; its own end is in order."""
+    def test_standby_takes_over_immediately_after_a_graceful_shutdown(self, site):
         site.ask("a", "quick", 1)
         leader, standby = site.pair()
         site.moment(leader, "a 1")
@@ -167,8 +165,7 @@ class Promises:
         assert site.moment(standby, "a 1") - told < 1
         assert leader.process.wait(10) == 0
 
-    def test_a_leader_that_stood_still_writes_nothing_when_it_wakes(self, site):
-        """Somebody else has done its work; it goes on as a standby."""
+    def test_paused_leader_resumes_as_a_standby_without_writing(self, site):
         leader, standby = site.pair()
         site.ask("a", "writes", 0.5)
         site.moment(leader, "a begins")
@@ -176,7 +173,7 @@ class Promises:
         site.moment(standby, "a has written")
         leader.send(signal.SIGCONT)
         eventually(lambda: leader.said(f"held by {standby.name}_"), 10)
-        time.sleep(0.7)  # longer than its run had left
+        time.sleep(0.7)  # longer than the rest of its run
         assert site.configmap("written")["data"] == {"by": standby.name}
         assert leader.process.poll() is None and standby.process.poll() is None
         assert (leader.name, "a has written") not in [note[1:] for note in site.notes()]
