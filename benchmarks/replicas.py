@@ -30,7 +30,7 @@ from opkit._client.remote import RemoteCluster
 from opkit._core.api.resource import Resource
 from opkit.errors import NotFound
 from opkit.testing._kube import KubeServer
-from tests.support.fault_proxy import Road
+from tests.support.fault_proxy import FaultProxy
 
 CONFIGMAPS = Resource("", "v1", "configmaps", kind="ConfigMap")
 LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")
@@ -62,9 +62,9 @@ class Replica:
         self.log = folder / f"{name}.log"
         self.log.touch()
         self._output = (folder / f"{name}.output").open("ab")
-        self.road = Road(int(server.url.rpartition(":")[2])).__enter__()
+        self.proxy = FaultProxy(int(server.url.rpartition(":")[2])).__enter__()
         config = yaml.safe_load(server.kubeconfig.read_text())
-        config["clusters"][0]["cluster"]["server"] = f"https://127.0.0.1:{self.road.port}"
+        config["clusters"][0]["cluster"]["server"] = f"https://127.0.0.1:{self.proxy.port}"
         kubeconfig = folder / f"{name}.kubeconfig"
         kubeconfig.write_text(yaml.safe_dump(config))
         self._command = [
@@ -98,7 +98,7 @@ class Replica:
         if self.process.poll() is None:
             self.process.kill()
         self.process.wait()
-        self.road.__exit__()
+        self.proxy.__exit__()
         self._output.close()
 
     def runs(self) -> Iterator[tuple[float, str, int]]:
@@ -204,11 +204,11 @@ def disturbances(ring: Ring) -> Iterator[tuple[str, object]]:
     yield "SIGSTOP for 60 s", (halted, lambda: second.process.send_signal(signal.SIGCONT))
 
     async def cut(**ways: bool) -> None:
-        third.road.cut(**ways)
+        third.proxy.cut(**ways)
         await asyncio.sleep(30)
 
-    yield "no requests pass for 30 s", (lambda: cut(requests=True, replies=False), third.road.heal)
-    yield "no replies pass for 30 s", (lambda: cut(requests=False, replies=True), third.road.heal)
+    yield "no requests pass for 30 s", (lambda: cut(requests=True, replies=False), third.proxy.heal)
+    yield "no replies pass for 30 s", (lambda: cut(requests=False, replies=True), third.proxy.heal)
 
     async def away() -> None:
         ring.server.stop_apiserver(kill=True)

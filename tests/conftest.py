@@ -83,7 +83,7 @@ SECRETS = re.compile(r"\b[0-9a-f]{32}\b|Bearer [^\s*.]|PRIVATE KEY|nobody-may-se
 def pytest_runtest_makereport(item, call):
     """Fail a test whose logs or output contain a secret."""
     report = yield
-    told = [title for title, text in report.sections if SECRETS.search(text)]
-    if told and report.passed:
-        report.outcome, report.longrepr = "failed", f"a secret is in: {', '.join(told)}"
+    leaks = [title for title, text in report.sections if SECRETS.search(text)]
+    if leaks and report.passed:
+        report.outcome, report.longrepr = "failed", f"a secret is in: {', '.join(leaks)}"
     return report

@@ -28,7 +28,7 @@ class _Way:
         self.is_open.set()
 
 
-class Road:
+class FaultProxy:
     """Run the proxy in its own thread, as a context manager. All methods are thread-safe."""
 
     def __init__(self, port: int):
@@ -38,10 +38,10 @@ class Road:
         """Set when traffic is held back by a cut."""
         self._target = ("127.0.0.1", port)
         self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._run, name="road", daemon=True)
+        self._thread = threading.Thread(target=self._run, name="fault-proxy", daemon=True)
         self._ready = threading.Event()
 
-    def __enter__(self) -> Road:
+    def __enter__(self) -> FaultProxy:
         self._thread.start()
         assert self._ready.wait(10)
         return self
@@ -116,3 +116,7 @@ class Road:
         if not way.is_open.is_set():
             self.held.set()
             await way.is_open.wait()
+
+
+# tests/integration/client still imports this name.
+Road = FaultProxy

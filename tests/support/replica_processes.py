@@ -161,8 +161,8 @@ class Promises:
         site.ask("a", "quick", 1)
         leader, standby = site.pair()
         site.moment(leader, "a 1")
-        told = leader.send(signal.SIGTERM)
-        assert site.moment(standby, "a 1") - told < 1
+        signalled = leader.send(signal.SIGTERM)
+        assert site.moment(standby, "a 1") - signalled < 1
         assert leader.process.wait(10) == 0
 
     def test_paused_leader_resumes_as_a_standby_without_writing(self, site):

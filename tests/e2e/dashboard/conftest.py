@@ -37,8 +37,8 @@ def complaints():
 def context(browser, complaints):
     """Yield a new browser context, and fail the test if any browser errors remain."""
     made = browser.new_context(viewport={"width": 1280, "height": 800})
-    made.on("console", lambda told: complaints.append(f"console: {told.text}") if told.type == "error" else None)
-    made.on("weberror", lambda told: complaints.append(f"error: {told.error}"))
+    made.on("console", lambda event: complaints.append(f"console: {event.text}") if event.type == "error" else None)
+    made.on("weberror", lambda event: complaints.append(f"error: {event.error}"))
     made.on("request", lambda sent: complaints.append(f"request: {sent.url}") if _leaves(sent.url) else None)
     yield made
     made.close()

@@ -214,7 +214,7 @@ def test_forbidden_resource_is_logged_once_and_does_not_block_others(kube, api, 
         eventually(lambda: "cm" in seen)
         operator.quiet(2)
         assert "thing" not in seen
-        told = [line for line in caplog.text.splitlines() if "permission is missing" in line]
-        assert len(told) == 1, told
+        logged = [line for line in caplog.text.splitlines() if "permission is missing" in line]
+        assert len(logged) == 1, logged
         grant("things", GROUP, "things")
         eventually(lambda: "thing" in seen, 40)

@@ -61,24 +61,24 @@ def refused(kube, api, namespace):
 def test_apply_without_create_permission_names_the_missing_verb(refused, namespace):
     """Older servers do not say which verb is missing."""
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "shop"}}
-    told = refused(lambda cluster: cluster.apply(MAPS, "shop", namespace, body, manager="me"))
-    assert "apply needs both patch and create (create is missing)" in told
-    assert told.endswith(
+    message = refused(lambda cluster: cluster.apply(MAPS, "shop", namespace, body, manager="me"))
+    assert "apply needs both patch and create (create is missing)" in message
+    assert message.endswith(
         f'Role in the namespace {namespace}: {{apiGroups: [""], resources: [configmaps], verbs: [patch, create]}}'
     )
 
 
 def test_apply_without_patch_permission_suggests_both_verbs(refused, namespace):
     body = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "shop"}}
-    told = refused(lambda cluster: cluster.apply(SECRETS, "shop", namespace, body, manager="me"))
-    assert "(patch is missing)" in told and "resources: [secrets], verbs: [patch, create]" in told
+    message = refused(lambda cluster: cluster.apply(SECRETS, "shop", namespace, body, manager="me"))
+    assert "(patch is missing)" in message and "resources: [secrets], verbs: [patch, create]" in message
 
 
 def test_forbidden_status_patch_names_the_subresource(refused, namespace):
-    told = refused(lambda cluster: cluster.patch(DEPLOYMENTS, "a", namespace, {"status": {}}, subresource="status"))
-    assert "{apiGroups: [apps], resources: [deployments/status], verbs: [patch]}" in told
+    message = refused(lambda cluster: cluster.patch(DEPLOYMENTS, "a", namespace, {"status": {}}, subresource="status"))
+    assert "{apiGroups: [apps], resources: [deployments/status], verbs: [patch]}" in message
 
 
 def test_forbidden_cluster_wide_watch_suggests_a_cluster_role(refused):
-    told = refused(lambda cluster: anext(cluster.watch(WatchScope(SECRETS), since="1")))
-    assert told.endswith('ClusterRole: {apiGroups: [""], resources: [secrets], verbs: [list, watch]}')
+    message = refused(lambda cluster: anext(cluster.watch(WatchScope(SECRETS), since="1")))
+    assert message.endswith('ClusterRole: {apiGroups: [""], resources: [secrets], verbs: [list, watch]}')

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from tests.support.client import Api, eventually
-from tests.support.fault_proxy import Road
+from tests.support.fault_proxy import FaultProxy
 from tests.support.replica_processes import DURATION, Promises, opened
 
 
@@ -49,19 +49,19 @@ def test_leader_recreates_a_deleted_lease_without_repeating_runs(site):
 @pytest.mark.parametrize("way", ["requests", "replies"])
 def test_partitioned_leader_is_replaced_and_writes_nothing_afterwards(kube, site, tmp_path, way):
     """Requests that it sent during the partition must not arrive after the network recovers."""
-    with Road(kube.port) as road:
+    with FaultProxy(kube.port) as proxy:
         (tmp_path / "by-road").mkdir()
         first = site.start(
-            "first", copied(kube.kubeconfig, tmp_path / "by-road", server=f"https://127.0.0.1:{road.port}")
+            "first", copied(kube.kubeconfig, tmp_path / "by-road", server=f"https://127.0.0.1:{proxy.port}")
         )
         eventually(lambda: first.said("Acquired leader lease"), 30)
         second = site.start("second")
         eventually(lambda: second.said("Waiting for leader lease"), 30)
         site.ask("a", "writes", 0.3)
         site.moment(first, "a begins")
-        road.cut(requests=way == "requests", replies=way == "replies")
+        proxy.cut(requests=way == "requests", replies=way == "replies")
         site.moment(second, "a has written")
-        road.heal()
+        proxy.heal()
         eventually(lambda: first.said("Waiting for leader lease, held by second_"), 20)
         time.sleep(0.5)
         assert site.configmap("written")["data"] == {"by": "second"}

@@ -173,7 +173,7 @@ def test_cluster_mode_recovers_from_a_load_error_and_leaves_no_orphan(develop):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "told"),
+    ("arguments", "expected_text"),
     [
         (["--until-idle"], "--until-idle is not supported by `opkit dev`"),
         (["--kubeconfig", "x"], "add --cluster"),
@@ -181,10 +181,10 @@ def test_cluster_mode_recovers_from_a_load_error_and_leaves_no_orphan(develop):
         (["--no-such-flag"], "No such option"),
     ],
 )
-def test_usage_errors_are_one_line_and_status_2(opkit_command, arguments, told):
+def test_usage_errors_are_one_line_and_status_2(opkit_command, arguments, expected_text):
     result = opkit_command("dev", *arguments)
     assert (result.exit_code, len(result.stderr.splitlines())) == (2, 1)
-    assert told in result.stderr
+    assert expected_text in result.stderr
 
 
 def test_missing_handler_file_exits_with_status_2(develop):

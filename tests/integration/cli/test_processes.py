@@ -140,13 +140,13 @@ def get(url, method="GET", **headers):
 def test_processes_share_objects_and_endpoints_and_are_restarted(tmp_path):
     (tmp_path / "token").write_text("t")
     (tmp_path / "objects.yaml").write_text("\n---\n".join(map(json.dumps, manifests(20))))
-    doors = ["-L", "http://127.0.0.1:0/healthz", "--metrics", ":0", "--trigger", ":0", "--trigger-token", "token"]
-    doors += ["--page", ":0"]
-    with running(tmp_path, "nowhere", "--embedded", "--apply", "objects.yaml", *doors) as group:
+    endpoints = ["-L", "http://127.0.0.1:0/healthz", "--metrics", ":0", "--trigger", ":0", "--trigger-token", "token"]
+    endpoints += ["--page", ":0"]
+    with running(tmp_path, "nowhere", "--embedded", "--apply", "objects.yaml", *endpoints) as group:
         first, second = group.working()
         eventually(lambda: _are_shared(group.runs()), 30)
         _check_log(group)
-        _check_doors(group)
+        _check_endpoints(group)
         _check_state(group)
         os.kill(second, signal.SIGKILL)
         assert eventually(lambda: group.said("Process 2 exited on SIGKILL; restarting it in 0.5 s."), 10)
@@ -170,7 +170,7 @@ def _check_log(group):
     assert all(line.count("opkit.objects") <= 1 for line in logged)
 
 
-def _check_doors(group):
+def _check_endpoints(group):
     """Assert that probes, metrics and triggers cover both processes."""
     health, metrics, triggers = (
         re.search(rf"Serving {what} at (\S+)\.$", group.output.read_text(), re.MULTILINE)[1]

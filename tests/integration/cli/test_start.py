@@ -80,9 +80,9 @@ def command(*arguments):
     return [sys.executable, "-X", "importtime", "-m", "opkit", *arguments]
 
 
-def loaded(told):
+def loaded(log):
     """Return the imported modules and their parent packages."""
-    names = {line.rpartition("|")[2].strip() for line in told.splitlines() if line.startswith("import time:")}
+    names = {line.rpartition("|")[2].strip() for line in log.splitlines() if line.startswith("import time:")}
     assert "opkit._registry.plan.compiler" in names
     return names | {name[:at] for name in names for at, sign in enumerate(name) if sign == "."}
 
@@ -91,7 +91,7 @@ def loaded(told):
 def loaded_by_run(handlers):
     """Return the modules that `opkit run` has imported by its first list request."""
     asked = threading.Event()
-    with EmbeddedCluster() as cluster, (handlers / "told").open("w") as told:
+    with EmbeddedCluster() as cluster, (handlers / "told").open("w") as log:
         take = cluster.faults.take
 
         def note(verb, resource, subresource=None):
@@ -101,7 +101,7 @@ def loaded_by_run(handlers):
 
         cluster.faults.take = note
         environment = {**os.environ, "KUBECONFIG": str(cluster.kubeconfig)}
-        process = subprocess.Popen(command("run", "handlers.py"), cwd=handlers, env=environment, stderr=told)
+        process = subprocess.Popen(command("run", "handlers.py"), cwd=handlers, env=environment, stderr=log)
         try:
             assert asked.wait(60), (handlers / "told").read_text()
             return loaded((handlers / "told").read_text())

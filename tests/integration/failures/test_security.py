@@ -72,8 +72,8 @@ def everything():
 
 
 def assert_nowhere(lines, *secrets):
-    told = [line for line in lines if any(secret in line for secret in secrets)]
-    assert lines and told == []
+    leaks = [line for line in lines if any(secret in line for secret in secrets)]
+    assert lines and leaks == []
 
 
 def secrets_operator():
@@ -156,7 +156,7 @@ def test_credentials_are_not_logged_on_connection_failures(everything, tmp_path,
         operator = opkit.Operator(registry=secrets_operator())
         running = asyncio.create_task(operator.run())
         async with asyncio.timeout(30):
-            while not (operator.is_ready and not operator.statistics().running):  # noqa: ASYNC110  no event tells it
+            while not (operator.is_ready and not operator.statistics().running):  # noqa: ASYNC110  no event to await
                 await asyncio.sleep(0.02)
         server.faults.fail("list").times(2, status=401)
         server.faults.watch().error(500)
@@ -247,8 +247,8 @@ def test_listener_binds_only_the_configured_host(monkeypatch, host):
     monkeypatch.setattr(aiohttp.web, "TCPSite", Site)
 
     async def main():
-        face = health.route_group(opkit.Operator(registry=secrets_operator()))
-        async with opened(arrange([HttpEndpoint("--liveness", Address(host, 0), face)])):
+        group = health.route_group(opkit.Operator(registry=secrets_operator()))
+        async with opened(arrange([HttpEndpoint("--liveness", Address(host, 0), group)])):
             pass
 
     asyncio.run(main())

@@ -25,7 +25,7 @@ from opkit._core.api.body import Body
 CONFIG_MAPS, EVENTS = ("", "v1", "configmaps"), ("", "v1", "events")
 
 # Seconds to wait for the effects of one step.
-PATIENCE = 20
+TIMEOUT = 20
 
 
 class Side:
@@ -37,7 +37,7 @@ class Side:
         self.framework = framework
         self.namespace = namespace = f"{framework}-{title}"
         self.dns = set()
-        self.told = []
+        self.notifications = []
         self._write({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}, None)
 
     def scope(self):
@@ -50,7 +50,7 @@ class Side:
             "create_dns": self.dns.add,
             "drop_dns": self.dns.discard,
             "has_dns": self.dns.__contains__,
-            "notify": self.told.append,
+            "notify": self.notifications.append,
         }
 
     # Changes by other clients.
@@ -101,12 +101,12 @@ class Side:
             "data": {one.name: one.get("data") or {} for one in self.objects(CONFIG_MAPS)},
             "events": {one for one in events if one[1] != "ReconcileFailed"},
             "dns": set(self.dns),
-            "told": sorted(self.told),
+            "told": sorted(self.notifications),
         }
 
     def await_sight(self, **expected):
         """Wait until the observable state has these values."""
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + TIMEOUT
         while (seen := {key: self.seen()[key] for key in expected}) != expected and time.monotonic() < end:
             time.sleep(0.02)
         assert seen == expected, f"in {self.namespace} there is {seen} instead of {expected}"
@@ -159,7 +159,7 @@ def run_opkit(source, side):
         exec(compile(_short(source), "<opkit>", "exec"), side.scope())
     operator = opkit.Operator(registry=registry, namespaces=[side.namespace], kubeconfig=side.cluster.kubeconfig)
     with _thread(lambda: asyncio.run(operator.run()), operator.stop):
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + TIMEOUT
         while not operator.is_ready:  # delete handlers only see objects that were cached
             assert time.monotonic() < end, "the operator does not get ready"
             time.sleep(0.01)
@@ -174,5 +174,5 @@ def _thread(run, stop):
         yield
     finally:
         stop()
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
         assert not thread.is_alive()

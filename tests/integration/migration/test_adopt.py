@@ -123,12 +123,12 @@ def test_failed_patch_is_reported_and_other_objects_are_processed(side, adopt):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "status", "told"),
+    ("arguments", "status", "expected_text"),
     [
         (["nobody"], 3, "there is no WebApp nobody in the namespace default"),
         (["-A", "-n", "x"], 2, "either --namespace or --all-namespaces"),
     ],
 )
-def test_missing_object_and_conflicting_options_are_reported_in_one_line(adopt, arguments, status, told):
+def test_missing_object_and_conflicting_options_are_reported_in_one_line(adopt, arguments, status, expected_text):
     found, _, (line,) = adopt(*arguments)
-    assert found == status and told in line
+    assert found == status and expected_text in line

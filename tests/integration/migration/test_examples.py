@@ -179,8 +179,8 @@ def kubernetes_events(side):
     """Kubernetes Events"""
     yield {}
     opened(side)
-    told = {("Normal", "Published", "The shop is open."), ("Warning", "Crowded", "The shop is full.")}
-    yield {"events": told}
+    recorded = {("Normal", "Published", "The shop is open."), ("Warning", "Crowded", "The shop is full.")}
+    yield {"events": recorded}
 
 
 @pytest.mark.parametrize("title", STORY)

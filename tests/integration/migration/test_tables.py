@@ -52,13 +52,13 @@ def test_every_kopf_run_option_is_documented_and_recognized():
 
 
 @pytest.mark.parametrize(
-    ("arguments", "told"),
+    ("arguments", "expected_text"),
     [
         (["--dev", "handlers.py"], "--dev is an option of kopf: use `opkit dev`"),
         (["-p", "100", "handlers.py"], "--priority is an option of kopf: for several replicas, use --leader-election"),
     ],
 )
-def test_unsupported_kopf_options_suggest_a_replacement(arguments, told):
+def test_unsupported_kopf_options_suggest_a_replacement(arguments, expected_text):
     result = click.testing.CliRunner().invoke(run, arguments)
     assert result.exit_code == 2
-    assert told in result.stderr
+    assert expected_text in result.stderr

@@ -136,7 +136,7 @@ def test_rbac_option_records_the_operator_requests_of_all_tests(session, pyteste
 
 
 @pytest.mark.parametrize(
-    ("file", "told"),
+    ("file", "expected_text"),
     [
         (
             "test_it.py",
@@ -145,11 +145,11 @@ def test_rbac_option_records_the_operator_requests_of_all_tests(session, pyteste
         ("nowhere/used.json", "--opkit-rbac: there is no folder .*nowhere"),
     ],
 )
-def test_rbac_option_rejects_an_unrelated_file_or_missing_folder(session, pytester, file, told):
+def test_rbac_option_rejects_an_unrelated_file_or_missing_folder(session, pytester, file, expected_text):
     """If the file name is forgotten, the option consumes the next argument, which may be a test file."""
     result = session(TEST, "--opkit-rbac", file, apart=True)
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stderr.re_match_lines([f".*{told}"])
+    result.stderr.re_match_lines([f".*{expected_text}"])
     assert "def test_it" in (pytester.path / "test_it.py").read_text()
 
 

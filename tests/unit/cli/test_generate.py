@@ -198,7 +198,7 @@ class TestFiles:
         assert (generate("--check").exit_code, generate("--check").stdout) == (0, "")
 
     @pytest.mark.parametrize(
-        ("change", "told"),
+        ("change", "expected_text"),
         [
             (lambda config: (config / "rbac.yaml").unlink(), "--- /dev/null\n+++ config/rbac.yaml\n"),
             (lambda config: (config / "operator.yaml").write_text("a: 1\n"), "-a: 1\n"),
@@ -206,12 +206,12 @@ class TestFiles:
         ],
         ids=["missing", "different", "no text"],
     )
-    def test_check_shows_a_diff_and_writes_nothing(self, generate, folder, change, told):
+    def test_check_shows_a_diff_and_writes_nothing(self, generate, folder, change, expected_text):
         generate("--out", "config")
         change(folder / "config")
         before = {path: path.read_bytes() for path in folder.rglob("*.yaml")}
         result = generate("--check")
-        assert result.exit_code == 1 and told in result.stdout
+        assert result.exit_code == 1 and expected_text in result.stdout
         assert {path: path.read_bytes() for path in folder.rglob("*.yaml")} == before
 
     def test_check_ignores_line_endings_and_a_bom(self, generate, write, folder):
@@ -250,10 +250,10 @@ class TestFiles:
         file = folder / "config/crds/shops.example.com.yaml"
         before = file.read_text()
         write(handlers=TYPED.replace("size: int = 1", "size: str = 'm'"))
-        told = "shops.example.com: v1: spec.size changed from integer to string\n"
+        expected_text = "shops.example.com: v1: spec.size changed from integer to string\n"
         for option in ("--check", "--out=config"):
             result = generate("crd", option)
-            assert result.exit_code == 1 and told in result.stderr and file.read_text() == before
+            assert result.exit_code == 1 and expected_text in result.stderr and file.read_text() == before
         result = generate("crd", "--out", "config", "--allow-breaking")
         assert (result.exit_code, result.stderr) == (0, "") and file.read_text() != before
 

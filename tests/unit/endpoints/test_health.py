@@ -103,8 +103,8 @@ def test_readyz_returns_503_with_the_reason_as_json(registry):
     assert (body["ready"], body["phase"]) == (False, "starting") and "startup handlers" in body["reason"]
 
 
-@pytest.mark.parametrize("messages, told", [(True, "ValueError: the password is 1234"), (False, "(hidden)")])
-def test_poll_errors_in_healthz_respect_the_messages_setting(registry, messages, told):
+@pytest.mark.parametrize("messages, expected_text", [(True, "ValueError: the password is 1234"), (False, "(hidden)")])
+def test_poll_errors_in_healthz_respect_the_messages_setting(registry, messages, expected_text):
     """Probes need no token, so they must not reveal hidden messages."""
 
     @opkit.poll(of=("v1", "configmaps"), interval=60, registry=registry)
@@ -117,7 +117,7 @@ def test_poll_errors_in_healthz_respect_the_messages_setting(registry, messages,
         op.drain()
         (answer_health, _) = (route.handler for route in health.route_group(op._process.operator).routes)
         answer = op._loop.run_until_complete(answer_health(make_mocked_request("GET", "/healthz")))
-    assert json.loads(answer.text)["polls"] == {"bills": told}
+    assert json.loads(answer.text)["polls"] == {"bills": expected_text}
 
 
 def healthz(op):

@@ -452,13 +452,13 @@ def test_timeline_does_not_depend_on_the_hash_seed(seed):
             op.settle(within=3600)
             print(op.timeline())
     """)
-    told = {
+    timelines = {
         subprocess.run(
             [sys.executable, "-c", code], env={"PYTHONHASHSEED": hashing}, text=True, check=True, capture_output=True
         ).stdout
         for hashing in ("1", "2")
     }
-    assert len(told) == 1 and "call reconcile" in told.pop()
+    assert len(timelines) == 1 and "call reconcile" in timelines.pop()
 
 
 def test_interleavings_catch_a_race():
@@ -538,7 +538,7 @@ def test_leaked_task_is_named_on_close():
 def test_real_sleep_in_an_async_handler_raises_with_its_name():
 
     async def sleeps():
-        time.sleep(0.001)  # noqa: ASYNC251  # the mistake that is to be told
+        time.sleep(0.001)  # noqa: ASYNC251  # the mistake under test
 
     op = FakeEventInjector(operator(sleeps))
     op.add("webapps", "shop")
@@ -591,7 +591,7 @@ def test_injector_works_inside_a_running_event_loop():
     assert asyncio.run(main()) == 1
 
     async def sleeps():
-        time.sleep(0.001)  # noqa: ASYNC251  # the mistake that is to be told
+        time.sleep(0.001)  # noqa: ASYNC251  # the mistake under test
 
     async def sleepy():
         op = FakeEventInjector(operator(sleeps))

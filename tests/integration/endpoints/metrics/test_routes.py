@@ -70,8 +70,8 @@ def scrape(operator, times=1, accept="*/*", path="/metrics"):
             return response.status, response.headers["Content-Type"], await response.text()
 
     async def main():
-        door = HttpEndpoint("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
-        async with opened(arrange([door])) as [address], aiohttp.ClientSession() as session:
+        endpoint = HttpEndpoint("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
+        async with opened(arrange([endpoint])) as [address], aiohttp.ClientSession() as session:
             return await asyncio.gather(*(ask(session, address) for _ in range(times)))
 
     return asyncio.run(main())
@@ -151,16 +151,16 @@ def test_a_collector_that_fails_fails_the_scrape(operator, registered, caplog, e
     registered(Broken())
 
     async def main():
-        answers, door = [], HttpEndpoint("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
-        async with opened(arrange([door])) as [address], aiohttp.ClientSession() as session:
+        answers, endpoint = [], HttpEndpoint("--metrics", Address("127.0.0.1", 0), routes.route_group(operator))
+        async with opened(arrange([endpoint])) as [address], aiohttp.ClientSession() as session:
             for _ in range(2):
                 async with session.get(f"http://{address}/metrics") as response:
                     answers.append((response.status, await response.text()))
         return answers
 
     assert asyncio.run(main()) == [(500, f"a collector failed: {kind}\n")] * 2
-    told = [record.message for record in caplog.records if record.levelno == logging.ERROR]
-    assert told == [f"Cannot serve metrics because a collector failed: {text}"]
+    logged = [record.message for record in caplog.records if record.levelno == logging.ERROR]
+    assert logged == [f"Cannot serve metrics because a collector failed: {text}"]
 
 
 def test_concurrent_scrapes_share_one_collection(operator, registered):

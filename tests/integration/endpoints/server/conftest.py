@@ -15,11 +15,11 @@ def say(text):
 
 
 @pytest.fixture
-def make_door():
+def make_endpoint():
     """Return a factory for endpoints that respond with their name."""
 
-    def make_door(path, name="it", option="--it", address=("127.0.0.1", 0), certificates=None, **options):
-        face = RouteGroup(name, (web.get(path, say(name)),), **options)
-        return HttpEndpoint(option, Address(*address), face, certificates)
+    def make_endpoint(path, name="it", option="--it", address=("127.0.0.1", 0), certificates=None, **options):
+        group = RouteGroup(name, (web.get(path, say(name)),), **options)
+        return HttpEndpoint(option, Address(*address), group, certificates)
 
-    return make_door
+    return make_endpoint

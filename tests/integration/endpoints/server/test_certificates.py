@@ -15,11 +15,11 @@ def shown(address):
     return ssl.get_server_certificate(address)
 
 
-def test_listener_serves_the_certificate_from_its_folder(make_door, write_pair, tmp_path):
+def test_listener_serves_the_certificate_from_its_folder(make_endpoint, write_pair, tmp_path):
     written = write_pair(tmp_path)
 
     async def main():
-        async with opened(arrange([make_door("/a", certificates=tmp_path)])) as (address,):
+        async with opened(arrange([make_endpoint("/a", certificates=tmp_path)])) as (address,):
             assert await asyncio.to_thread(shown, address) == written
 
     asyncio.run(main())
@@ -75,14 +75,14 @@ def test_minimum_tls_version_is_1_2(write_pair, tmp_path):
 
 
 @pytest.mark.parametrize("written, said", [(None, "No such file"), ("", ""), ("nothing", "")])
-def test_missing_or_invalid_certificate_fails_at_startup(make_door, tmp_path, written, said):
+def test_missing_or_invalid_certificate_fails_at_startup(make_endpoint, tmp_path, written, said):
     """There is no previous certificate to fall back on. A Secret can have empty fields."""
     if written is not None:
         for name in ("tls.crt", "tls.key"):
             (tmp_path / name).write_text(written)
 
     async def main():
-        async with opened(arrange([make_door("/a", certificates=tmp_path)])):
+        async with opened(arrange([make_endpoint("/a", certificates=tmp_path)])):
             pass
 
     with pytest.raises(Unavailable, match=r"cannot load tls\.crt and tls\.key from .*: " + said):
@@ -90,13 +90,13 @@ def test_missing_or_invalid_certificate_fails_at_startup(make_door, tmp_path, wr
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_files_may_be_saved_on_windows(make_door, write_pair, tmp_path, encoding):
+def test_files_may_be_saved_on_windows(make_endpoint, write_pair, tmp_path, encoding):
     written = write_pair(tmp_path)
     for path in (tmp_path / "tls.crt", tmp_path / "tls.key"):
         path.write_text(path.read_text(), encoding, newline="\r\n")
 
     async def main():
-        async with opened(arrange([make_door("/a", certificates=tmp_path)])) as (address,):
+        async with opened(arrange([make_endpoint("/a", certificates=tmp_path)])) as (address,):
             assert await asyncio.to_thread(shown, address) == written
 
     asyncio.run(main())

@@ -23,12 +23,12 @@ async def ask(address, path, method="GET"):
 
 
 @pytest.mark.rule("16.1")
-def test_endpoints_with_the_same_address_share_a_listener(make_door):
+def test_endpoints_with_the_same_address_share_a_listener(make_endpoint):
     place = ("127.0.0.1", free_port())
-    doors = [make_door("/a", "health", address=place), make_door("/b", "metrics", address=place)]
+    endpoints = [make_endpoint("/a", "health", address=place), make_endpoint("/b", "metrics", address=place)]
 
     async def main():
-        async with opened(arrange(doors)) as (address,):
+        async with opened(arrange(endpoints)) as (address,):
             assert await ask(address, "/a") == (200, "health")
             assert await ask(address, "/b") == (200, "metrics")
             assert await ask(address, "/b", "HEAD") == (200, "")
@@ -37,33 +37,38 @@ def test_endpoints_with_the_same_address_share_a_listener(make_door):
     asyncio.run(main())
 
 
-def test_endpoints_on_port_0_get_separate_ports(make_door):
+def test_endpoints_on_port_0_get_separate_ports(make_endpoint):
 
     async def main():
-        async with opened(arrange([make_door("/a"), make_door("/a")])) as (one, other):
+        async with opened(arrange([make_endpoint("/a"), make_endpoint("/a")])) as (one, other):
             assert one.port != other.port
 
     asyncio.run(main())
 
 
 @pytest.mark.rule("16.1")
-def test_duplicate_path_on_one_address_names_both_options(make_door):
-    doors = [make_door("/x", option=option, address=("127.0.0.1", 8080)) for option in ("--liveness", "--metrics")]
+def test_duplicate_path_on_one_address_names_both_options(make_endpoint):
+    endpoints = [
+        make_endpoint("/x", option=option, address=("127.0.0.1", 8080)) for option in ("--liveness", "--metrics")
+    ]
     with pytest.raises(ValueError, match="--liveness and --metrics: /x would be served twice"):
-        arrange(doors)
+        arrange(endpoints)
 
 
 @pytest.mark.rule("16.1")
-def test_shared_port_requires_the_same_tls_settings(make_door, tmp_path):
+def test_shared_port_requires_the_same_tls_settings(make_endpoint, tmp_path):
     place = ("127.0.0.1", 8080)
-    doors = [make_door("/a", address=place, option="--a"), make_door("/b", address=place, certificates=tmp_path)]
+    endpoints = [
+        make_endpoint("/a", address=place, option="--a"),
+        make_endpoint("/b", address=place, certificates=tmp_path),
+    ]
     with pytest.raises(ValueError, match="but have different TLS settings; use different ports"):
-        arrange(doors)
+        arrange(endpoints)
 
 
-def test_port_in_use_is_reported_with_the_endpoint_name(make_door):
+def test_port_in_use_is_reported_with_the_endpoint_name(make_endpoint):
     with socket.create_server(("127.0.0.1", 0)) as taken:
-        listeners = arrange([make_door("/a", "probes", address=taken.getsockname())])
+        listeners = arrange([make_endpoint("/a", "probes", address=taken.getsockname())])
 
         async def main():
             async with opened(listeners):
@@ -73,9 +78,9 @@ def test_port_in_use_is_reported_with_the_endpoint_name(make_door):
             asyncio.run(main())
 
 
-def test_same_port_with_overlapping_hosts_is_rejected(make_door):
+def test_same_port_with_overlapping_hosts_is_rejected(make_endpoint):
     port = free_port()
-    listeners = arrange([make_door("/a", address=(host, port)) for host in ("0.0.0.0", "127.0.0.1")])
+    listeners = arrange([make_endpoint("/a", address=(host, port)) for host in ("0.0.0.0", "127.0.0.1")])
 
     async def main():
         async with opened(listeners):
@@ -85,32 +90,32 @@ def test_same_port_with_overlapping_hosts_is_rejected(make_door):
         asyncio.run(main())
 
 
-def test_route_group_context_and_lag_meter_run_while_listening(make_door):
-    told = []
+def test_route_group_context_and_lag_meter_run_while_listening(make_endpoint):
+    steps = []
 
     @contextlib.asynccontextmanager
     async def meanwhile():
-        told.append("begin")
+        steps.append("begin")
         yield
-        told.append("end")
+        steps.append("end")
 
     async def main():
-        async with opened(arrange([make_door("/a", meanwhile=meanwhile)])) as (address,):
-            assert told == ["begin"]
+        async with opened(arrange([make_endpoint("/a", meanwhile=meanwhile)])) as (address,):
+            assert steps == ["begin"]
             assert (await ask(address, "/a"))[0] == 200
             assert meter.running.is_running
-        assert told == ["begin", "end"]
+        assert steps == ["begin", "end"]
         assert not meter.running.is_running
 
     asyncio.run(main())
 
 
-def reachable(door):
+def reachable(endpoint):
     """Open a listener, and return the loopback addresses at which it responds."""
 
     async def main():
         found = set()
-        async with opened(arrange([door])) as (address,):
+        async with opened(arrange([endpoint])) as (address,):
             for host in ("127.0.0.1", "::1"):
                 with contextlib.suppress(aiohttp.ClientConnectorError):
                     assert await ask(Address(host, address.port), "/a") == (200, "it")
@@ -123,16 +128,16 @@ def reachable(door):
 @pytest.mark.parametrize(
     ("host", "expected"), [("*", {"127.0.0.1", "::1"}), ("0.0.0.0", {"127.0.0.1"}), ("::", {"::1"})]
 )
-def test_only_the_wildcard_host_serves_both_ip_families(make_door, host, expected):
+def test_only_the_wildcard_host_serves_both_ip_families(make_endpoint, host, expected):
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError:
         pytest.skip("needs IPv6 on loopback")
-    assert reachable(make_door("/a", address=(host, 0))) == expected
+    assert reachable(make_endpoint("/a", address=(host, 0))) == expected
 
 
 @pytest.mark.parametrize(("method", "code"), [("__init__", errno.EAFNOSUPPORT), ("bind", errno.EADDRNOTAVAIL)])
-def test_wildcard_host_serves_ipv4_if_ipv6_is_disabled(make_door, monkeypatch, method, code):
+def test_wildcard_host_serves_ipv4_if_ipv6_is_disabled(make_endpoint, monkeypatch, method, code):
     original = getattr(socket.socket, method)
 
     def without_ipv6(self, *args, **options):
@@ -142,12 +147,12 @@ def test_wildcard_host_serves_ipv4_if_ipv6_is_disabled(make_door, monkeypatch, m
         return original(self, *args, **options)
 
     monkeypatch.setattr(socket.socket, method, without_ipv6)
-    assert reachable(make_door("/a", address=("*", 0))) == {"127.0.0.1"}
+    assert reachable(make_endpoint("/a", address=("*", 0))) == {"127.0.0.1"}
 
 
-def test_wildcard_host_fails_if_the_port_is_in_use_in_one_family(make_door):
+def test_wildcard_host_fails_if_the_port_is_in_use_in_one_family(make_endpoint):
     with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(Unavailable, match="in use"):
-        reachable(make_door("/a", address=("*", taken.getsockname()[1])))
+        reachable(make_endpoint("/a", address=("*", taken.getsockname()[1])))
 
 
 def serving(handler):

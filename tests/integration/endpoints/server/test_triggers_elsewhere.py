@@ -40,11 +40,11 @@ class Replica:
 
 async def ask(replicas, token="secret"):
     """Serve all replicas, resolve each `owner` to its address, and send a trigger to the first."""
-    doors = [
+    endpoints = [
         HttpEndpoint("--trigger", Address("127.0.0.1", 0), trigger_server.route_group(one, "secret"))
         for one in replicas
     ]
-    async with opened(arrange(doors)) as addresses, aiohttp.ClientSession() as session:
+    async with opened(arrange(endpoints)) as addresses, aiohttp.ClientSession() as session:
         for replica in replicas:
             if replica.owner in replicas:
                 replica.owner = str(addresses[replicas.index(replica.owner)])

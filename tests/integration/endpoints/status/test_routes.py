@@ -59,7 +59,7 @@ async def served(routes=route_group, **options):
         running = asyncio.create_task(operator.run())
         async with aiohttp.ClientSession() as session:
             async with asyncio.timeout(10):
-                while not operator.statistics().failing:  # noqa: ASYNC110  (the operator tells nobody of this)
+                while not operator.statistics().failing:  # noqa: ASYNC110  (there is no event to wait for)
                     await asyncio.sleep(0.01)
             try:
                 yield Client(session, address), store
@@ -73,7 +73,7 @@ def test_responses_contain_no_data_labels_or_annotations():
 
     async def main():
         async with served() as (client, _):
-            told = []
+            responses = []
             place = {"resource": "secrets", "namespace": "shop", "name": "bad"}
             for path in PATHS:
                 if path != "/api/v1/stream":
@@ -84,9 +84,9 @@ def test_responses_contain_no_data_labels_or_annotations():
                         "nosniff",
                     )
                     assert "Access-Control-Allow-Origin" not in headers
-                    told.append(json.dumps(body))
-            assert "this Secret is not good" in told[1]
-            assert not any(secret in text for text in told for secret in (SECRET, "s3cret"))
+                    responses.append(json.dumps(body))
+            assert "this Secret is not good" in responses[1]
+            assert not any(secret in text for text in responses for secret in (SECRET, "s3cret"))
 
     asyncio.run(main())
 
@@ -245,7 +245,7 @@ def test_number_of_event_streams_is_limited(monkeypatch):
                 assert "controllers" in await event(answer)
                 assert (await client.ask("/api/v1/stream"))[0] == 503
             async with asyncio.timeout(10):
-                while (await client.ask("/api/v1/stream", "HEAD"))[0] == 503:  # noqa: ASYNC110  (nor the server)
+                while (await client.ask("/api/v1/stream", "HEAD"))[0] == 503:  # noqa: ASYNC110  (there is no event to wait for)
                     await asyncio.sleep(0.01)
 
     asyncio.run(main())

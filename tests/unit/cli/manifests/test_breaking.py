@@ -20,7 +20,7 @@ def field(**schema):
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "told"),
+    ("old", "new", "expected_text"),
     [
         (field(type="string"), {"properties": {}}, "spec.a was removed"),
         (field(type="string"), field(type="integer"), "spec.a changed from string to integer"),
@@ -45,8 +45,8 @@ def field(**schema):
         ),
     ],
 )
-def test_narrower_schema_is_a_breaking_change(old, new, told):
-    assert list(breaking_changes(definition(old), definition(new))) == [f"v1: {told}"]
+def test_narrower_schema_is_a_breaking_change(old, new, expected_text):
+    assert list(breaking_changes(definition(old), definition(new))) == [f"v1: {expected_text}"]
 
 
 @pytest.mark.parametrize(
@@ -67,12 +67,12 @@ def test_wider_schema_is_not_a_breaking_change(old, new):
 
 
 @pytest.mark.parametrize(
-    ("change", "told"),
+    ("change", "expected_text"),
     [
         ({"scope": "Cluster"}, "the scope changed from Namespaced to Cluster"),
         ({"served": ("v2",)}, "v1 is no longer served"),
         ({"subresources": ()}, "v1 no longer has the status subresource"),
     ],
 )
-def test_changed_scope_or_removed_version_or_subresource_is_breaking(change, told):
-    assert list(breaking_changes(definition({}), definition({}, **change))) == [told]
+def test_changed_scope_or_removed_version_or_subresource_is_breaking(change, expected_text):
+    assert list(breaking_changes(definition({}), definition({}, **change))) == [expected_text]

@@ -33,7 +33,7 @@ async def _changed(watched):
 
 
 @pytest.mark.parametrize(
-    ("change", "told"),
+    ("change", "expected"),
     [
         pytest.param(lambda folder: None, None, id="nothing"),
         pytest.param(lambda folder: (folder / "b.py").write_text("x"), ["b.py"], id="written"),
@@ -42,14 +42,14 @@ async def _changed(watched):
         pytest.param(lambda folder: (folder / "c.py").write_text(""), ["c.py"], id="new"),
     ],
 )
-def test_change_is_reported_once(files, change, told):
+def test_change_is_reported_once(files, change, expected):
 
     async def watch():
         watched = FileWatcher(lambda: files.glob("*.py"))
         change(files)
         return [await _changed(watched), await _changed(watched)]
 
-    assert asyncio.run(watch()) == [told, None]
+    assert asyncio.run(watch()) == [expected, None]
 
 
 def test_file_modified_after_since_counts_as_changed(files):

@@ -26,7 +26,7 @@ def test_group_that_only_resembles_k8s_io_is_accepted():
 
 
 @pytest.mark.parametrize(
-    ("project", "group", "kind", "told"),
+    ("project", "group", "kind", "expected_text"),
     [
         ("3d", "example.com", None, "'3d' is not a valid kind: pass --kind"),
         ("shop", "example.com", "web-shop", "'web-shop' is not a valid kind"),
@@ -37,6 +37,6 @@ def test_group_that_only_resembles_k8s_io_is_accepted():
         ("class", "example.com", None, "'class' is reserved"),
     ],
 )
-def test_invalid_or_reserved_names_are_rejected(project, group, kind, told):
-    with pytest.raises(ValueError, match=told):
+def test_invalid_or_reserved_names_are_rejected(project, group, kind, expected_text):
+    with pytest.raises(ValueError, match=expected_text):
         ResourceNames.of(project, group, kind)

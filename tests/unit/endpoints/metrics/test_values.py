@@ -24,7 +24,7 @@ def test_matching_series_are_summed(op):
 
 
 @pytest.mark.parametrize(
-    ("name", "labels", "told"),
+    ("name", "labels", "expected_text"),
     [
         ("workqueue_add_total", {}, "there is no metric 'workqueue_add_total'; did you mean 'workqueue_adds_total'?"),
         ("workqueue_queue_duration_seconds", {}, "did you mean 'workqueue_queue_duration_seconds_"),
@@ -33,12 +33,12 @@ def test_matching_series_are_summed(op):
     ],
     ids=["name", "part of a histogram", "label", "bound"],
 )
-def test_unknown_metric_label_or_bucket_raises(op, name, labels, told):
+def test_unknown_metric_label_or_bucket_raises(op, name, labels, expected_text):
     """Returning zero would let a wrong test pass."""
     op.drain()
     with pytest.raises(LookupError) as caught:
         op.metric(name, **labels)
-    assert told in str(caught.value)
+    assert expected_text in str(caught.value)
 
 
 def test_reading_a_metric_before_the_start_raises(op):

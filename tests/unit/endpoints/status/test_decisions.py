@@ -11,7 +11,7 @@ from tests.unit.endpoints.status.conftest import WIDGETS
 WIDGET = ("widgets", "a")
 
 
-def told(look):
+def decision_lines(look):
     """Return the decision lines of the object, without durations."""
     look.op.drain()
     return [line["text"].replace(" for 0 ms", "") for line in look.ask("explain", *WIDGET[:1], None, "a")["told"]]
@@ -23,8 +23,8 @@ def test_change_is_not_reported_as_merged_into_a_distant_resync(seen):
     look.op.drain()
     for ask in (lambda: look.op.modify(WIDGET, {"spec": {"size": 2}}), lambda: look.op.trigger(WIDGET)):
         ask()
-        assert not any("due anyway" in line for line in told(look))
-    assert "Reconcile ran because the object changed: success" in told(look)
+        assert not any("due anyway" in line for line in decision_lines(look))
+    assert "Reconcile ran because the object changed: success" in decision_lines(look)
 
 
 def test_trigger_before_the_next_resync_is_shown_as_scheduled(seen):
@@ -32,7 +32,7 @@ def test_trigger_before_the_next_resync_is_shown_as_scheduled(seen):
     look.op.add("widgets", "a")
     look.op.drain()
     look.op.trigger(WIDGET, after=60)
-    assert told(look)[-1] == "Reconcile scheduled in 1 min because it was triggered manually"
+    assert decision_lines(look)[-1] == "Reconcile scheduled in 1 min because it was triggered manually"
 
 
 def test_triggers_during_a_run_are_shown_as_merged_with_a_count(seen):
@@ -44,17 +44,17 @@ def test_triggers_during_a_run_are_shown_as_merged_with_a_count(seen):
             look.op.trigger(WIDGET)
             look.op.advance(1)
         joined = "Request merged into one that was already queued (it was triggered manually)"
-        assert told(look)[-2:] == [joined, f"{joined} (2 more times)"]
+        assert decision_lines(look)[-2:] == [joined, f"{joined} (2 more times)"]
 
 
 def test_deleted_object_shows_no_next_reconcile(seen):
     look = seen()
     look.op.add("widgets", "a", spec={"fail": "no"})
     look.op.drain()
-    assert "Next reconcile" in told(look)[-1]
+    assert "Next reconcile" in decision_lines(look)[-1]
     look.op.delete(WIDGET)
-    assert told(look)[-1] == "Object deleted"
-    assert not any("Next reconcile" in line for line in told(look))
+    assert decision_lines(look)[-1] == "Object deleted"
+    assert not any("Next reconcile" in line for line in decision_lines(look))
 
 
 def test_delete_handler_run_names_the_deletion_as_its_cause(seen, registry):
@@ -67,7 +67,7 @@ def test_delete_handler_run_names_the_deletion_as_its_cause(seen, registry):
     look.op.add("widgets", "a")
     look.op.drain()
     look.op.delete(WIDGET)
-    assert told(look)[-2:] == [
+    assert decision_lines(look)[-2:] == [
         "Object deleted",
         "Reconcile ran because the object was deleted: success",
     ]
