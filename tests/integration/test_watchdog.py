@@ -31,7 +31,7 @@ class WatchdogRecords(logging.Handler):
 
 
 @pytest.fixture
-def told():
+def reports():
     handler = WatchdogRecords()
     logger = logging.getLogger("opkit.watchdog")
     logger.addHandler(handler)
@@ -65,33 +65,33 @@ def serve(registry, done):
 
 
 @pytest.mark.rule("5.8")
-def test_blocking_handler_is_logged_once_with_its_object_and_line(told):
-    told.about = "stubborn"
+def test_blocking_handler_is_logged_once_with_its_object_and_line(reports):
+    reports.about = "stubborn"
     registry = opkit.Registry()
     done = threading.Event()
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry)
     async def stubborn():
-        assert told.first.wait(10)
+        assert reports.first.wait(10)
         threading.Event().wait(0.1)
         done.set()
 
     serve(registry, done)
-    (record,) = told.records
+    (record,) = reports.records
     message = record.getMessage()
     assert "by stubborn on default/shop" in message
-    assert f"{__file__}:" in message and "in stubborn, `assert told.first.wait(10)`" in message
+    assert f"{__file__}:" in message and "in stubborn, `assert reports.first.wait(10)`" in message
     assert (record.k8s_ref["name"], record.controller) == ("shop", "stubborn")
 
 
-def test_blocking_filter_is_logged_with_its_line(told):
-    told.about = "in slow"
+def test_blocking_filter_is_logged_with_its_line(reports):
+    reports.about = "in slow"
     registry = opkit.Registry()
     done = threading.Event()
 
     @filter.generic
     def slow(body):
-        assert told.first.wait(10)
+        assert reports.first.wait(10)
         return True
 
     @opkit.reconcile("example.com", "v1", "webapps", registry=registry, generic=slow)
@@ -99,26 +99,26 @@ def test_blocking_filter_is_logged_with_its_line(told):
         done.set()
 
     serve(registry, done)
-    (record,) = told.records
-    assert "in slow, `assert told.first.wait(10)`" in record.getMessage()
+    (record,) = reports.records
+    assert "in slow, `assert reports.first.wait(10)`" in record.getMessage()
 
 
-def test_each_block_is_logged_separately(told):
-    told.about = "in main"
+def test_each_block_is_logged_separately(reports):
+    reports.about = "in main"
 
     async def main():
         for count in (1, 2):
             deadline = time.monotonic() + 10
-            while len(told.records) < count and time.monotonic() < deadline:
+            while len(reports.records) < count and time.monotonic() < deadline:
                 threading.Event().wait(0.001)
             await asyncio.sleep(0.05)
 
     watched(main)
-    assert len(told.records) == 2
+    assert len(reports.records) == 2
 
 
-def test_idle_loop_threads_and_short_steps_are_not_logged(told):
-    told.about = "in main"
+def test_idle_loop_threads_and_short_steps_are_not_logged(reports):
+    reports.about = "in main"
 
     async def main():
         await asyncio.sleep(0.6)
@@ -128,29 +128,29 @@ def test_idle_loop_threads_and_short_steps_are_not_logged(told):
             await asyncio.sleep(0)
 
     watched(main, limit=0.5)
-    assert not told.records
+    assert not reports.records
 
 
-def test_block_outside_user_code_is_logged_at_debug_level(told):
+def test_block_outside_user_code_is_logged_at_debug_level(reports):
     """Imports can take over a second on a slow machine, and the user can't change that."""
-    told.about = "by something"
+    reports.about = "by something"
 
     async def main():
-        asyncio.get_running_loop().call_soon(_block_by, told.first)
+        asyncio.get_running_loop().call_soon(_block_by, reports.first)
         await asyncio.sleep(0.01)
 
     _block_by = functools.partial(threading.Event.wait, timeout=10)
     watched(main)
-    (record,) = told.records
+    (record,) = reports.records
     assert record.levelno == logging.DEBUG
 
 
-def test_frame_without_a_line_number_is_logged_by_its_function(told):
+def test_frame_without_a_line_number_is_logged_by_its_function(reports):
     """A function that was just entered has no current line."""
-    told.about = "in blocking"
+    reports.about = "in blocking"
 
     def blocking():
-        assert told.first.wait(10)
+        assert reports.first.wait(10)
 
     code = blocking.__code__
     blocking.__code__ = code.replace(co_linetable=b"")  # no instruction belongs to a line
@@ -159,7 +159,7 @@ def test_frame_without_a_line_number_is_logged_by_its_function(told):
         blocking()
 
     watched(main)
-    (record,) = told.records
+    (record,) = reports.records
     assert f"{code.co_filename}:{code.co_firstlineno} in blocking" in record.getMessage()
 
 

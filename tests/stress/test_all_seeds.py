@@ -6,29 +6,29 @@ from tests.integration import test_database_sample as database
 from tests.unit.leaderelection import test_randomized as leases
 from tests.unit.leaderelection.operators import test_cold as partial_cache
 from tests.unit.leaderelection.operators import test_randomized as election
-from tests.unit.testing import test_promises as runtime
+from tests.unit.testing import test_invariants as runtime
 from tests.unit.testing import test_random_faults as one_replica
 from tests.unit.workqueue.backends import test_randomized as shared_queue
 
 
 @pytest.mark.opkit_interleavings(200)
 def test_single_leader(replicas):
-    election.test_nobody_overlaps_and_nothing_is_left_alone(replicas)
+    election.test_no_overlap_and_no_missed_change(replicas)
 
 
 @pytest.mark.opkit_interleavings(100)
 def test_sharded_replicas(replicas):
-    election.test_nobody_overlaps_where_all_share_the_objects(replicas)
+    election.test_no_overlap_with_sharding(replicas)
 
 
 @pytest.mark.opkit_interleavings(60)
 def test_sharded_replicas_with_partial_caches(replicas):
-    partial_cache.test_nobody_overlaps_and_nothing_is_left_alone(replicas)
+    partial_cache.test_no_overlap_and_no_missed_change(replicas)
 
 
 @pytest.mark.opkit_interleavings(30)
 def test_one_replica(replicas):
-    one_replica.test_one_replica_comes_through_everything(replicas)
+    one_replica.test_one_replica_survives_random_faults(replicas)
 
 
 @pytest.mark.parametrize("seed", range(150))
@@ -54,4 +54,4 @@ def test_shared_queue(seed):
 
 @pytest.mark.parametrize("seed", range(200))
 def test_runtime_guarantees(seed):
-    runtime.test_the_promises_hold(seed)
+    runtime.test_invariants_hold(seed)

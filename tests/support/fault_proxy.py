@@ -116,7 +116,3 @@ class FaultProxy:
         if not way.is_open.is_set():
             self.held.set()
             await way.is_open.wait()
-
-
-# tests/integration/client still imports this name.
-Road = FaultProxy

@@ -122,7 +122,7 @@ def test_kubectl_wait_sees_a_condition_and_other_conditions_are_kept(kube, thing
 
     @opkit.reconcile(*TALES, registry=registry)
     def reconcile(spec, conditions):
-        conditions.set("Ready", spec["ready"], "Told", "as it was told")
+        conditions.set("Ready", spec["ready"], "Configured", "as in the spec")
 
     things.create("a", {"ready": False})
     foreign = {"type": "Other", "status": "True", "since": "ever"}
@@ -133,4 +133,4 @@ def test_kubectl_wait_sees_a_condition_and_other_conditions_are_kept(kube, thing
         kubectl("wait", "--for=condition=Ready", "tale/a", "--timeout=20s")
     other, ready = things.get("a")["status"]["conditions"]
     assert other == foreign, json.dumps(other)
-    assert (ready["reason"], ready["observedGeneration"]) == ("Told", 2)
+    assert (ready["reason"], ready["observedGeneration"]) == ("Configured", 2)

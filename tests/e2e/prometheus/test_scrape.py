@@ -187,7 +187,8 @@ def test_dashboard_and_alert_queries_return_numbers(scraped, expression):
 @pytest.mark.parametrize("label", ["namespace", "job", "pod"])
 def test_labels_for_dashboard_variables_exist(scraped, label):
     _, server = scraped
-    assert all(one["metric"][label] for one in server.query("controller_runtime_reconcile_total"))
+    series = server.query("controller_runtime_reconcile_total")
+    assert series and all(one["metric"][label] for one in series)
 
 
 def test_all_rules_can_be_evaluated(scraped):

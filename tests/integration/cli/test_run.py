@@ -415,9 +415,9 @@ def loading(folder, does):
 
 def test_listeners_open_after_the_client_is_imported(folder):
     """A probe during the import would see event loop lag and report the operator as unhealthy."""
-    result = loading(folder, 'print("doors are open:", meter.is_running, file=sys.stderr)')
+    result = loading(folder, 'print("listeners are open:", meter.is_running, file=sys.stderr)')
     assert result.returncode == 0
-    assert "doors are open: False" in result.stderr and "doors are open: True" not in result.stderr
+    assert "listeners are open: False" in result.stderr and "listeners are open: True" not in result.stderr
 
 
 def test_signal_during_an_import_is_handled(folder):

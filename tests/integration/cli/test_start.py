@@ -91,7 +91,7 @@ def loaded(log):
 def loaded_by_run(handlers):
     """Return the modules that `opkit run` has imported by its first list request."""
     asked = threading.Event()
-    with EmbeddedCluster() as cluster, (handlers / "told").open("w") as log:
+    with EmbeddedCluster() as cluster, (handlers / "imports.log").open("w") as log:
         take = cluster.faults.take
 
         def note(verb, resource, subresource=None):
@@ -103,8 +103,8 @@ def loaded_by_run(handlers):
         environment = {**os.environ, "KUBECONFIG": str(cluster.kubeconfig)}
         process = subprocess.Popen(command("run", "handlers.py"), cwd=handlers, env=environment, stderr=log)
         try:
-            assert asked.wait(60), (handlers / "told").read_text()
-            return loaded((handlers / "told").read_text())
+            assert asked.wait(60), (handlers / "imports.log").read_text()
+            return loaded((handlers / "imports.log").read_text())
         finally:
             process.kill()
             process.wait()

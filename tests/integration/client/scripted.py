@@ -175,7 +175,7 @@ def event(type_, name="a", version="1", **fields):
     return (json.dumps({"type": type_, "object": body}, ensure_ascii=False) + "\n").encode()
 
 
-def error(code, message="told to fail"):
+def error(code, message="scripted failure"):
     """Return an ERROR event with a Status, which has no code if `code` is `None`."""
     status = {"kind": "Status", "message": message, **({} if code is None else {"code": code})}
     return (json.dumps({"type": "ERROR", "object": status}) + "\n").encode()

@@ -15,7 +15,7 @@ from opkit._core.api.resource import Resource
 from opkit.errors import ApiError, Forbidden, not_leading
 from tests.integration.client.scripted import ScriptedServer, json_answer, pause, stream
 from tests.integration.client.test_clients import Source
-from tests.support.fault_proxy import Road
+from tests.support.fault_proxy import FaultProxy
 
 CONFIGMAPS = Resource("", "v1", "configmaps", kind="ConfigMap")
 PATH = "/api/v1/namespaces/n/configmaps"
@@ -103,7 +103,7 @@ def test_cancelled_write_does_not_arrive_after_a_partition_heals(run, lead, cert
 
     async def main():
         async with scripted(certificate) as server:
-            with Road(server.port) as proxy:
+            with FaultProxy(server.port) as proxy:
                 cluster = await server.cluster(
                     through_proxy(server, proxy, certificate), fence=lead.check if is_fenced else None, retries=()
                 )
@@ -127,7 +127,7 @@ def test_write_is_dropped_if_leadership_ends_during_the_tls_handshake(run, lead,
 
     async def main():
         async with scripted(tmp_path) as server:
-            with Road(server.port) as proxy:
+            with FaultProxy(server.port) as proxy:
                 cluster = await server.cluster(through_proxy(server, proxy, tmp_path), fence=lead.check, retries=())
                 proxy.cut()
                 write = asyncio.create_task(cluster.create(CONFIGMAPS, BODY, "n"))

@@ -438,7 +438,7 @@ def ask(write, tmp_path):
     """Return a function that loads credentials through a plugin, and returns the plugin's input and the result."""
 
     def ask(status=None, cluster=None, version=V1, answer=None, **fields):
-        exec_info = tmp_path / "told"
+        exec_info = tmp_path / "exec-info"
         printed = {"apiVersion": version, "kind": "ExecCredential", "status": status or {"token": "t"}}
         body = (
             f"open({str(exec_info)!r}, 'w').write(os.environ['KUBERNETES_EXEC_INFO'])\n"

@@ -101,7 +101,7 @@ class Side:
             "data": {one.name: one.get("data") or {} for one in self.objects(CONFIG_MAPS)},
             "events": {one for one in events if one[1] != "ReconcileFailed"},
             "dns": set(self.dns),
-            "told": sorted(self.notifications),
+            "notified": sorted(self.notifications),
         }
 
     def await_sight(self, **expected):

@@ -54,10 +54,10 @@ def fields(side):
     """Fields"""
     yield {}
     opened(side)
-    yield {"told": ["The shop is at shop.example.com."]}
+    yield {"notified": ["The shop is at shop.example.com."]}
     side.modify("shop", spec={"size": 3})
     side.modify("shop", spec={"host": "new.example.com"})
-    yield {"told": ["The shop is at new.example.com.", "The shop is at shop.example.com."]}
+    yield {"notified": ["The shop is at new.example.com.", "The shop is at shop.example.com."]}
 
 
 @story
@@ -67,7 +67,7 @@ def deletion(side):
     opened(side)
     yield {"dns": {"shop.example.com"}, "held": {"shop"}}
     side.delete("shop")
-    yield {"dns": set(), "told": ["shop is closed."], "spec": {}}
+    yield {"dns": set(), "notified": ["shop is closed."], "spec": {}}
 
 
 @story
@@ -79,7 +79,7 @@ def events(side):
     side.modify("shop", metadata={"labels": {"tier": "gold"}})
     yield {"status": {"shop": {"tier": "gold"}}}
     side.delete("shop")
-    yield {"told": ["shop is closed."]}
+    yield {"notified": ["shop is closed."]}
 
 
 @story

@@ -366,7 +366,7 @@ def test_patches_outlive_restarts(passes, when):
             ("Client.get", mock, {"lazy": "fake", "client": "fake", "new": "fake"}),
             ("client.get", mock, {"client": "fake"}),
         ]
-        if not BEFORE:  # then they can't be told from what the module has done itself
+        if not BEFORE:  # then they look like the module's own changes
             PATCHES += [("CONFIG", dict, {"config": {}}), ("_made", Fake, {"lazy": "fake"})]
 
         @pytest.mark.parametrize(("name", "make", "seen"), PATCHES)

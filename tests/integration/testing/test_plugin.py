@@ -157,10 +157,10 @@ def test_replicas_fixture_supports_paths_seeds_and_timelines(session):
     result = session(
         """
         def test_it(replicas):
-            town = replicas("handlers.py", n=1)
-            town.add("webapps", "shop")
-            town.settle()
-            assert len(town.calls()) == 2
+            group = replicas("handlers.py", n=1)
+            group.add("webapps", "shop")
+            group.settle()
+            assert len(group.calls()) == 2
     """,
         "--opkit-interleavings=3",
     )

@@ -146,7 +146,7 @@ def web(**_): ...
 
 def test_kopf_handlers_beside_opkit_handlers_produce_a_note(write, opkit_command):
     write(handlers=GOOD + KOPF)
-    note = "handlers.py registers 3 kopf handlers, which opkit does not run; see docs/migrating-from-kopf.md"
+    note = "handlers.py registers 3 kopf handlers, which opkit does not run; see docs/guides/migrating-from-kopf.md"
     result = opkit_command("check", "handlers.py")
     assert (result.exit_code, result.stderr) == (0, f"Note: {note}\n")
     assert json.loads(opkit_command("check", "handlers.py", "--format", "json").stdout)["notes"] == [note]
@@ -159,5 +159,5 @@ def test_only_kopf_handlers_is_an_error_that_links_the_migration_guide(command, 
     assert result.exit_code == 1
     assert result.output.splitlines()[0].removeprefix("Error: ") == (
         "no opkit handlers: a.py, b.py register 7 kopf handlers, which opkit does not run; "
-        "see docs/migrating-from-kopf.md"
+        "see docs/guides/migrating-from-kopf.md"
     )

@@ -23,7 +23,7 @@ def loop():
         for task in asyncio.all_tasks(loop):
             task.cancel()
         loop.run_now()
-    assert not asyncio.all_tasks(loop), "something goes on, or begins anew, whenever it is cancelled"
+    assert not asyncio.all_tasks(loop), "a task survives its cancellation"
     loop.close()
 
 

@@ -9,7 +9,7 @@ from opkit.testing import disturb
 
 
 @pytest.mark.opkit_interleavings(3)
-def test_one_replica_comes_through_everything(replicas):
+def test_one_replica_survives_random_faults(replicas):
     """The replica is partitioned, paused, killed and restarted while its objects change."""
     registry = opkit.Registry()
 

@@ -314,7 +314,7 @@ def test_internal_error_is_reported_and_the_request_is_retried_later(workshop, c
     shop.loop.run_until(100)
     assert [type(bug) for bug in bugs] == [ZeroDivisionError]
     assert len(shop.started) == 2 and shop.started[1][0] > 10
-    assert [task.exception() for task in tasks] == [None], "told once, and not by asyncio too"
+    assert [task.exception() for task in tasks] == [None], "logged once, and not by asyncio too"
     assert "failed while processing x; this is a bug in opkit" in caplog.text
 
 

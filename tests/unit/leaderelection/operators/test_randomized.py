@@ -56,13 +56,13 @@ def operator():
 
 @pytest.mark.rule("11.9")
 @pytest.mark.opkit_interleavings(3)
-def test_nobody_overlaps_and_nothing_is_left_alone(replicas):
+def test_no_overlap_and_no_missed_change(replicas):
     """Check a single leader for no overlap and eventual convergence after two minutes of faults."""
     play(replicas, "single")
 
 
 @pytest.mark.opkit_interleavings(3)
-def test_nobody_overlaps_where_all_share_the_objects(replicas):
+def test_no_overlap_with_sharding(replicas):
     """Check the same for sharded replicas."""
     play(replicas, "scoped")
 

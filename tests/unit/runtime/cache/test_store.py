@@ -183,7 +183,7 @@ class StoreMachine(RuleBasedStateMachine):
             if change.type is ChangeType.ADDED:
                 assert change.uid not in self.bodies
                 names = {raw["metadata"]["name"] for raw in self.bodies.values()}
-                assert change.body["metadata"]["name"] not in names, "an addition before its namesake's deletion"
+                assert change.body["metadata"]["name"] not in names, "added before the old object was deleted"
                 self.bodies[change.uid] = change.body
             elif change.type is ChangeType.UPDATED:
                 assert change.old == self.bodies[change.uid]

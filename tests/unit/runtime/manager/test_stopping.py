@@ -263,11 +263,11 @@ def test_timed_out_work_ends_before_stopped_is_raised(loop):
         stop.request()
         with pytest.raises(Stopped):
             await stop.bound(work(), "the work")
-        events.append("told")
+        events.append("notified")
 
     task = loop.create_task(main())
     loop.run_until(100)
-    assert task.exception() is None and events == ["ended", "told"]
+    assert task.exception() is None and events == ["ended", "notified"]
 
 
 def test_stop_during_startup_skips_login_and_shutdown_handlers(loop, registry):

@@ -120,7 +120,7 @@ def test_new_series_are_rate_limited_per_object():
     series = [book.enter(make_event(reason=f"R{number}"), 0, NOON) for number in range(30)]
     assert [one is not None for one in series] == [True] * 25 + [False] * 5
     assert book.enter(make_event(reason="R1"), 1, NOON) is series[1]
-    assert book.enter(make_event(reason="R26", type="Warning"), 1, NOON), "warnings have room of their own"
+    assert book.enter(make_event(reason="R26", type="Warning"), 1, NOON), "warnings have their own limit"
     assert book.enter(make_event(reason="R26", uid="u2"), 1, NOON), "and so has each object"
     assert book.enter(make_event(reason="R26"), 299, NOON) is None
     assert book.enter(make_event(reason="R26"), 300, NOON)

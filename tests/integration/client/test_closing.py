@@ -11,7 +11,7 @@ import kopf
 from opkit._core.api.protocol import WatchScope
 from opkit._core.api.resource import Resource
 from tests.integration.client.scripted import ScriptedServer, event, json_answer, pause, stream
-from tests.support.fault_proxy import Road
+from tests.support.fault_proxy import FaultProxy
 
 PODS = Resource("", "v1", "pods", kind="Pod")
 
@@ -35,7 +35,7 @@ def test_tls_connections_close_even_if_the_server_does_not_respond(write_pair, t
             server.on("GET", "/api/v1/pods?watch", stream(event("ADDED", "a", "2"), pause(10)))
             server.on("GET", "/api/v1/namespaces/n/pods/a", json_answer({"metadata": {"name": "a"}}))
             server.on("GET", "/api/v1/namespaces/n/pods/half", stream(b"{", begin, pause(10)))
-            with Road(server.port) as proxy:
+            with FaultProxy(server.port) as proxy:
                 url, ca = f"https://127.0.0.1:{proxy.port}", str(tmp_path / "tls.crt")
                 cluster = await server.cluster([lambda **_: kopf.ConnectionInfo(server=url, token="t", ca_path=ca)])
                 async with contextlib.aclosing(cluster.watch(WatchScope(PODS), since="1")) as watch:

@@ -113,7 +113,7 @@ def history(op, chance, steps=25):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_the_promises_hold(seed):
+def test_invariants_hold(seed):
     """The seed determines the steps, the interleaving and all jitter."""
     world, settings = World(), Settings(retry=Retry(maximum=20))
     settings.parallel.limit = LIMIT
