@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Overrides:
-    """Hold the caller's overrides for the cluster, clock, clients and pod identity."""
+    """Store the caller's overrides for the cluster, clock, clients and pod identity."""
 
     cluster: ClusterApi | None = None
     clock: Clock | None = None
@@ -68,7 +68,7 @@ class Connections:
     def __init__(
         self, plan: Plan, given: Overrides, random: random.Random, counters: Counters, on_write: OnWrite
     ) -> None:
-        """Store the configuration. `on_write` receives the writes of injected clients."""
+        """Store the configuration. `on_write` receives the writes that handlers make through third-party clients."""
         self._on_write = on_write
         self._plan = plan
         self._given = given
@@ -78,7 +78,7 @@ class Connections:
 
     @contextlib.asynccontextmanager
     async def open(self, settings: Settings, lead: LeaderState) -> AsyncIterator[ClusterApi]:
-        """Open the operator's main connection, which sends writes only while it is the leader."""
+        """Open the operator's main API connection, which sends writes only while this replica is the leader."""
         if self._given.cluster is not None:
             yield self._given.cluster
             return
@@ -173,7 +173,7 @@ T = TypeVar("T")
 @dataclasses.dataclass(frozen=True, slots=True)
 class OperatorStatistics:
     """
-    Hold a snapshot of a running operator's counts, as returned by `Operator.statistics`.
+    Summarize a running operator's objects, runs and watches, as returned by `Operator.statistics`.
 
     ```python
     def is_idle(operator: opkit.Operator) -> bool:
@@ -390,7 +390,7 @@ class Operator:
 
     def explain(self, resource: ResourceName, name: str, namespace: str | None = None) -> list[dict[str, Any]]:
         """
-        Return the last 50 decisions about an object, oldest first.
+        Return the last 50 entries of an object's decision log, oldest first.
 
         They cover events and their filter results, runs, writes, and the next scheduled run. `at` is in seconds on the
         operator's monotonic clock, and `at_wall` is the wall-clock time.
@@ -400,7 +400,7 @@ class Operator:
         return [{"at": one["at"], "at_wall": time_of(self.clock, one["at"]), **one} for one in decisions]
 
     def statistics(self) -> OperatorStatistics:
-        """Return a snapshot of the operator's counts. Call it in the event loop's thread."""
+        """Return a snapshot of the operator's objects, runs and watches. Call it in the event loop's thread."""
         served = list(self._watches or ())
         failing = {one.name_of(uid): why for one in served for uid, why in one.failing().items()}
         return OperatorStatistics(
@@ -414,7 +414,7 @@ class Operator:
         )
 
     def _kinds(self) -> list[ServedResource]:
-        """Return one served resource per kind, because the versions of a kind share their coordinator."""
+        """Return one watched resource per kind, because the API versions of a kind share their queues and runs."""
         return list({id(served.coordinator): served for served in self._watches or ()}.values())
 
     def pending(self) -> list[Pending]:
@@ -452,7 +452,11 @@ class Operator:
         return found.process if found is not None else None
 
     async def address(self, resource: ResourceName, name: str, namespace: str | None = None) -> str | None:
-        """Return the HTTP trigger address of an object's owner, if that is another replica. Raises `ApiError`."""
+        """
+        Return the HTTP trigger address of the replica that owns an object, or `None` if no other replica does.
+
+        Raises `ApiError` if the object is not cached and can't be read.
+        """
         if self._manager is None or (served := self._internals.resource(resource)) is None:
             return None
         found = await self._manager.leading.seek(served, name, namespace if served.resource.namespaced else None)
@@ -521,7 +525,7 @@ class Operator:
         return self._watches.dead() if self._watches is not None else []
 
     def polls(self) -> dict[str, str]:
-        """Return the state of each poll by name: `ok`, or the error of its last call."""
+        """Return the state of each poll handler by name: `ok`, or the error of its last call."""
         return {one.name: one.error or "ok" for one in (self._watches.pollers() if self._watches is not None else ())}
 
     async def probe(self) -> dict[str, Any]:
@@ -542,7 +546,7 @@ class Operator:
 
     @property
     def served(self) -> list[Resource]:
-        """Return the resources that the operator currently serves."""
+        """Return the resources that the operator currently watches."""
         return [served.resource for served in self._watches] if self._watches is not None else []
 
     @property

@@ -144,7 +144,7 @@ def _frames_in_loop(innermost: FrameType | None) -> Iterator[FrameType]:
 
 
 def _named(frames: Sequence[FrameType]) -> tuple[str, Run | None]:
-    """Return the display name of the active call, and its run."""
+    """Return a display name for the handler call in these stack frames, and its `Run` if it has one."""
     handler, run = _running(frames)
     what = handler.name if handler is not None else _SOMETHING
     if run is not None:

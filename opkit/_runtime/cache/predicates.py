@@ -131,7 +131,10 @@ class PredicateChain:
         return self._run_filters((filters.generic, (new,)), (filters.update, (new, old)))
 
     def _is_for_finalizers(self, raw: Raw) -> bool:
-        """Return whether an object waits for one of our finalizers, which bypasses user filters (guarantee 2.16)."""
+        """
+        Return whether an object's deletion waits for one of our finalizers, and so bypasses the user's filters
+        (guarantee 2.16).
+        """
         return is_deleting(raw) and not self._ours.isdisjoint(finalizers(raw))
 
     def _wanted_on(self, raw: Raw) -> tuple[str, ...]:

@@ -22,17 +22,17 @@ class ProgressListener(Protocol):
     """Receive the progress of watches."""
 
     def on_synced(self) -> None:
-        """Handle the arrival of a list that was missing."""
+        """Handle the completion of a list for a scope that was not synced."""
 
     def on_advanced(self, scope: Scope) -> None:
-        """Handle new events in a scope."""
+        """Handle the watch of a scope having delivered new events."""
 
     def on_reset(self, scope: Scope) -> None:
         """Discard the state of a scope that is no longer watched, or whose history was rolled back."""
 
 
 class WatchProgress:
-    """Record which scopes of a resource are listed, and the resource version that each watch has reached."""
+    """Record which scopes (a namespace, or the whole cluster) are listed, and the resource version of each watch."""
 
     def __init__(self) -> None:
         self.scopes: frozenset[Scope] = frozenset()
@@ -45,7 +45,7 @@ class WatchProgress:
         return None if None in self.scopes else namespace
 
     def set_scopes(self, scopes: frozenset[Scope]) -> None:
-        """Set the scopes in which the resource is served."""
+        """Set the scopes in which the resource is watched, and reset the state of the removed ones."""
         removed, self.scopes = self.scopes - scopes, scopes
         for scope in removed:
             self.synced.discard(scope)
@@ -61,7 +61,7 @@ class WatchProgress:
                 listener.on_synced()
 
     def advance(self, scope: Scope, batch: Batch) -> None:
-        """Record a batch that has been applied to the cache."""
+        """Record the resource version of a batch of events that has been applied to the cache."""
         # Lists are not ordered by version. The bookmark that follows a list has its version.
         if not self.listeners or isinstance(batch, Mark) or not batch or batch[-1][0] == "LISTED":
             return

@@ -44,7 +44,7 @@ _ADVICE = {
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class WatchStatistics:
-    """Hold a snapshot of a watch. Times are in seconds on the monotonic clock."""
+    """Describe the current state of a watch. Times are in seconds on the monotonic clock."""
 
     scope: WatchScope
     listed: bool
@@ -66,7 +66,7 @@ class WatchStatistics:
 
 
 class Reflector:
-    """List and watch one scope of a resource."""
+    """List and watch a resource in one namespace, or in the whole cluster."""
 
     _shards: Literal["server", "client"] | None = None
 
@@ -83,7 +83,12 @@ class Reflector:
         on_progress: Callable[[], None] = lambda: None,
         goes_on: bool = False,
     ) -> None:
-        """Create the reflector. With `goes_on`, the first list must be current: a stale one could revert the cache."""
+        """
+        Create the reflector.
+
+        `goes_on` means that newer states of the objects may already be known. The first list then bypasses the API
+        server's watch cache, which could return older ones.
+        """
         self.scope = scope
         self._cluster = cluster
         self._clock = clock
@@ -150,7 +155,7 @@ class Reflector:
         return shown
 
     def _next_scope(self) -> WatchScope:
-        """Return the scope for the next connection."""
+        """Return the resource, namespace and selectors for the next list or watch request."""
         return self.scope
 
     def _take(self, batch: Batch) -> bool:
@@ -186,7 +191,7 @@ class Reflector:
             logger.info("The watch of %s has recovered.", self.scope)
 
     async def _end(self, lasted: float, shown: bool) -> None:
-        """Handle a watch that the server ended cleanly. Relist if it keeps ending at once without events."""
+        """Handle a watch that the server ended cleanly. Relist if watches keep ending immediately without events."""
         pause = self._backoff.ended(lasted)
         if lasted >= TOO_SHORT:
             self._report_recovery()  # an idle watch gives no other sign of health
@@ -252,5 +257,7 @@ class Reflector:
 
 
 def _is_of_the_future(error: ApiError) -> bool:
-    """Return whether the requested version is ahead of the server's. After such a rollback, only a relist helps."""
+    """
+    Return whether the server rejected our resource version as too new. After such a rollback, only a relist helps.
+    """
     return "too large resource version" in error.message.lower()

@@ -15,7 +15,7 @@ _MOST_RANGES, _LONGEST = 40, 4096
 
 class ShardFilter:
     """
-    Decide which objects of one resource belong to the wanted shards.
+    Decide which objects of one resource belong to the shards that this replica caches.
 
     A primary object is selected by its own shard, and a secondary object by the shards of its owners. `slot` returns
     the shard of a primary object, and `slots` is the number of shards.
@@ -27,7 +27,7 @@ class ShardFilter:
         self.by_uid = by_uid
         self.wanted: frozenset[int] = frozenset()
         self.kinds: frozenset[str] = frozenset()
-        """The primary kinds whose shards are wanted."""
+        """The primary kinds whose shard assignments determine `wanted`."""
         self.has_primaries = False
         self.has_owners = False
         """Whether the objects are watched as secondary objects of their owners."""

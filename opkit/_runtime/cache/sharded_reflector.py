@@ -42,7 +42,9 @@ class ShardedReflector(Reflector):
         let_go: Callable[[Sequence[str]], None],
         **options: Any,
     ) -> None:
-        """Create the reflector. `let_go` receives the UIDs to evict after their last event was passed to `sink`."""
+        """
+        Create the reflector. `let_go` evicts objects from the cache by UID, after `sink` has received their last event.
+        """
         super().__init__(scope, sink=self._sift, **options)
         self.shard_filter = shard_filter
         self._store = store
@@ -70,7 +72,7 @@ class ShardedReflector(Reflector):
         return super().is_synced and self._shown is not None and self._missed <= self._shown
 
     def adjust(self) -> None:
-        """Apply a change of the shard filter. If it has new shards, relist as soon as the current list ends."""
+        """Apply a change of the shard filter. If shards were added, relist as soon as any list in progress ends."""
         wanted = self.shard_filter.wanted
         # A shard that is lost and regained must be listed again.
         self._asked &= wanted
@@ -122,7 +124,7 @@ class ShardedReflector(Reflector):
         return shown
 
     def _sift(self, batch: Batch) -> None:
-        """Pass on the events of selected or already cached objects."""
+        """Forward to the sink only the events of objects that the shard filter selects or that are already cached."""
         if isinstance(batch, Mark) or self.shard_filter.is_whole:
             self._pass(batch)
             return

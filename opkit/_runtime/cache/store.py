@@ -28,7 +28,7 @@ OPEN = 1_000
 
 
 class Bodies:
-    """Hold bodies by UID, in insertion order, and serialize those that were not used recently."""
+    """Store object bodies by UID, in insertion order, and serialize those that were not used recently."""
 
     def __init__(self) -> None:
         self._kept: dict[str, Raw | bytes] = {}
@@ -77,7 +77,7 @@ class Bodies:
             self._pack_one()
 
     def _pack_one(self) -> None:
-        """Serialize the oldest decoded body. Doing one at a time avoids long pauses."""
+        """Serialize the oldest decoded body. Serializing only one per call avoids blocking the event loop."""
         uid, packed = self._open.popitem(last=False)
         self._kept[uid] = packed or _packed(self._kept[uid])
 
@@ -138,7 +138,7 @@ EVERYONE: Origin = ("*", "")
 
 @dataclasses.dataclass(slots=True)
 class _OwnWrites:
-    """Hold the version, origin and response of each write to an object whose echo has not arrived."""
+    """Track our writes to one object whose watch events have not arrived: the version, origin and response of each."""
 
     expected: list[tuple[str, Origin | None, Raw]]
 
@@ -149,7 +149,7 @@ class _OwnWrites:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class StoreStatistics:
-    """Hold a snapshot of the store's sizes. All are zero once every object is deleted."""
+    """Report the sizes of the store's tables. All are zero once every object is deleted."""
 
     objects: int
     names: int
@@ -163,8 +163,8 @@ class Store:
     """
     Cache the objects of one resource that match one selector.
 
-    Filters compare the bodies that the watch delivered. Handlers get the newest body, which is the response to our own
-    write until its echo arrives.
+    Filters compare the bodies that the watch delivered. Handlers get the newest body: after our own write, that is the
+    write's response until the watch delivers the same version.
     """
 
     def __init__(self, keep_managed_fields: bool = False) -> None:
@@ -194,7 +194,7 @@ class Store:
         return own.latest if own is not None else self._seen.get(uid)
 
     def holds_events(self, name: str, namespace: str | None) -> bool:
-        """Return whether events of this object are held back until a write ends."""
+        """Return whether watch events of this object are being buffered until our write to it ends."""
         return bool(self._writing.get((namespace, name)))
 
     def names(self) -> Mapping[_Name, str]:
@@ -335,7 +335,7 @@ class Store:
     def _put_over_own_writes(
         self, uid: str, version: str | None, raw: Raw, seen: Raw, relisted: bool, changes: list[Change]
     ) -> None:
-        """Apply an event to an object for which echoes are still expected."""
+        """Apply an event to an object that has writes of ours which the watch has not delivered yet."""
         own = self._own[uid]
         for position, (expected, origin, _) in enumerate(own.expected):
             if expected == version:
@@ -395,9 +395,10 @@ class Store:
 
     def begin_write(self, name: str, namespace: str | None) -> None:
         """
-        Hold back the events of an object from now until `end_write`.
+        Buffer the watch events of an object from now until `end_write`.
 
-        The echo of a write can arrive before the response, and only the response identifies it.
+        The watch event caused by a write can arrive before the response, and only the response's resource version
+        identifies that event as our own.
         """
         key = (namespace, name)
         self._writers[key] = self._writers.get(key, 0) + 1
@@ -413,10 +414,10 @@ class Store:
         created: bool = False,
     ) -> list[Change]:
         """
-        Record the response to a write (`None` if it failed), then apply the held-back events and return their changes.
+        Record the response to a write (`None` if it failed), then apply the buffered events and return their changes.
 
-        The change for the echo carries `origin`. With `created`, the write created the object, so the echo is its
-        addition.
+        The change that the write itself caused is tagged with `origin`. `created` means that the write created the
+        object, so that change is an addition.
         """
         key = (namespace, name)
         if response is not None:
@@ -435,7 +436,7 @@ class Store:
         return changes
 
     def _expect(self, response: Raw, origin: Origin | None, created: bool) -> None:
-        """Store a response as the newest body, and expect an echo with its version."""
+        """Store a write's response as the newest body, and expect a watch event with the same resource version."""
         uid, version = identity(response), metadata(response).get("resourceVersion")
         if version is None:
             return
@@ -459,7 +460,7 @@ class Store:
 
 
 def _common_origin(own: _OwnWrites) -> Origin | None:
-    """Return the origin that all these writes share, or `None` if they differ."""
+    """Return the origin (controller and reconciled object) that all these writes share, or `None` if they differ."""
     origins = {origin for _, origin, _ in own.expected}
     return origins.pop() if len(origins) == 1 else None
 

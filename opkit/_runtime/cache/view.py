@@ -18,8 +18,9 @@ class View:
     """
     Filter a store by one controller's label selector.
 
-    `by_server` means that the watch already applies the selector, and `fields` that it has a field selector. `keeps`
-    returns whether an unselected object is still ours; such an object becomes visible again only for its deletion.
+    `by_server` means that the watch already applies the label selector, and `fields` that the watch has a field
+    selector. `keeps` returns whether an unselected object still has our finalizers; the controller sees such an object
+    again only for its deletion.
     """
 
     def __init__(

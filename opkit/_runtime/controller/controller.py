@@ -53,7 +53,7 @@ _WATCH_LAG = 1.0
 def make_controller_queue(
     controller: Controller, serve: Serve, resource: ServedAs, runtime: Runtime, kind: Kind
 ) -> ControllerQueue:
-    """Create a controller's queue. `serve` runs a request for a cached object."""
+    """Create a controller's work queue. `serve` is the callback that reconciles a cached object."""
     settings, queue_client = runtime.settings.queue, runtime.queue_client
     queue: Queue
     if queue_client is not None:
@@ -81,7 +81,7 @@ class UncachedReader:
         self._kind = kind
 
     async def serve_known(self, request: Request) -> Request | None:
-        """Run a request for a watched object, or postpone it if the object exists but is not cached yet."""
+        """Reconcile the object of a shared-queue request, or postpone the request if the object is not cached yet."""
         if request.key in self._controller.store:
             return await self._serve(request)
         raw = await self._read(request)
@@ -91,7 +91,7 @@ class UncachedReader:
         return raw
 
     async def serve(self, request: Request) -> Request | None:
-        """Read the object of a request, run the request, and evict the object."""
+        """Read a request's object from the API server, reconcile it, and evict it from the cache again."""
         raw = await self._read(request)
         if not isinstance(raw, dict):
             return raw
@@ -137,7 +137,7 @@ class UncachedReader:
         return again
 
     def _forget(self, raw: Raw) -> None:
-        """Drop all state of an object, because another worker may run it next."""
+        """Drop all local state of an object, because another shared-queue worker may reconcile it next."""
         uid = identity(raw)
         self._controller.store.let_go([uid])
         self._controller.results.forget(uid)
@@ -153,7 +153,7 @@ _FINALIZER = frozenset({Trigger.FINALIZER})
 
 
 class Polls(Protocol):
-    """Receive notice when objects are first seen and when they are reconciled."""
+    """Notify a poll handler's scheduler when an object is first seen and when it is reconciled."""
 
     def note_known(self, uid: str) -> None: ...
 
@@ -162,7 +162,7 @@ class Polls(Protocol):
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Shared:
-    """Hold the state that the controllers of one resource share."""
+    """Store the state that the controllers of one resource share."""
 
     resource: ServedAs
     runtime: Runtime
@@ -172,7 +172,7 @@ class Shared:
     polls: list[Polls] = dataclasses.field(default_factory=list)
     secondaries: list[Secondaries] = dataclasses.field(default_factory=list)
     kept: dict[str, bool] = dataclasses.field(default_factory=dict)
-    """With `on_leave="keep"`: whether the finalizers of an unselected object (UID) belong to this installation."""
+    """With `on_leave="keep"`: by UID, whether this operator installation attached an unselected object's finalizers."""
 
 
 class Controller:
@@ -276,7 +276,7 @@ class Controller:
     def offer(self, change: Change) -> None:
         """Evaluate a change of the store, and queue a reconcile or a delete handler call if it is accepted."""
         if self._shares is not None and not self.is_ours(change.body):
-            return  # its owner sees the change too
+            return  # the replica that owns it sees the change too
         if not self.view.shows_all:
             seen = self.view.of(change)
             if seen is None:
@@ -317,14 +317,14 @@ class Controller:
         return (self._fields is None or self._fields.matches(raw)) and self.view.selects(raw)
 
     def _on_added(self, uid: str) -> None:
-        """Cancel a pending delete handler call for an added object, and notify the polls."""
+        """Cancel any pending delete handler call for an added object, and notify the poll handlers."""
         if self._deletions is not None:
             self._deletions.cancel(uid)
         for poll in self._shared.polls:
             poll.note_known(uid)
 
     def offer_lost(self) -> None:
-        """Offer the changes that the queue dropped again. This is called after each complete list."""
+        """Re-evaluate the changes whose requests the queue dropped. This is called after each complete list."""
         for uid in self.predicates.lost():
             if (raw := self.store.get(uid)) is not None:
                 self.offer(Change(ChangeType.UPDATED, uid, raw, raw))
@@ -363,7 +363,7 @@ class Controller:
             self.predicates.dropped(change)
 
     def add(self, request: Request, now: float) -> bool:
-        """Pass a request to the coordinator, and return whether it was accepted."""
+        """Queue a request through the coordinator, and return whether it was accepted."""
         added = self._coordinator.add(self.controller_queue, request)
         due_in = request.due - now if request.due > now else 0.0  # a conflict strategy may have delayed it
         self._observer.on_request(
@@ -371,7 +371,7 @@ class Controller:
         )
         accepted = added is not None and added is not Added.REFUSED
         if accepted and self.predicates.behind and request.due <= now:
-            self.predicates.seen(request.key)  # or the end of a list could offer it again as its run begins
+            self.predicates.seen(request.key)  # or `offer_lost` could queue it again as its run begins
         return accepted
 
     def _warn_of_loop(self, change: Change, paths: list[str]) -> None:
@@ -384,7 +384,7 @@ class Controller:
         self._observer.on_warning(change.uid, message)
 
     def is_ours(self, raw: Raw) -> bool:
-        """Return whether this replica owns an object. Without sharding, it owns all."""
+        """Return whether an object is in this replica's shards. This is always true without sharding."""
         return self._shares is None or self._shares.has(self._shared.resource.now.kind_name, raw)
 
     def let_go(self, uids: Iterable[str] | None = None) -> None:
@@ -421,7 +421,7 @@ class Controller:
         self._shared.kind.drop_memo(uid)
 
     def stand_by(self) -> None:
-        """Drop the pending delete handler calls, because the new leader makes its own."""
+        """Drop the pending delete handler calls, because this replica is no longer the leader."""
         if self._deletions is not None:
             self._deletions.drop_all()
 
@@ -439,7 +439,7 @@ class Controller:
         except RecursionError:
             report = undecodable("it is nested too deeply")
         if lead.is_elected and not lead.is_held_since(epoch):
-            raise asyncio.CancelledError  # its writes would be rejected, and its failures are due to that
+            raise asyncio.CancelledError  # the failure would only reflect the lost leadership
         again = await self.results.settle(request, report)
         now = self._now()
         self.note_run(request, report, again, now)
@@ -458,14 +458,14 @@ class Controller:
         return again
 
     def note_run(self, request: Request, report: Report, again: Request | None, now: float) -> None:
-        """Count a finished run and report it to the observers. `again` is the request that follows it."""
+        """Count a finished run and report it to the observers. `again` is the object's next request, if any."""
         started = request.started
         gave_up = report.outcome is Outcome.FAILURE and (again is None or not again.in_backoff)
         self.stats.count_run(report, started - request.due, now - started, gave_up=gave_up)
         self._observer.on_run(request.key, self.name, request.attempt, request.triggers, report)
 
     def make_run(self, raw: Raw, request: Request, reason: DeleteReason | None) -> Run:
-        """Create the `Run` for a handler call. Raises `CancelledError` if leadership is not held."""
+        """Create the `Run` for a handler call. Raises `CancelledError` if this replica is no longer the leader."""
         lead = self._runtime.lead
         if lead.is_elected and not lead.is_held:
             raise asyncio.CancelledError  # the process was suspended while this request awaited a response
@@ -494,13 +494,17 @@ class Controller:
         return any(controller.wants(raw) for controller in self._shared.controllers)
 
     def attached(self, raw: Raw) -> list[str]:
-        """Return the finalizers that this installation attached to an object, according to its `managedFields`."""
+        """Return the finalizers that this operator installation attached to an object, according to `managedFields`."""
         shared = self._shared
         managers = [controller.finalizer_manager for controller in shared.controllers]
         return attached_by(managers, [one.name for one in shared.finalizers.of(raw)], raw, shared.resource.now)
 
     async def may_finalize(self, raw: Raw) -> bool:
-        """Return whether the finalizers on an unselected object belong to this installation. Raises `ApiError`."""
+        """
+        Return whether this operator installation attached the finalizers of an object that no selector matches.
+
+        Raises `ApiError` if the object can't be read.
+        """
         uid, kept = identity(raw), self._shared.kept
         if self.is_selected(raw) or kept.get(uid):
             return True
@@ -514,11 +518,11 @@ class Controller:
         return is_attached
 
     async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
-        """Call our finalizers on an object, or `only` these, and remove them."""
+        """Call and remove our finalizers on an object. `only` restricts this to the named finalizers."""
         return await self._reconciler.finalize(raw, request, only)
 
     def schedule(self, uid: str, after: float, trigger: Trigger, *, afresh: bool = False) -> bool:
-        """Queue a run of a cached object, with `afresh` regardless of its backoff. Return whether it was accepted."""
+        """Queue a run of a cached object, and return whether it was accepted. `afresh` bypasses the retry backoff."""
         raw = self.store.get(uid)
         if raw is None or not self.view.matches(raw) or not self.is_ours(raw):
             return False

@@ -64,7 +64,7 @@ class DeleteQueueOwner(Protocol):
 
 
 class DeleteQueue:
-    """Hold the pending calls of one controller's delete handler."""
+    """Queue and run the pending calls of one controller's delete handler."""
 
     def __init__(
         self,
@@ -117,12 +117,14 @@ class DeleteQueue:
             self._queue.queue.cancel(uid)
 
     def drop_all(self) -> None:
-        """Drop all pending calls, because the new leader makes its own."""
+        """Drop all pending delete handler calls, because this replica is no longer the leader."""
         for uid in list(self._pending):
             self._drop(uid)
 
     def let_go(self, is_ours: Callable[[Raw], bool]) -> None:
-        """Drop the calls for objects that another replica now owns. Unlike finalizers, such calls can be lost."""
+        """
+        Drop the delete handler calls for objects that another replica now owns. They are best effort, and may be lost.
+        """
         for request in list(self._queue.queue.waiting()):
             if request.body is not None and not is_ours(request.body):
                 self._queue.queue.cancel(request.key)
@@ -196,7 +198,7 @@ class DeleteQueue:
         return True
 
     def _gives_up(self, body: Raw, call: _PendingCall, error: ApiError) -> bool:
-        """Count a failed check, and return whether to stop checking."""
+        """Count a failed check of whether the object still exists, and return whether to stop checking."""
         call.failed_checks += 1
         if call.failed_checks < _MAX_CHECKS:
             return False

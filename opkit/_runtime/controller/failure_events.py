@@ -69,7 +69,7 @@ class Failures:
 
 
 def _is_event(raw: Raw) -> bool:
-    """Return whether an object is itself an Event. An Event about it would be the next object to fail."""
+    """Return whether an object is itself an Event. Posting a failure Event about an Event could loop forever."""
     return raw.get("kind") == "Event" and str(raw.get("apiVersion")).partition("/")[0] in ("v1", "events.k8s.io")
 
 

@@ -26,7 +26,7 @@ _REMEMBERED = 10_000
 
 
 class Cleanups:
-    """Record the finished cleanups of each object, for all API versions of a kind."""
+    """Record which finalizer handlers have succeeded for each object, across all API versions of a kind."""
 
     def __init__(self) -> None:
         self.succeeded: set[tuple[str, str]] = set()
@@ -109,16 +109,16 @@ class Finalizers:
         return left if left is not None and (finalizers(left) or not is_deleting(left)) else None
 
     def has_succeeded(self, raw: Raw, name: str) -> bool:
-        """Return whether a cleanup has succeeded, so that only its finalizer remains to be removed."""
+        """Return whether a finalizer's handler has already succeeded for an object, so that it need not run again."""
         return self._cleanups.is_done(raw, name)
 
     async def strip(self, raw: Raw, manager: str, only: Collection[str] | None = None) -> None:
-        """Remove our finalizers, or `only` these, without calling them. Raises `ApiError`."""
+        """Remove our finalizers (or those named in `only`) without calling their handlers. Raises `ApiError`."""
         body: Raw | None = raw
         for finalizer in self.of(raw):
             if body is not None and (only is None or finalizer.name in only):
                 body = await self.detach(body, finalizer.name, manager)
 
     def removals(self) -> Sequence[asyncio.Task[Raw | None]]:
-        """Return the removals in progress."""
+        """Return the tasks of the finalizer removals in progress."""
         return tuple(self._removals)

@@ -15,7 +15,9 @@ _MAX_REPORTED = 1_000
 
 
 def attached_by(managers: Collection[str], names: Iterable[str], raw: Raw, resource: Resource) -> list[str]:
-    """Return the finalizers that one of these field managers attached. Log the others if they block a deletion."""
+    """
+    Return the finalizers in `names` that one of `managers` attached. Warn about the rest if they block a deletion.
+    """
     attached = []
     for name in names:
         if not managers_of_finalizer(raw, name).isdisjoint(managers):
@@ -41,7 +43,7 @@ class UnknownFinalizers:
         self._reported: set[str] = set()
 
     def check(self, raw: Raw, resource: Resource) -> None:
-        """Log each such finalizer on an object that is being deleted, once per finalizer name."""
+        """Warn about each undeclared finalizer in our domains that blocks an object's deletion, once per name."""
         domains = {name.partition("/")[0] for name in self.declared}
         if "." in resource.group and not resource.group.endswith(".k8s.io"):
             domains.add(resource.group)

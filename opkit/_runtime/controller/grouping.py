@@ -20,19 +20,23 @@ Naming = tuple[str, str, str | None]
 
 
 def naming_of(selector: ResourceSelector, resource: Resource) -> Naming:
-    """Return the grouping key of a selector. The core group has only one version, so its version is ignored."""
+    """
+    Return the key that groups declarations of one resource: group, plural, and the version if it was named.
+
+    The core group has only one version, so its version is ignored.
+    """
     return (*resource.kind_key, selector.version if resource.group else None)
 
 
 def means(selector: ResourceSelector, naming: Naming, resource: Resource) -> bool:
-    """Return whether a selector refers to this resource under this grouping key."""
+    """Return whether a selector matches `resource`, and has the group, plural and declared version in `naming`."""
     return naming_of(selector, resource) == naming and dataclasses.replace(selector, version=resource.version).matches(
         resource
     )
 
 
 class WatchedVersions:
-    """Present several served versions of one kind to the writer as one, because a write affects all of them."""
+    """Combine the caches of several API versions of one kind for the writer, because a write affects all versions."""
 
     def __init__(self, members: Sequence[WatchedResource]) -> None:
         self._members = members

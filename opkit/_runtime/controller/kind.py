@@ -1,8 +1,8 @@
 """
-Hold the state that all API versions of a resource share.
+Store the state that all API versions of a resource share.
 
-An object has one lock, one decision log and one memo, regardless of the version through which it is watched. A cleanup
-that finished in one version counts for all.
+An object has one lock, one decision log and one memo, regardless of the version through which it is watched. A
+finalizer that has succeeded in one version counts for all.
 """
 
 from __future__ import annotations
@@ -30,7 +30,9 @@ class KindVersion(Protocol):
 
 
 class Kind:
-    """Hold the coordinator, decision log, memos and cleanups of one kind."""
+    """
+    Store the state that the API versions of one kind share: coordinator, decision log, memos and finalizer results.
+    """
 
     def __init__(self, runtime: Runtime) -> None:
         settings = runtime.settings
@@ -55,7 +57,7 @@ class Kind:
         self._members.append(member)
 
     def forget(self, uid: str, name: str) -> None:
-        """Drop the state of an object that no store holds any more, except for its decision log."""
+        """Drop the state of an object that is no longer in any cache, except for its decision log."""
         if any(uid in store for store in self._stores()):
             return
         self.cleanups.forget(uid)

@@ -51,17 +51,17 @@ class ReconcilerOwner(Protocol):
     def secondaries(self) -> SecondariesPreparer: ...
 
     async def may_finalize(self, raw: Raw) -> bool:
-        """Return whether the finalizers on an unselected object belong to this installation. Raises `ApiError`."""
+        """Return whether this operator installation attached an unselected object's finalizers. Raises `ApiError`."""
 
     def make_run(self, raw: Raw, request: Request, reason: DeleteReason | None) -> Run:
-        """Create the `Run` for a handler call. Raises `CancelledError` if leadership is not held."""
+        """Create the `Run` for a handler call. Raises `CancelledError` if this replica is no longer the leader."""
 
     def is_wanted(self, raw: Raw) -> bool:
         """Return whether any controller of the resource handles an object."""
 
 
 class Interrupts(Protocol):
-    """Report the cancellations that the coordinator requested."""
+    """Distinguish the cancellations that opkit requested from those that a handler caused."""
 
     def is_cancelling(self, key: str) -> bool:
         """Return whether opkit, and not the handler itself, is cancelling the run with this key."""
@@ -69,7 +69,7 @@ class Interrupts(Protocol):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Steps:
-    """Hold the handlers and options of a reconciler."""
+    """Group the handlers and options of a reconciler."""
 
     reconcile: Handler
     delete: Handler | None
@@ -177,7 +177,7 @@ class Reconciler:
             return await self._call(self._steps.delete, request.body, request, reason)
 
     async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
-        """Call our finalizers, or `only` these, in order. Remove each one as soon as it has finished."""
+        """Call our finalizers (or those named in `only`) in order, and remove each as soon as it has finished."""
         report = skipped("being deleted, and has none of our finalizers")
         for finalizer in self._finalizers.of(raw):
             if only is not None and finalizer.name not in only:

@@ -37,7 +37,7 @@ class RetryPolicy:
     resync: float | None
 
     def after(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
-        """Return the request that follows a run, or `None`."""
+        """Return the retry, requeue or resync request to schedule after a run, or `None`."""
         if report.refused_by:
             return self._resync(request, now, rng)  # so that `when=` is evaluated again
         if report.outcome in (Outcome.CANCELLED, Outcome.SKIPPED):
@@ -128,7 +128,7 @@ def _requested_delay(report: Report, rng: random.Random) -> float | None:
 
 
 def _back_to_backoff(request: Request, retry_due: float) -> Request:
-    """Restore the original retry after a run that an event had brought forward has failed."""
+    """Reschedule the original retry, after an event triggered a run during the backoff and that run failed too."""
     again = _request(request, retry_due, Trigger.RETRY)
     again.attempt, again.overtaken = request.attempt, True
     return again

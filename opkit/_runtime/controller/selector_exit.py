@@ -39,17 +39,17 @@ class SelectorExitOwner(Protocol):
         """Return whether any controller of the resource handles an object."""
 
     def is_ours(self, raw: Raw) -> bool:
-        """Return whether this replica owns an object. Without sharding, it owns all."""
+        """Return whether an object is in this replica's shards. This is always true without sharding."""
 
     def attached(self, raw: Raw) -> list[str]:
-        """Return the finalizers that this installation attached to an object."""
+        """Return the finalizers that this operator installation attached to an object."""
 
     async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
-        """Call our finalizers on an object, or `only` these, and remove them."""
+        """Call and remove our finalizers on an object. `only` restricts this to the named finalizers."""
 
 
 class SelectorExit:
-    """Release the objects of one resource that have left all selectors."""
+    """Remove our finalizers from the objects of one resource that no longer match any controller's selector."""
 
     def __init__(
         self,
@@ -70,17 +70,24 @@ class SelectorExit:
         self._queue = ControllerQueue(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
         coordinator.join(self._queue)
         self._terminating: set[str] = set()
-        """The queued objects (UID) whose deletion began while they were selected."""
+        """The UIDs of the queued objects whose deletion began while a selector still matched them."""
 
     def note(self, body: Raw, *, was_selected: bool = True, was_deleting: bool = False) -> None:
-        """Check an unselected object. Unless it `was_selected` here, it may belong to another installation."""
+        """
+        Queue the removal of our finalizers from an object that no selector matches.
+
+        Without `was_selected`, the object may belong to another installation of the operator, so only the finalizers
+        that this installation attached are removed.
+        """
         if self._finalizers.of(body) and self._policy is not OnLeave.KEEP and self._controller.is_ours(body):
             if was_deleting:
                 self._terminating.add(identity(body))
             self._add(identity(body), body, was_selected)
 
     def sweep(self, namespace: str | None) -> None:
-        """Queue a search for objects that left unobserved, in one namespace or in all."""
+        """
+        Queue a search for objects that stopped matching the selectors while unwatched, in one namespace or in all.
+        """
         if self._finalizers.declared and self._policy is not OnLeave.KEEP:
             self._add(f"{_SWEEP}{namespace or ''}", {}, False)
 
@@ -125,8 +132,9 @@ class SelectorExit:
         is_pending = request.key in self._terminating
         if is_pending and self._runtime.queue_client is not None:
             logger.warning(
-                "%s left its selector during its deletion, so no worker can finish its finalizers. Make it match the "
-                "selector again, or skip the cleanup and remove them with kubectl edit.",
+                "%s left its selector during its deletion, so no shared-queue worker can finish its "
+                "finalizers. Make it match the selector again, or skip the cleanup and remove them with "
+                "kubectl edit.",
                 reference(raw),
             )
             return None

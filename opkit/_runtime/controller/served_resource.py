@@ -2,7 +2,7 @@
 Connect the stores of one resource to its controllers.
 
 Watch events and the operator's own writes are applied to the stores, one per watch selector. The resulting changes go
-to the controllers, and to the dependents that watch the resource as a secondary one. Cached objects and queued requests
+to the resource's controllers, and to those that watch it as a secondary resource. Cached objects and queued requests
 survive a change of the served API version. The manager owns the watches themselves.
 """
 
@@ -41,7 +41,7 @@ class DependentsListener(Protocol):
 
     @property
     def owner(self) -> str | None:
-        """Return the owning kind, or `None` if a mapper is used instead of owner references."""
+        """Return the primary kind that owner references point to, or `None` if a mapper function is used instead."""
 
     def adopt(self) -> None:
         """Index the objects that are already cached."""
@@ -53,14 +53,16 @@ class DependentsListener(Protocol):
         """Drop an object that was evicted from the cache but still exists."""
 
     def track(self, raw: Raw, is_late: bool) -> None:
-        """Track an object that a handler has read or written. With `is_late`, a list ended during that request."""
+        """
+        Track an object that a handler has read or written. `is_late` means that a relist ended during that API call.
+        """
 
     def end_list(self, namespace: str | None) -> None:
-        """Handle the end of a list of one namespace, or of all."""
+        """Handle the end of a list of one namespace, or of all namespaces if `namespace` is `None`."""
 
 
 class ServedResource:
-    """Serve one resource as a primary resource, a secondary resource, or both."""
+    """Manage the caches and controllers of one watched resource, which may be primary, secondary or both."""
 
     def __init__(self, resource: Resource, plans: Sequence[ResourcePlan], runtime: Runtime, kind: Kind) -> None:
         self.served_as = ServedAs(resource)
@@ -95,15 +97,15 @@ class ServedResource:
 
     @property
     def resource(self) -> Resource:
-        """Return the resource as it is currently served."""
+        """Return the resource in the API version that is currently watched."""
         return self.served_as.now
 
     def move(self, resource: Resource) -> None:
-        """Switch to another version or definition of the resource. Active runs keep the old one."""
+        """Switch to another API version of the resource, or to its changed CRD. Active runs keep the old one."""
         self.served_as.move(resource)
 
     def follow(self, topology: Topology, *, is_served: bool) -> None:
-        """Record where this resource is served, and which of its secondary resources are."""
+        """Record the namespaces in which this resource is watched, and which of its secondary resources exist."""
         scopes = topology.namespaces if self.resource.namespaced else frozenset({None})
         self.progress.set_scopes(scopes if is_served else frozenset())
         mapped = [one.resource for plan in self.plans for one in plan.secondaries]
@@ -124,7 +126,7 @@ class ServedResource:
         self._readers.setdefault(selector, []).append(controller)
 
     def _watch_of(self, plan: ControllerPlan, alone: bool) -> Selector:
-        """Return the selectors of the watch that serves a controller (guarantees 3.1, 3.2)."""
+        """Return the label and field selectors of the watch that feeds a controller (guarantees 3.1, 3.2)."""
         if plan.field_selector is not None:
             return (None, plan.field_selector)
         settings = self._runtime.settings
@@ -153,16 +155,18 @@ class ServedResource:
         return self._store(EVERYTHING)
 
     def add_dependents(self, dependents: DependentsListener) -> None:
-        """Register a receiver that uses this resource as a secondary resource."""
+        """Register a listener that receives this resource's changes as those of a secondary resource."""
         self._dependents.append(dependents)
         dependents.adopt()
 
     def owners(self) -> set[str | None]:
-        """Return the kinds that use this resource as a secondary resource. `None` stands for a mapper."""
+        """
+        Return the primary kinds that own objects of this resource. The set includes `None` if a mapper watches it.
+        """
         return {one.owner for one in self._dependents}
 
     def scopes(self, namespaces: Iterable[str | None]) -> Iterator[WatchScope]:
-        """Yield the watch scopes that serve this resource in these namespaces."""
+        """Yield one watch scope for each selector of this resource in each of these namespaces."""
         wanted = set(namespaces) if self.resource.namespaced else {None}
         for labels, fields in self.stores:
             for namespace in sorted(wanted, key=str):  # set order varies between processes
@@ -191,7 +195,7 @@ class ServedResource:
             one.end_list(namespace)
 
     def listed(self, scope: WatchScope) -> None:
-        """Handle the complete list of a scope."""
+        """After the first complete list of a scope, search it for unselected objects that still have our finalizers."""
         if self._leaving is not None and scope.namespace not in self._swept:
             # Sweep only once. After that, the watch reports the objects that leave.
             self._swept.add(scope.namespace)
@@ -280,7 +284,7 @@ class ServedResource:
             self._writing.pop((namespace, name), None)
 
     def track(self, found: Sequence[Raw], since: float) -> None:
-        """Pass objects that a handler has read or written to the dependents, if their namespace is watched."""
+        """Pass objects that a handler has read or written to the secondary-resource listeners, if they are watched."""
         for raw in found if self._dependents else ():
             ends = [self._listed[scope] for scope in {None, metadata(raw).get("namespace")} if scope in self._listed]
             for one in self._dependents if ends else ():
@@ -296,15 +300,15 @@ class ServedResource:
         return any(accepted)
 
     def add_poll(self, poll: Polls) -> None:
-        """Notify a poll whenever an object is first seen or is reconciled."""
+        """Register a poll handler, to be notified whenever an object is first seen or is reconciled."""
         self._shared.polls.append(poll)
 
     def remove_poll(self, poll: Polls) -> None:
-        """Stop notifying a poll."""
+        """Unregister a poll handler."""
         self._shared.polls.remove(poll)
 
     def explain(self, name: str, namespace: str | None) -> list[dict[str, Any]]:
-        """Return the recent decisions about the object that has, or last had, this name."""
+        """Return the decision log (recent events, runs and writes) of the object that has, or last had, this name."""
         namespace = namespace if self.resource.namespaced else None
         raw = self.find(name, namespace)
         if raw is not None:
@@ -348,7 +352,7 @@ class ServedResource:
             self.kind.forget(uid, reference(raw))
 
     def take(self, is_new: Callable[[Raw], bool]) -> None:
-        """Take over the objects that `is_new` selects, and reconcile each as if it were new."""
+        """Take over from another replica the objects that `is_new` selects, and reconcile each as if it were new."""
         for controller in self.controllers:
             controller.secondaries.invalidate()
             for uid in controller.store:
@@ -359,7 +363,7 @@ class ServedResource:
         self._sweep_again()
 
     def _sweep_again(self) -> None:
-        """Repeat the sweeps, because the previous owner may have missed objects that left the selectors."""
+        """Search again for unselected objects with our finalizers, which the previous replica may have missed."""
         if self._leaving is not None:
             for namespace in self._swept:
                 self._leaving.sweep(namespace)

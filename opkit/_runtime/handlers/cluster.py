@@ -164,7 +164,7 @@ class Handled:
     finalizer_manager: str
 
     def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
-        """Return the handled body if it has this name, so that a write can't reach a recreated object."""
+        """Return the handled object's body if the arguments name it, so that a write can be pinned to its UID."""
         meta = metadata(self.raw)
         is_meant = resource.kind_key == self.resource.kind_key and (name, namespace) == (
             meta.get("name"),
@@ -217,7 +217,9 @@ class Cluster:
     def get(self, resource: ResourceName, name: str, namespace: str | None = None) -> Coroutine[Any, Any, Body]: ...
 
     def get(self, resource: AnyResource, name: str, namespace: str | None = None) -> Coroutine[Any, Any, Any]:
-        """Get the current object from the server, as an object of the class if one is given. Raises `NotFound`."""
+        """
+        Get an object from the API server. If `resource` is a typed class, return an instance of it. Raises `NotFound`.
+        """
         # Record the call now, not when it is awaited, to detect a forgotten `await`.
         return self._calls.note("get", self._get(resource, name, namespace))
 
@@ -514,7 +516,9 @@ class Cluster:
             return Body.of(await self._request(resource, send))
 
     async def _request(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T:
-        """Send a request for a resource. Retry once if discovery shows that the resource is now served differently."""
+        """
+        Send a request for a resource. After a 404, retry once if discovery shows that its version or CRD has changed.
+        """
         target = await self._resolve(resource)
         try:
             return await request(target)
@@ -571,7 +575,11 @@ def _given(resource: AnyResource, raw: Raw) -> Any:
 
 @contextlib.contextmanager
 def _known_path() -> Iterator[None]:
-    """Keep a 404 for an unknown URL path, as from a proxy or a starting server, from passing as a missing object."""
+    """
+    Raise a plain `ApiError` for a 404 about an unknown URL path, which must not be mistaken for a missing object.
+
+    A proxy or an API server that is still starting can return such a 404.
+    """
     try:
         yield
     except NotFound as error:
@@ -583,7 +591,11 @@ def _known_path() -> Iterator[None]:
 
 @contextlib.contextmanager
 def _no_own_conflict(payload: Any) -> Iterator[None]:
-    """Report a lost response as such: after a `Conflict`, handlers read the object and make their change again."""
+    """
+    If a retried write conflicts with its own first attempt, raise that attempt's error instead of `Conflict`.
+
+    The first attempt may have succeeded, and after a `Conflict` a handler would make its change a second time.
+    """
     try:
         yield
     except ApiError as error:

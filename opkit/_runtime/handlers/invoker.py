@@ -111,7 +111,9 @@ class Threads:
 
 
 class Pool:
-    """Hold the operator's threads. Handlers have their own pool, so that they never delay polls and probes."""
+    """
+    Own the operator's two thread pools. Object handlers have their own, so that they never delay polls and probes.
+    """
 
     def __init__(self, handlers: int | Callable[[], int]) -> None:
         self.handlers = Threads(handlers, "opkit-handler")
@@ -128,7 +130,7 @@ class Pool:
 
 
 def call_in_thread(function: Callable[..., Any], arguments: dict[str, Any]) -> Any:
-    """Call a synchronous function. Convert the two exceptions that a future can't carry, which would hang the run."""
+    """Call a synchronous function. Wrap `StopIteration` and `GeneratorExit`, which would hang the awaiting task."""
     process = os.getpid()
     try:
         return function(**arguments)
@@ -174,7 +176,7 @@ class Invoker:
         self._runs: set[Run] = set()
         self._kept: dict[Handler, Kept] = {}
         self._needs_loop: set[Handler] = set()
-        """The plain wrappers that have asked for the running loop, for example to create a task."""
+        """The synchronous wrappers of async handlers that need the running loop, and so are not called in a thread."""
 
     async def call(self, handler: Handler, source: Source, timeout: float | None = None) -> Any:
         """
@@ -305,7 +307,7 @@ class Invoker:
 
 
 def _is_outside_coroutines(error: BaseException) -> bool:
-    """Return whether an error was raised before the wrapped function began, so that it can be called again."""
+    """Return whether a wrapper raised an error before its async handler started, so that the call is safe to repeat."""
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     in_thread = itertools.dropwhile(lambda frame: frame.f_code is not call_in_thread.__code__, frames)
     return not any(frame.f_code.co_flags & inspect.CO_COROUTINE for frame in in_thread)

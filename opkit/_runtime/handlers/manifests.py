@@ -43,7 +43,9 @@ def is_eviction(manifest: Raw) -> bool:
 
 
 def encode_string_data(secret: Raw) -> None:
-    """Move `stringData` to `data`. The server records no owner for converted keys, and so never removes them."""
+    """
+    Move a Secret's `stringData` to `data`, because server-side apply never removes keys that came from `stringData`.
+    """
     strings, data = secret.get("stringData"), secret.get("data") or {}
     if not isinstance(strings, dict) or not isinstance(data, dict):
         return

@@ -45,11 +45,11 @@ class Calls:
         """Whether a synchronous function has returned an awaitable, which continues in the event loop."""
 
     def __bool__(self) -> bool:
-        """Return whether any call has not started."""
+        """Return whether any recorded `cluster` call has not been awaited yet."""
         return bool(self._untouched())
 
     def note(self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
-        """Record a call and return its coroutine."""
+        """Record a `cluster` call and return its coroutine."""
         if len(self._made) >= self._many:  # a run may make thousands of calls
             self._made = self._untouched()
             self._many = max(_MANY, 2 * len(self._made))
@@ -76,7 +76,7 @@ Makers = Mapping[str, Callable[[Any], Any]]
 
 
 class Source:
-    """Provide a function's arguments by name, from the given values and from `makers`."""
+    """Provide a handler's arguments by name: the values passed in, and those that `makers` builds on first use."""
 
     makers: ClassVar[Makers] = {}
 
@@ -185,7 +185,9 @@ def _value(one: TypedArgument, source: ObjectSource, made: dict[type[Object], Ob
 
 
 def _whole(found: Object) -> Object:
-    """Validate all parts of a typed object now, so that none raises inside the handler."""
+    """
+    Validate the spec, status and other parts of a typed object now, so that accessing them can't raise in the handler.
+    """
     errors: list[tuple[str, str]] = []
     cause: BaseException | None = None
     for name in found.__opkit_parts__:

@@ -1,4 +1,4 @@
-"""Hold the components that all resources share: clock, random generator, settings, API access and threads."""
+"""Group the components that all resources share: clock, random generator, settings, API access and threads."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Runtime:
-    """Hold the shared components of a running operator."""
+    """Group the shared components of a running operator."""
 
     clock: Clock
     random: random.Random
@@ -58,7 +58,7 @@ class Runtime:
     )
 
     def record(self, write: ClientWrite) -> None:
-        """Pass the write of an injected client to the writer, from any thread."""
+        """Report a write that a handler made through a third-party client to the writer. This is thread-safe."""
         if not self.writer.listeners:
             return  # no handler can call `secondary()`
         run = current_run.get()
@@ -69,7 +69,7 @@ class Runtime:
             self.loop.call_soon_threadsafe(self.flush_client_writes)
 
     def flush_client_writes(self) -> None:
-        """Process the recorded writes of injected clients, in the loop's thread."""
+        """Pass the recorded writes of third-party clients to the writer. Call it in the event loop's thread."""
         while self._client_writes:
             self.writer.record(*self._client_writes.popleft())
 

@@ -62,7 +62,9 @@ class Secondaries:
         group: list[Secondaries],
         runtime: Runtime,
     ) -> None:
-        """Join `group`, which has one member for each controller of the resource."""
+        """
+        Create the provider and add it to `group`, which has one `Secondaries` for each controller of the resource.
+        """
         self._controller = controller
         self._finalizers = finalizers
         self._group = group
@@ -77,7 +79,7 @@ class Secondaries:
         self._unserved: dict[ResourceSelector, str | None] = {}
         """Declared resources without a watch, each with the reason; `None` if the server has no such resource."""
         self._unrefreshed: dict[str, dict[ObjectReader, str]] = {}
-        """The readers that each active run (UID) can't use, with the reason."""
+        """For each active run, by UID: the readers that it can't use, with the reason."""
         self._waiting: dict[str, None] = {}
         if self.is_used:
             runtime.writer.listeners.append(self._on_write)
@@ -87,7 +89,7 @@ class Secondaries:
         self._readers.append(reader)
 
     def follow(self, declared: Iterable[ResourceSelector], topology: Topology) -> None:
-        """Record which of the declared secondary resources are not served."""
+        """Record which of the declared secondary resources the API server does not serve."""
         self._unserved = {one: topology.unresolved.get(one) for one in declared if topology.resource_for(one) is None}
         self.wake()
 
@@ -99,7 +101,7 @@ class Secondaries:
                 member._controller.schedule(uid, 0.0, Trigger.SECONDARY, afresh=True)
 
     def invalidate(self) -> None:
-        """Check the caches against the API server before their next use."""
+        """Make the next `secondary()` call list from the API server, because the caches may be stale."""
         for reader in self._readers:
             reader.invalidate()
 
@@ -111,7 +113,7 @@ class Secondaries:
 
     @contextlib.asynccontextmanager
     async def prepared(self, primary: Raw, *handlers: Handler | None) -> AsyncIterator[None]:
-        """Send the requests that `secondary()` needs for one call of a handler; it can't wait for them itself."""
+        """List the secondary objects that may be stale before calling a handler, because `secondary()` can't do I/O."""
         uid = identity(primary)
         readers = [reader for member in self._visible_to(handlers[0]) for reader in member._readers]
         problems = self._unrefreshed[uid] = {
@@ -147,7 +149,9 @@ class Secondaries:
         return secondary
 
     def _visible_to(self, handler: Handler | None) -> list[Secondaries]:
-        """Return the controllers whose secondary resources a handler can read. A finalizer can read those of all."""
+        """
+        Return the controllers whose secondary resources a handler can read: its own, or all of them for a finalizer.
+        """
         return self._group if handler in self._finalizers else [self]
 
     def _read(self, resource: str | type[Object], primary: Raw, members: list[Secondaries]) -> list[Body]:

@@ -42,7 +42,9 @@ class Memo(dict[str, Any]):
 
 
 class PatchMeta(dict[str, Any]):
-    """Hold the metadata of a patch: a plain dict with kopf's shortcuts, which add nothing until they are written to."""
+    """
+    Represent the metadata of a patch: a dict with kopf's `labels` and `annotations`, which are added on first write.
+    """
 
     @property
     def labels(self) -> dict[str, str | None]:
@@ -119,7 +121,9 @@ class Patch(dict[str, Any]):
         return branch
 
     def _assign(self, part: str, value: Any) -> None:
-        """Assign a dict as it is, or a model's differences from the object."""
+        """
+        Set the patch's spec or status to a dict, or to the fields in which a model differs from the stored object.
+        """
         self._models.pop(part, None)
         if isinstance(value, dict):
             self[part] = value
@@ -141,7 +145,11 @@ class Patch(dict[str, Any]):
         return changes(self._stored.get(part), model, defaults=part == "status")
 
     def _follow_models(self) -> None:
-        """Add the changes made to a model after its assignment, unless its part was replaced or removed since."""
+        """
+        Add to the patch any edits made to a model after it was assigned to `patch.spec` or `patch.status`.
+
+        A spec or status that has since been replaced or removed is skipped.
+        """
         for part, (model, before, branch) in self._models.items():
             if self.get(part, None if before or branch else branch) is branch:
                 _merge_edits(branch, before, self._changes(part, model))
@@ -160,7 +168,7 @@ class Patch(dict[str, Any]):
 
 
 def _merge_edits(patch: dict[str, Any], before: dict[str, Any], after: dict[str, Any]) -> None:
-    """Apply the difference between `before` and `after` to a copy of `before`, whose own edits take precedence."""
+    """Apply the changes from `before` to `after` to `patch`, except for keys that were edited in `patch` itself."""
     for key in {**before, **after}:
         current, old, new = (one.get(key, ...) for one in (patch, before, after))
         if current == old and new is ...:

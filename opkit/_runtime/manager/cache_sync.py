@@ -46,7 +46,7 @@ class CacheSync:
             self._expected[naming, scope] = self._runtime.clock.call_at(due, self.settle, naming, scope)
 
     def settle(self, naming: Naming, scope: WatchScope) -> None:
-        """Stop waiting for a watch whose list has finished, failed or timed out."""
+        """Stop waiting for a watch's initial list, because it has finished, failed or timed out."""
         timer = self._expected.pop((naming, scope), None)
         if timer is not None:
             timer.cancel()
@@ -68,7 +68,7 @@ class CacheSync:
         places: Iterable[tuple[Naming, WatchScope]],
         namespaces: frozenset[str | None],
     ) -> None:
-        """Set the served resources, their watches and the namespaces."""
+        """Update the watched resources, their watches and the namespaces after API discovery."""
         wanted = set(places)
         for place in [place for place in self._expected if place not in wanted]:
             self._expected.pop(place).cancel()
@@ -77,7 +77,9 @@ class CacheSync:
         self._adjust()
 
     def _adjust(self) -> None:
-        """Open the gates that wait for nothing. All versions of a kind share one coordinator, and so its gates."""
+        """
+        Let runs start in the namespaces whose secondary resources are listed. API versions of a kind wait together.
+        """
         closed: dict[int, set[str | None]] = {}
         for primary, served in self._served.items():
             gates = closed.setdefault(id(served.coordinator), set())
@@ -93,7 +95,7 @@ class CacheSync:
             served.coordinator.set_gates(frozenset(closed[id(served.coordinator)]))
 
     def _is_missing(self, primary: Naming, namespace: str | None) -> bool:
-        """Return whether a namespace still waits for a secondary list. `None` waits for all namespaces."""
+        """Return whether a secondary resource is still being listed in `namespace`, or anywhere if that is `None`."""
         return any(
             naming in self._sources.get(primary, ())
             and (None in (namespace, scope.namespace) or scope.namespace == namespace)

@@ -52,7 +52,7 @@ class CachedShards:
         )
 
     def _define(self, served: ServedResource, shard_filter: ShardFilter) -> None:
-        """Update a resource's shard filter from its controllers and dependents."""
+        """Update a resource's shard filter, according to its use as a primary and as a secondary resource."""
         owners = served.owners()
         shards, own = self._slots.shards, {served.resource.kind_name} if served.controllers else set()
         # Only the UID in an owner reference reliably maps a secondary object to a shard.
@@ -68,9 +68,10 @@ class CachedShards:
 
     def adjust(self, busy: frozenset[int] | None = None) -> None:
         """
-        Apply a change of the assigned shards or of the dependents. `busy` are lost shards that still have active runs.
+        Update the caches after the assigned shards or the secondary resources have changed.
 
-        The objects of busy shards stay cached, so that a running handler still finds its children.
+        `busy` are the shards that moved to another replica but still have active runs here. Their objects stay cached,
+        so that a running handler still finds its children.
         """
         self._busy = self._busy if busy is None else busy
         before, nothing = self._wanted, frozenset[int]()
@@ -87,7 +88,7 @@ class CachedShards:
         self.progress()
 
     def _clear(self, served: ServedResource, shard_filter: ShardFilter) -> None:
-        """Evict the objects of lost shards."""
+        """Evict the cached objects of shards that this replica no longer owns."""
         for selector, store in served.stores.items():
             served.let_leave(selector, [uid for uid in store if not shard_filter.keeps(store.get(uid) or {})])
 
@@ -102,7 +103,7 @@ class CachedShards:
         known = {}
         for kind, wanted in self._wanted.items():
             listed = [stream.known for stream in streams if kind in stream.shard_filter.kinds]
-            # A synced shard stays synced, so that a resource that is served later does not block it.
+            # A synced shard stays synced, so that a CRD that is installed later does not block its runs.
             known[kind] = wanted & (before.get(kind, frozenset()) | wanted.intersection(*listed))
         self._slots.known = known
         return known != before

@@ -61,7 +61,7 @@ class ShardHandover:
         self._timer: asyncio.TimerHandle | None = None
 
     def follow(self, status: ElectionStatus, served: Iterable[ServedResource]) -> None:
-        """Release lost shards, take over new ones, and acknowledge the shard map."""
+        """Apply a new shard map: release the shards that moved away, take over new ones, and acknowledge the map."""
         if status.epoch != self._epoch:
             self._epoch, self._acknowledged = status.epoch, None  # nothing is acknowledged yet in a new epoch
         self._status, self._map, self._served = status, status.map, list(served)
@@ -87,7 +87,7 @@ class ShardHandover:
             self._awaited_since = None
 
     def _acknowledge(self) -> None:
-        """Report the lost shards that still have active runs, if they have changed."""
+        """Acknowledge the shard map, listing the reassigned shards that still have active runs here. Skip repeats."""
         if self.cached_shards is not None:
             self.cached_shards.adjust(frozenset(self._kept()))  # this may return some shards to us
         keeps = frozenset(self._kept())
@@ -101,7 +101,7 @@ class ShardHandover:
             self._timer = None
 
     def _kept(self) -> Iterator[int]:
-        """Yield the lost shards that still have active runs."""
+        """Yield the shards that moved to another replica but still have active runs here."""
         for served in self._served:
             for raw, task in served.foreign_runs():
                 if task not in self._foreign:
@@ -110,13 +110,15 @@ class ShardHandover:
                 yield self.shares.slot(raw)
 
     def _end(self, served: ServedResource, uid: str, task: asyncio.Task[None]) -> None:
-        """Drop the follow-up work of a finished run in a lost shard."""
+        """Handle the end of a run whose shard moved to another replica: drop its retries, and acknowledge again."""
         self._foreign.discard(task)
         served.let_go([uid])
         self._acknowledge()
 
     def _hurry(self) -> None:
-        """Cancel the runs in lost shards after the grace period. Threads can only be waited for."""
+        """
+        Cancel the runs of reassigned shards once the grace period is over. Handlers in threads can't be interrupted.
+        """
         self._timer = self._clock.call_at(self._clock.now() + _REMINDER, self._hurry)
         for served in self._served:
             for name in served.cancel_foreign_runs():

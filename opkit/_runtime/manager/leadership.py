@@ -67,7 +67,8 @@ class LeadershipManager:
         """
         Receive an election status, from any thread.
 
-        Its expiry time applies immediately. Any other change is processed in the operator's event loop.
+        The status's leadership expiry time applies immediately. Any other change is processed in the operator's event
+        loop.
         """
         self.lead.extend(status.epoch, status.valid_until)
         before, self._latest_status = self._latest_status, status
@@ -93,7 +94,7 @@ class LeadershipManager:
                 elif self.sharing is None:
                     self._log(logging.INFO, "Acquired leader lease as %s.", status.identity)
                 else:
-                    self._log(logging.INFO, "Joined the shard ring as %s.", status.identity)
+                    self._log(logging.INFO, "Joined the sharded replicas as %s.", status.identity)
                 self.gain(status.epoch, status.term)
             elif self._is_in_doubt:
                 self._log(logging.INFO, "Renewed the Lease; resuming work.")
@@ -235,7 +236,7 @@ class LeadershipManager:
             served.coordinator.interrupt()
 
     def unpause(self) -> None:
-        """Resume after `pause`, provided that no other replica has worked in between."""
+        """Resume after `pause`. The caller must ensure that no other replica was the leader in between."""
         self.lead.resume()
         for served in self._watches or ():
             served.coordinator.wake()
@@ -247,7 +248,7 @@ class LeadershipManager:
                 served.reconcile_all()
 
     def cancel(self, resource: str, uid: str) -> None:
-        """Cancel the run of an object that another worker may have claimed."""
+        """Cancel an object's run, because its shared-queue claim was lost and another worker may be reconciling it."""
         for served in self._watches or ():
             if served.resource.kind_name == resource and served.coordinator.is_running(uid):
                 served.coordinator.cancel_runs([uid])

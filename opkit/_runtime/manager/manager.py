@@ -51,7 +51,7 @@ _activity_logger = logging.getLogger("opkit.activities")
 
 _PAUSE = 1.0
 
-# Below the timeout of the generated liveness probe: a restart does not cure a probe whose dependency hangs.
+# Below the generated liveness probe's timeout, so that a user's probe that hangs does not get the pod restarted.
 _PROBE_TIMEOUT = 2.0
 
 
@@ -172,7 +172,7 @@ class Stop:
         """
         Await `work` and return its result. Raises `Stopped` if it had to be cancelled.
 
-        Once shutdown is requested, the work gets the rest of the grace period, but `at_least` this many seconds.
+        Once shutdown is requested, the work gets the rest of the grace period, or `at_least` seconds if that is longer.
         """
         task = asyncio.get_running_loop().create_task(work, name=what)
         stop = asyncio.get_running_loop().create_task(self._requested.wait(), name="stop signal")
@@ -193,7 +193,7 @@ class Stop:
 
     async def end(self, tasks: Sequence[asyncio.Task[Any]], at_least: float = _CANCEL_TIMEOUT) -> None:
         """
-        Wait for tasks during the rest of the grace period, but `at_least` this many seconds.
+        Wait for tasks during the rest of the grace period, or for `at_least` seconds if that is longer.
 
         Tasks that take longer are logged and cancelled, even if they are cleaning up after an earlier cancellation.
         """

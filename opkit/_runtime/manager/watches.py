@@ -2,7 +2,7 @@
 Start and stop watches as resources and namespaces appear and disappear.
 
 When a resource or namespace disappears, its watches stop and its objects count as deleted (guarantee 1.15). When a
-resource changes its served version or definition, its cached objects are kept (guarantee 14.1).
+resource's API version or CRD changes, its cached objects are kept (guarantee 14.1).
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _Place = tuple[Naming, WatchScope]
 
 
 class Watches:
-    """Manage an operator's watches and the resources that they serve."""
+    """Manage an operator's watches, and the caches and controllers of each watched resource."""
 
     def __init__(
         self,
@@ -62,7 +62,7 @@ class Watches:
         cached_shards: CachedShards | None = None,
     ) -> None:
         """
-        Create the watches. `on_listed` receives the kinds with controllers whenever all caches are synced.
+        Create the watches. Whenever all caches are synced, `on_listed` is called with the kinds that have controllers.
 
         `cached_shards` limits the caches to this replica's shards; with `None`, all objects are cached.
         """
@@ -84,14 +84,16 @@ class Watches:
         self._announced = False
         self._on_listed = on_listed
         self._reads = runtime.settings.queue.role is Role.WORK
-        """Whether this is a worker, which watches nothing and reads each object for its run."""
+        """Whether this is a shared-queue worker, which has no watches and reads each object from the API server."""
         self._cached_shards = cached_shards
         if cached_shards is not None:
             cached_shards.streams = self.streams
         self._backoff = Backoff(runtime.settings.watch.reconnect_backoff, runtime.random.random)
 
     def get(self, resource: Resource) -> WatchedResource | None:
-        """Return the caches that a write to this resource affects: those of its version, or else of its kind."""
+        """
+        Return the caches that a write to this resource affects: those of the same API version, or else of any version.
+        """
         try:
             return self._found[resource]  # cached, because each write looks it up several times
         except KeyError:
@@ -104,7 +106,7 @@ class Watches:
         return found[0] if len(found) == 1 else WatchedVersions(found) if found else None
 
     def find(self, selector: ResourceSelector) -> ServedResource | None:
-        """Return the served resource that a selector names, preferring one with controllers."""
+        """Return the watched resource that a selector names, preferring one with controllers."""
         served = list(self._served.values())
         found = selector.select({one.resource for one in served})
         meant = [one for one in served if found and one.resource == found[0]]
@@ -172,7 +174,7 @@ class Watches:
                 self._announce()
 
     async def _adjust(self, topology: Topology) -> None:
-        """Start, move and stop watches to match a discovered topology."""
+        """Start, update and stop watches to match the resources and namespaces that API discovery found."""
         # The lookup results may change with the topology.
         self._found.clear()
         resources = self._resources(topology)
@@ -198,13 +200,13 @@ class Watches:
         self._adjust_polls({} if self._reads else resources)
 
     def _resources(self, topology: Topology) -> dict[Naming, Resource]:
-        """Return the served resources by grouping key, in a deterministic order."""
+        """Return the declared resources that the API server serves, by group, plural and declared version, sorted."""
         claims = [(one, resource) for one in self._plan.named_resources() if (resource := topology.resource_for(one))]
         claims.sort(key=lambda claim: (str(claim[1]), str(claim[0])))
         return {naming_of(selector, resource): resource for selector, resource in claims}
 
     def _serve(self, naming: Naming, resource: Resource) -> None:
-        """Create the `ServedResource` of a new resource, or update it if its version or definition has changed."""
+        """Create the `ServedResource` of a new resource, or update it if its API version or CRD has changed."""
         served = self._served.get(naming)
         if served is None:
             plans = [plan for plan in self._plan.resources if means(plan.resource, naming, resource)]
@@ -217,7 +219,7 @@ class Watches:
             served.move(resource)
 
     def _relate(self, topology: Topology) -> None:
-        """Link each served primary resource to its served secondary resources."""
+        """Link each primary resource to those of its secondary resources that the API server serves."""
 
         def served_for(selector: ResourceSelector) -> ServedResource | None:
             resource = topology.resource_for(selector)
@@ -235,7 +237,7 @@ class Watches:
                     self._gates.add_source(naming, source)
 
     def _adjust_polls(self, resources: dict[Naming, Resource]) -> None:
-        """Start the polls of served resources, and stop the others."""
+        """Start the poll handlers of these resources, and stop those of any other resource."""
         for key in [key for key in self._polls if key[0] not in resources]:
             poller, task = self._polls.pop(key)
             self._served[key[0]].remove_poll(poller)
@@ -314,7 +316,8 @@ class Watches:
         """
         Stop watches and wait for them to end.
 
-        Their objects count as deleted, unless a watch of another API version takes over the same scope.
+        Their objects count as deleted, unless a watch of another API version continues with the same namespace and
+        selectors.
         """
         tasks = []
         for place in list(places):

@@ -1,5 +1,5 @@
 """
-Record the recent decisions about each object, for `opkit explain`.
+Record each object's recent *decisions* for `opkit explain`: filter results, queued requests, runs and writes.
 
 Each decision is stored as a tuple, which is cheap enough for every event, and is rendered only on request. Bodies are
 never kept.
@@ -18,7 +18,7 @@ from opkit._registry.predicates.defaults import ignored_parts
 from opkit._runtime.observers.observer import Observer, Write
 
 KEPT = 50
-"""The number of decisions kept per object (guarantee 15.1)."""
+"""The number of log entries kept per object (guarantee 15.1)."""
 
 _FULL = KEPT + 10  # trim in batches, not after every decision
 
@@ -26,7 +26,7 @@ _CHANGES = 5
 """The number of updates by other clients that are always kept. Retries would push them out within minutes."""
 
 _GONE = 200
-"""The number of most recently deleted objects per kind whose decisions are kept."""
+"""The number of most recently deleted objects per kind whose logs are kept."""
 
 # The field names of each kind of decision, which follow (at, kind) in its tuple.
 _FIELDS: dict[str, tuple[str, ...]] = {
@@ -43,7 +43,7 @@ Decision = tuple[Any, ...]
 
 
 class DecisionLog(Observer):
-    """Record the decisions about the objects of one kind."""
+    """Log the recent events, requests, runs and writes of each object of one kind."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
@@ -86,7 +86,7 @@ class DecisionLog(Observer):
             self._note(uid, "dropped", controller, report.why)
             return
         run = report.subject.run if report.subject is not None else 0
-        # A delete handler runs after its object was closed.
+        # A delete handler runs after its object's log has moved to `_gone`.
         decisions = self._decisions.get(uid) or self._gone.get(uid)
         if decisions is not None:
             decisions.append(
@@ -128,7 +128,7 @@ class DecisionLog(Observer):
         self._decisions.setdefault(uid, [])
 
     def close(self, uid: str, name: str) -> None:
-        """Keep a deleted object's decisions for a while, so that they can be looked up by its name."""
+        """Archive a deleted object's log, so that it can still be looked up by name for a while."""
         decisions = self._decisions.pop(uid, None)
         if decisions is None:
             return
@@ -139,15 +139,15 @@ class DecisionLog(Observer):
             self._names_of_gone = {name: uid for name, uid in self._names_of_gone.items() if uid in self._gone}
 
     def explain_gone(self, name: str) -> list[dict[str, Any]]:
-        """Return the recent decisions about the last deleted object with this `namespace/name`."""
+        """Return the log entries of the last deleted object with this `namespace/name`."""
         return self.explain(self._names_of_gone.get(name, ""))
 
     def gone(self) -> list[str]:
-        """Return the names of the deleted objects whose decisions are kept."""
+        """Return the names of the deleted objects whose logs are still kept."""
         return list(self._names_of_gone)
 
     def explain(self, uid: str) -> list[dict[str, Any]]:
-        """Return the recent decisions about an object as dicts, oldest first. `at` is in monotonic seconds."""
+        """Return an object's recent log entries as dicts, oldest first. `at` is in monotonic seconds."""
         decisions = list(self._decisions.get(uid) or self._gone.get(uid) or ())
         _cut(decisions)
         return [_render(decision) for decision in decisions]
@@ -158,7 +158,7 @@ class DecisionLog(Observer):
 
 
 def _cut(decisions: list[Decision]) -> None:
-    """Trim a log to its latest decisions, but keep the latest updates by other clients even if they are older."""
+    """Trim a log to its latest entries, but keep the latest updates by other clients even if they are older."""
     begin = len(decisions) - KEPT
     if begin <= 0:
         return
@@ -171,7 +171,7 @@ def _cut(decisions: list[Decision]) -> None:
 
 
 def _is_change(decision: Decision) -> bool:
-    """Return whether a decision is about an update by another client."""
+    """Return whether a log entry records an update by another client."""
     return bool(decision[1] == "event" and decision[2] == "UPDATED" and decision[5] != "write-echo")
 
 

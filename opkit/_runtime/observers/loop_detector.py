@@ -27,7 +27,7 @@ _NOISE = frozenset({"metadata.resourceVersion", "metadata.managedFields"})
 
 @dataclasses.dataclass(slots=True)
 class _Trail:
-    """Hold the times and changed paths of an object's updates in the last minute, within one generation."""
+    """Record the times and changed paths of an object's updates in the last minute, within one generation."""
 
     seen: collections.deque[tuple[float, tuple[str, ...]]]
     warned: float | None = None
@@ -41,7 +41,7 @@ class LoopDetector:
         self._first: dict[str, tuple[int | None, float]] = {}
         self._trails: dict[str, _Trail] = {}
         self.repeated = 0
-        """The total number of such updates that did not change the generation."""
+        """The total number of updates during or right after a run that did not change the generation."""
 
     def note(self, uid: str, new: Raw, old: Raw) -> list[str] | None:
         """

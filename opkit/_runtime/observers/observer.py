@@ -84,18 +84,20 @@ class Observer:
         return getattr(getattr(self, method), "__func__", None) is not getattr(Observer, method)
 
     def on_event(self, uid: str, type: str, controller: str, accepted: bool, by: str) -> None:
-        """Observe a controller's filter decision about a change. If it was not accepted, `by` names the filter."""
+        """Observe whether a controller's filters accepted a change. If they did not, `by` names the filter."""
 
     def on_refusal(self, refusal: Refusal) -> None:
         """Observe a change that was filtered out."""
 
     def on_ignored(self, uid: str, new: Raw, old: Raw) -> None:
-        """Observe the bodies of the update in the preceding `on_event`, which the default filters rejected."""
+        """
+        Observe the new and old body of an update that the default filters rejected. This follows its `on_event` call.
+        """
 
     def on_request(
         self, uid: str, controller: str, triggers: frozenset[Trigger], added: str, due_in: float, attempt: int
     ) -> None:
-        """Observe a request being passed to the queue. `added` is the result."""
+        """Observe a request being passed to the queue. `added` says whether it was queued, merged or rejected."""
 
     def on_call(self, call: Call) -> None:
         """Observe the start of a handler call. Its outcome is filled into `call` when it ends."""

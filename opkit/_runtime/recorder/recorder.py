@@ -47,7 +47,7 @@ class EventOccurrence:
     """Describe one occurrence of an Event. Identical occurrences are counted in one series."""
 
     about: Raw
-    """The reference to the object."""
+    """The reference to the object that the Event is about."""
     uid: str
     type: str
     reason: str
@@ -175,7 +175,7 @@ class Series:
     refusals: int = 0
     """The number of consecutive failed writes."""
     is_combined: bool = False
-    """Whether the messages differ."""
+    """Whether the series combines similar events with different messages."""
     key: tuple[str, ...] = ()
 
 
@@ -213,7 +213,7 @@ class SeriesIndex:
         return series
 
     def settle(self, series: Series) -> None:
-        """Mark a series as fully written, so that it can be evicted."""
+        """Mark a series as fully written to the API server, so that the index may evict it."""
         if self._unwritten.pop(series.key, None) is not None:
             self._written.note(series.key, series)
 
@@ -236,7 +236,7 @@ class SeriesIndex:
         return True
 
     def _take_token(self, event: EventOccurrence, now: float) -> bool:
-        """Take a token from the object's bucket, and return whether one was available."""
+        """Take a rate limit token for the event's object and type, and return whether one was available."""
         key = (event.uid, event.type)
         bucket = self._buckets.pop(key, None) or TokenBucket(_BURST, _REFILL)
         self._buckets.note(key, bucket)
@@ -244,7 +244,7 @@ class SeriesIndex:
 
 
 class _Recent(collections.OrderedDict[K, V], Generic[K, V]):
-    """Hold a bounded number of items, evicting the oldest."""
+    """Store a bounded number of items, evicting the oldest."""
 
     def note(self, key: K, value: V) -> None:
         self[key] = value
@@ -258,7 +258,7 @@ _WAITING = 1000
 
 @dataclasses.dataclass(eq=False, slots=True)
 class _ObjectQueue:
-    """Hold the queued series of one object, oldest first."""
+    """Queue the unwritten Event series of one object, oldest first."""
 
     uid: str | None = None
     """The object's UID; `None` for a count update, which needs no ordering."""
@@ -267,7 +267,7 @@ class _ObjectQueue:
 
 
 class SeriesQueue:
-    """Queue series for writing. Take one at a time, then call `finish` or `put_back`."""
+    """Queue Event series for writing. The consumer calls `take`, and then `finish` or `put_back` for that series."""
 
     def __init__(self) -> None:
         self._queues: dict[str, _ObjectQueue] = {}
@@ -289,7 +289,7 @@ class SeriesQueue:
         """
         Queue a new series. If the queue is full, drop another series and return it.
 
-        The dropped one is the oldest of the object with the most series, so that a noisy object can't crowd out others.
+        The object with the most queued series loses its oldest, so that a noisy object can't crowd out others.
         """
         queue = self._queue_of(series)
         queue.waiting.append(series)
@@ -316,7 +316,7 @@ class SeriesQueue:
         heapq.heapify(self._queue)
 
     def finish(self, series: Series, now: float) -> None:
-        """Finish the taken series, and unblock the next one of its object."""
+        """Mark the series from `take` as done, so that the same object's next series can be written."""
         self._taken = None
         queue = self._queues.get(series.event.uid)
         if queue is None:
@@ -327,7 +327,7 @@ class SeriesQueue:
             del self._queues[series.event.uid]
 
     def put_back(self, series: Series, due: float) -> None:
-        """Requeue the taken series for a retry, ahead of its object's other series."""
+        """Requeue the series from `take` for a retry, ahead of the same object's other series."""
         self._taken = None
         queue = self._queue_of(series)
         queue.waiting.appendleft(series)

@@ -72,7 +72,7 @@ class Link:
 
 
 def links_of(primary: ServedResource, served: Callable[[ResourceSelector], ServedResource | None]) -> Iterator[Link]:
-    """Yield the links from a primary resource to each secondary resource that `served` finds."""
+    """Yield a link from each controller of a primary resource to each secondary resource that `served` can resolve."""
     mappers = [one for plan in primary.plans for one in plan.secondaries]
     for controller in primary.controllers:
         for owned in controller.plan.owns:

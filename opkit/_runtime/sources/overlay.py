@@ -1,4 +1,4 @@
-"""Hold the states of secondary objects that are newer than the cache, until their watch catches up."""
+"""Store the states of secondary objects that are newer than the cache, until their watch catches up."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from opkit._runtime.cache.progress import Scope, WatchProgress, version_number
 from opkit._runtime.cache.store import Store
 from opkit._runtime.sources.secondary import Key, Name, name_of
 
-# The response to a delete has no resource version, so tombstones expire by number.
+# A delete response has no resource version that the watch could catch up with, so only the newest tombstones are kept.
 _MAX_TOMBSTONES = 10_000
 
 
 class Overlay:
-    """Index API responses by primary object, and merge them into what a cache returns."""
+    """Store API responses that are newer than the cache, indexed by primary object, and merge them into cache reads."""
 
     def __init__(self, store: Store, progress: WatchProgress) -> None:
         self._store = store
@@ -54,14 +54,19 @@ class Overlay:
             self._deleted.popitem(last=False)
 
     def uids(self, namespace: str | None, name: str | None) -> set[str]:
-        """Return the UIDs of the cached and recorded objects with a namespace and name. `None` matches any."""
+        """
+        Return the UIDs of the cached and overlaid objects with a namespace and name. `None` for either is a wildcard.
+        """
         if name is not None:
             return {identity(raw) for raw in (self._get((namespace, name)), self._store.find(name, namespace)) if raw}
         recorded = [(key, identity(raw)) for entries in self._entries.values() for key, (raw, _) in entries.items()]
         return {uid for key, uid in (*self._store.names().items(), *recorded) if namespace in (None, key[0])}
 
     def merge(self, cached: Iterable[Raw], keys: Iterable[Key]) -> list[Raw]:
-        """Return the objects of the primary object with these keys, given its cached ones."""
+        """
+        Return one primary object's secondary objects: `cached`, updated with newer responses. `keys` identify the
+        primary.
+        """
         found = {
             name_of(raw): raw
             for raw in cached
@@ -72,7 +77,7 @@ class Overlay:
         return [raw for raw in found.values() if identity(raw) not in self._deleted]
 
     def prune(self, scope: Scope) -> None:
-        """Drop the oldest entries of a scope, as far as the cache reflects them."""
+        """Drop a scope's entries, oldest first, up to the first that is still newer than the cache."""
         entries = self._entries.get(scope)
         while entries and not self.is_ahead(entries[name := next(iter(entries))][0]):
             self._remove(scope, name)

@@ -43,7 +43,7 @@ Moment = tuple[float, int]
 
 @dataclasses.dataclass(eq=False, slots=True)
 class PolledValues:
-    """Hold the polled values of one object."""
+    """Track the values that a poll handler returned for one object."""
 
     baseline: Any = _UNKNOWN
     """The baseline: the value at the last run, or the first polled value if there was no run."""
@@ -55,11 +55,16 @@ class PolledValues:
     """Whether a poll has failed, or was in backoff, since the last run."""
 
     def note_run(self, now: Moment, *, is_blind: bool = False) -> None:
-        """Record the end of a run. `is_blind` means that polls are failing, so that none follows immediately."""
+        """
+        Record the end of a run. `is_blind` means that the poll handler is in backoff, and can't set a new baseline now.
+        """
         self.ended, self.failed = now, is_blind
 
     def note_queued(self) -> None:
-        """Make the latest value the baseline, because another worker runs the object and does not report back."""
+        """
+        Make the latest value the baseline, because a shared-queue worker reconciles the object and does not report
+        back.
+        """
         self.baseline = self.polled
 
     def note_failure(self) -> None:
@@ -106,7 +111,7 @@ _EXTRA_SHARE = 0.1
 # The number of extra polls that may follow runs in a burst.
 _EXTRA_BURST = 10
 
-# Maximum seconds that a poll of all objects waits for active runs.
+# Maximum seconds that a poll covering all objects waits for active runs to finish.
 _CALM = 1.0
 
 _MISSING = object()
@@ -117,7 +122,7 @@ _ALL = ""
 
 @dataclasses.dataclass(eq=False, slots=True)
 class _Schedule:
-    """Hold the poll schedule of one object, or of all objects together."""
+    """Store the poll schedule of one object, or of all objects together."""
 
     due: float
     allowance: TokenBucket
@@ -146,7 +151,7 @@ class Poller:
 
     @property
     def error(self) -> str | None:
-        """Return the error of a call that has not succeeded since, if any."""
+        """Return the error of a poll that is currently failing, if any."""
         return next((schedule.error for schedule in self._schedules.values() if schedule.error is not None), None)
 
     async def run(self) -> None:
@@ -184,7 +189,7 @@ class Poller:
             self._request_poll(uid if self._poll.each else _ALL)
 
     def note_run(self, uid: str) -> None:
-        """Poll an object after a run, to set its baseline."""
+        """Poll an object after a run, to get the baseline value that later polls are compared with."""
         values, key = self._polled.get(uid), uid if self._poll.each else _ALL
         if values is not None:
             values.note_run(self._moment(), is_blind=self._schedules[key].failures > 0)
@@ -319,7 +324,7 @@ class Poller:
             self._take(uid, values.get((meta.get("namespace"), str(meta.get("name"))), _MISSING), begun)
 
     def _named(self, result: Mapping[Any, Any]) -> Iterator[tuple[tuple[str | None, str], Any]]:
-        """Yield the values by namespace and name. An invalid key is logged and skipped."""
+        """Yield a poll handler's results, keyed by namespace and name. An invalid key is logged and skipped."""
         for primary, value in result.items():
             try:
                 for key in named(primary, "default", namespaced=self._served.resource.namespaced):

@@ -28,7 +28,7 @@ from opkit.errors import ApiError, NotSynced
 logger = logging.getLogger("opkit.secondary")
 
 _Query = tuple[str | None, str | None]
-"""A namespace and a name to list. `None` matches any."""
+"""A namespace and a name to list. `None` for either is a wildcard."""
 
 
 class SecondaryReader:
@@ -44,13 +44,13 @@ class SecondaryReader:
         self._is_shared = runtime.queue_client is not None
         self._overlay = Overlay(store, progress)
         self._snapshots: dict[str, Overlay] = {}
-        """The list result for each run from a shared queue, by the UID of its primary object."""
+        """With a shared queue: the secondary objects listed for each active run, by the UID of its primary object."""
         self._listed_for: dict[str, list[str | None]] = {}
         """The namespaces that each snapshot covers."""
         self._unknown: dict[str, set[_Query]] = {}
         """Writes with an unknown outcome, by the UID of the primary object whose run sent them."""
         self._stale: set[_Query] = set()
-        """The queries that must be listed before any run uses the cache."""
+        """The namespaces and names that must be listed from the API server before any run uses the cache."""
         self._unwatched: set[Scope] = set()
         """The namespaces outside the watches in which this process has written secondary objects."""
         self._refreshing = asyncio.Lock()
@@ -61,10 +61,12 @@ class SecondaryReader:
         return self._dependents.resource
 
     def read(self, primary: Raw) -> list[Raw]:
-        """Return the objects of a primary object. Raises `NotSynced`."""
+        """Return the secondary objects that belong to a primary object. Raises `NotSynced`."""
         uid, kind = identity(primary), self.resource.kind_name
         if uid in self._unknown:
-            raise NotSynced(f"a write to {kind} failed with an unknown outcome; they are read again for the next run")
+            raise NotSynced(
+                f"a write to {kind} failed with an unknown outcome; they are listed again before the next run"
+            )
         if (snapshot := self._snapshots.get(uid)) is not None:
             return snapshot.merge((), keys_of(primary))
         for namespace in self._namespaces(primary):
@@ -82,7 +84,7 @@ class SecondaryReader:
         return self._is_shared or bool(self._stale) or self._refreshing.locked() or identity(primary) in self._unknown
 
     async def refresh(self, primary: Raw) -> None:
-        """List the objects that the cache may be missing for a run of this object. Raises `ApiError`."""
+        """List from the API server any secondary objects of `primary` that the cache may lack. Raises `ApiError`."""
         uid, namespaces = identity(primary), self._namespaces(primary)
         if self._is_shared:
             snapshot = self._snapshots[uid] = Overlay(Store(), WatchProgress())
@@ -104,7 +106,7 @@ class SecondaryReader:
         self._unknown.pop(uid, None)
 
     def release(self, uid: str) -> None:
-        """Drop the list result of a run that has ended."""
+        """Drop the secondary objects that were listed for a run, after the run has ended."""
         if self._is_shared:
             self._snapshots.pop(uid, None)
             self._listed_for.pop(uid, None)
@@ -119,17 +121,19 @@ class SecondaryReader:
         self._stale.update((scope, None) for scope in self._progress.synced)
 
     def _namespaces(self, primary: Raw) -> list[str | None]:
-        """Return the namespaces that can hold the objects of a primary object."""
+        """Return the namespaces that can contain the secondary objects of a primary object."""
         namespace, scopes = metadata(primary).get("namespace"), self._progress.scopes
         if scopes and namespace and self._dependents.owner is not None and self.resource.namespaced:
             return [namespace]
         if self._is_shared and scopes and None not in scopes:
-            # Workers also get objects from outside their own namespaces.
+            # Shared-queue workers also reconcile objects from outside their configured namespaces.
             scopes |= self._unwatched | ({namespace} if namespace else set())
         return sorted(scopes, key=str)
 
     async def _list(self, query: _Query, overlay: Overlay, primary: Raw | None = None) -> None:
-        """Record the current objects in an overlay; with `primary`, only those that belong to it."""
+        """
+        List secondary objects from the API server into an overlay. With `primary`, keep only those that belong to it.
+        """
         namespace, name = query
         selector = "metadata.name=" + re.sub(r"[\\,=]", r"\\\g<0>", name) if name else None
         scope = WatchScope(self.resource, namespace, field_selector=selector)
@@ -152,7 +156,12 @@ class SecondaryReader:
             overlay.delete(uid)
 
     def on_write(self, write: Write, response: Raw | None, primary: str | None) -> None:
-        """Record the response to a write by the run of a primary object (UID). `None` is an unknown outcome."""
+        """
+        Record a write to a secondary object, so that `secondary()` reflects it before the watch does.
+
+        `response` is `None` if the outcome is unknown. `primary` is the UID of the object whose run sent the write, if
+        any.
+        """
         if not self._is_tracked(write, response, primary):
             return
         if response is None:
@@ -169,7 +178,9 @@ class SecondaryReader:
                 overlay.delete(one)
 
     def _is_tracked(self, write: Write, response: Raw | None, primary: str | None) -> bool:
-        """Return whether a write has to be recorded. Warn about secondary objects that no watch covers."""
+        """
+        Return whether a write affects what `secondary()` returns. Warn about secondary objects that no watch covers.
+        """
         scope = self._progress.scope_of(write.namespace)
         if scope in self._progress.scopes or scope in self._listed_for.get(primary or "", ()):
             return True
@@ -196,15 +207,15 @@ class SecondaryReader:
             overlay.put(raw, self._dependents.related(raw))
 
     def on_synced(self) -> None:
-        """Reconcile the objects that wait for the list."""
+        """Reconcile the primary objects whose handlers got `NotSynced`, now that the list has finished."""
         self._wake()
 
     def on_advanced(self, scope: Scope) -> None:
-        """Drop the responses that the watch has caught up with."""
+        """Drop the stored write responses that the watch has caught up with."""
         self._overlay.prune(scope)
 
     def on_reset(self, scope: Scope) -> None:
-        """Drop all responses of a scope."""
+        """Drop the stored write responses of a scope that is no longer watched or was rolled back."""
         self._overlay.clear(scope)
         if scope not in self._progress.scopes:
             for queries in (self._stale, *self._unknown.values()):

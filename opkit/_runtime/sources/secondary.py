@@ -37,7 +37,7 @@ _WIRE = {ChangeType.ADDED: "ADDED", ChangeType.UPDATED: "MODIFIED", ChangeType.D
 
 
 def owners(resource: Resource) -> Relate:
-    """Return a relation that follows all owner references to a resource, not only the controller reference."""
+    """Return a function that yields the UIDs of an object's owners of this resource, not only of its controller."""
 
     def relate(raw: Raw) -> Iterator[Key]:
         for owner in metadata(raw).get("ownerReferences") or ():
@@ -123,7 +123,7 @@ class Dependents:
         # Index before filtering, because a filtered-out change may still change the owner.
         concerned = self._index(change)
         name = name_of(change.body)
-        # An event about a previous owner says nothing to a primary that has used the object since.
+        # Keep tracking the object for the primaries that this event does not reach, such as a newer owner.
         if (met := self._tracked.pop(name, None)) and (waiting := tuple(key for key in met if key not in concerned)):
             self._tracked[name] = waiting
         if not concerned:
@@ -164,9 +164,9 @@ class Dependents:
 
     def end_list(self, namespace: str | None) -> None:
         """
-        Trigger the primary objects of tracked objects that are missing from a complete list.
+        Reconcile the primaries of secondary objects that a handler has used but that a complete list lacks.
 
-        A list that predates an object also lacks it, which costs one extra run.
+        A list that started before an object was created also lacks it, which costs one extra run.
         """
         for name in [name for name in self._tracked if namespace in (None, name[0])]:
             self._trigger(self._tracked.pop(name), name)

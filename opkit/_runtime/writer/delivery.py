@@ -36,7 +36,7 @@ _PAUSES = (0.1, 0.2, 0.4, 0.8)
 
 
 class Delivery:
-    """Send a controller's patches to one object. With `only`, they never reach a recreated object."""
+    """Send a controller's patches to one object. `only` pins them to that body's UID, to protect a recreated object."""
 
     def __init__(
         self,

@@ -38,10 +38,10 @@ def managers_of_finalizer(raw: Raw, name: str) -> set[str]:
 
 def former_managers(live: Raw, desired: Raw, owner: str, operator: str, current: Collection[str]) -> dict[str, bool]:
     """
-    Return the managers of a child that may be former names of ours, each with whether the evidence is sufficient.
+    Return the field managers of a child that may be earlier names of ours, each mapped to whether that is certain.
 
-    The operator's name alone proves nothing, because it defaults to the same for all. A former manager must also have
-    set the reference to the `owner` (UID), and have applied some of the same fields.
+    The operator's name alone proves nothing, because all operators have the same default name. A former manager must
+    also have set the owner reference to the UID `owner`, and have applied some of the same fields.
     """
     names = {
         name
@@ -81,7 +81,11 @@ def _managers_of(raw: Raw, field: str, item: str) -> set[str]:
 
 
 def _significant(fields: Raw) -> Raw:
-    """Return the fields that identify a manager. Metadata counts only if there is no other: labels are often shared."""
+    """
+    Return the fields that indicate who a field manager is.
+
+    Metadata counts only if the manager owns nothing else, because unrelated managers often set the same labels.
+    """
     content = {key: value for key, value in fields.items() if key != "f:metadata"}
     if content.keys() & {"f:data", "f:stringData", "f:binaryData"}:
         # All writers of a Secret or ConfigMap set these to the same values.

@@ -44,7 +44,7 @@ _AlreadyOwnedOnCreate.__name__ = AlreadyOwned.__name__
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Claim:
-    """Describe on whose behalf a child is applied."""
+    """Describe the owner and the reconciled object on whose behalf a child is applied."""
 
     owner: Raw | None
     """The controller reference that `owner=` has added."""
@@ -92,11 +92,13 @@ class ChildWriter:
         self._reported: set[str] = set()
         self._creating = asyncio.Lock()
         self._applied: collections.OrderedDict[str, tuple[str, str]] = collections.OrderedDict()
-        """The UIDs of uncached children and of their controllers, by path."""
+        """By API path: the UID of each applied child that is not cached, and the UID of its owner."""
         self._forced: collections.OrderedDict[tuple[str, str], None] = collections.OrderedDict()
-        """The children (path) that each manager has applied with `force`, after looking for former managers."""
+        """
+        The pairs of API path and field manager that were already checked for former managers and applied with `force`.
+        """
         self._taken: collections.OrderedDict[tuple[str, str], float] = collections.OrderedDict()
-        """When a manager last took over fields of a child (UID)."""
+        """By child UID and field manager: the time when the manager last took over a former manager's fields."""
 
     async def create(self, resource: Resource, body: Raw, namespace: str | None, *, manager: str | None) -> Raw:
         """Create a child. Raises `AlreadyExists`, which is also `AlreadyOwned` if it has another controller."""
@@ -181,7 +183,9 @@ class ChildWriter:
             return await apply(body)
 
     def _assume(self, path: str, claim: Claim, cached: Sequence[Raw]) -> Raw | None:
-        """Return the precondition for what is known of a child, or `None` if it has to be read."""
+        """
+        Return an apply precondition from the cached or remembered state of a child, or `None` if it must be read first.
+        """
         if claim.owner is None:
             return {}
         if cached:
@@ -205,7 +209,9 @@ class ChildWriter:
             self._forced.popitem(last=False)
 
     async def _check(self, live: Raw | None, claim: Claim) -> Raw:
-        """Return the precondition for the current state of a child. Raises `AlreadyOwned`."""
+        """
+        Return the apply precondition for a child that was just read. Raises `AlreadyOwned` if it has another owner.
+        """
         if claim.owner is None:
             return {}
         if live is None:
@@ -222,7 +228,7 @@ class ChildWriter:
     async def _take_over(
         self, resource: Resource, live: Raw, body: Raw, claim: Claim, manager: str, fence: Callable[[], None]
     ) -> bool:
-        """Move the fields of former managers to `manager`. Return whether the apply has to be sent again."""
+        """Move a child's fields from our former field managers to `manager`. Return whether to send the apply again."""
         if claim.handled is None or not _is_controlled(live, claim.handled):
             return False
         candidates = former_managers(live, body, claim.handled, self._operator, self._current)

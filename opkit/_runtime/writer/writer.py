@@ -38,10 +38,10 @@ def version_of(raw: Raw) -> object:
 
 def fenced(patch: Raw | Sequence[Raw], known: Raw, subresource: str | None) -> Raw | Sequence[Raw]:
     """
-    Return a patch with a precondition that ties it to the known object.
+    Add a precondition to a patch, so that it applies to the object `known` and never to a recreated one.
 
-    The server rejects a patch with another UID. The status subresource ignores the UID, so there only the resource
-    version distinguishes a recreated object.
+    The server rejects a patch with another UID. The status subresource ignores the UID, so there the precondition is
+    the resource version.
     """
     meta = known.get("metadata") or {}
     if not isinstance(patch, dict):
@@ -57,8 +57,8 @@ def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], respo
     """
     Return whether the resource version in a response was certainly created by this patch.
 
-    A no-op write returns the current version, which may come from another client. That client's event must not be
-    ignored as an echo: an extra run is cheap, and a missed one is not.
+    A no-op write returns the current version, which may come from another client. That client's watch event must not be
+    ignored as our own: an extra run is cheap, and a missed one is not.
     """
     made_for = metadata(patch).get("resourceVersion") if isinstance(patch, dict) else None
     if made_for is not None and made_for == version_of(response):
@@ -97,7 +97,7 @@ class WatchedResource(Protocol):
         """Return the observer of writes to this resource."""
 
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
-        """Return each store's newest body with this name."""
+        """Return the newest body with this name from each of the resource's caches."""
 
     def begin_write(self, name: str, namespace: str | None) -> None: ...
 
@@ -106,11 +106,13 @@ class WatchedResource(Protocol):
     ) -> None: ...
 
     def track(self, found: Sequence[Raw], since: float) -> None:
-        """Track objects that a handler got from a request, which started at the loop time `since`."""
+        """
+        Track objects that an API request returned to a handler. `since` is the loop time when the request started.
+        """
 
 
 class _PinnedPatch:
-    """Send a patch to one exact object, and never to a recreated one."""
+    """Send a patch to the object with a given UID, and never to a recreated object with the same name."""
 
     def __init__(self, writer: Writer, write: Write, known: Raw, send: _Send) -> None:
         self._writer, self._write, self._known, self._send = writer, write, known, send
@@ -155,7 +157,7 @@ class Writer:
         """The status fields that each resource is known to drop."""
         self._ownership = ownership or ChildWriter(cluster)
         self.listeners: list[Callable[[Write, Raw | None, Origin | None], None]] = []
-        """Called with the response to each write, or with `None` if its outcome is unknown."""
+        """The callbacks for each finished write. The response that they receive is `None` if the outcome is unknown."""
         self._epoch: int | None = None
         self._under_way: set[asyncio.Task[Any]] = set()
         self._watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
@@ -214,8 +216,9 @@ class Writer:
         """
         Patch an object and return the response, or the cached body if the patch would change nothing in it.
 
-        With `only`, raises `ObjectGone` instead of patching a recreated object with the same name. `seen` is a resource
-        version that the caller has read; an older cache does not prevent the request.
+        `only` is the body of the intended object: if that was recreated with the same name, `ObjectGone` is raised.
+        `seen` is a resource version that the caller has read; the patch is never skipped because of an older cached
+        body.
         """
         watched = self._watched(resource)
         bodies = watched.bodies(name, namespace) if watched is not None else ()
@@ -243,10 +246,10 @@ class Writer:
         self, resource: Resource, only: Raw, watched: WatchedResource, bodies: Sequence[Raw]
     ) -> tuple[Raw, Sequence[Raw]]:
         """
-        Return the newest cached body of this exact object, and all cached bodies with its name.
+        Return the newest cached body with the UID of `only`, and all cached bodies with its name.
 
-        Raises `ObjectGone` if it was recreated. If the stores disagree because one lags, the API server decides, which
-        can raise `ApiError`.
+        Raises `ObjectGone` if the object was recreated. If the caches disagree because one lags, the object is read
+        from the API server, which can raise `ApiError`.
         """
         uid = identity(only)
         known = [body for body in bodies if identity(body) == uid]
@@ -317,7 +320,12 @@ class Writer:
         origin: Origin | None = EVERYONE,
         claim: Claim | None = None,
     ) -> Raw:
-        """Apply an object. Raises `Conflict` if another manager owns a field, and with a `claim`, `AlreadyOwned`."""
+        """
+        Server-side apply an object.
+
+        Raises `Conflict` if another field manager owns a field. If `claim` names an owner, raises `AlreadyOwned` if
+        another object controls the existing one.
+        """
         watched = self._watched(resource)
         cached = watched.bodies(name, namespace) if watched is not None else ()
         # The response does not say whether the object is new. Assume so if it is not cached.
@@ -374,7 +382,9 @@ class Writer:
         return response
 
     async def evict(self, pods: Resource, name: str, namespace: str | None, body: Raw) -> Raw:
-        """Post an Eviction and return the Status. As for a deletion, no echo is expected."""
+        """
+        Post an Eviction and return the Status. As with a deletion, the resulting watch event is not treated as our own.
+        """
         self._lead.check(self._epoch)
         write = Write("create", pods, name, namespace, "eviction", body)
         if self._reports_writes:
@@ -431,12 +441,13 @@ class Writer:
         return settled
 
     def record(self, sent: ClientWrite, origin: Origin | None) -> None:
-        """Notify the listeners of a write that an injected client has sent."""
+        """Notify the listeners of a write that a handler has sent through a third-party client."""
         watched = self._watched(sent.resource)
         if watched is None and sent.response is None:
             return
         if sent.is_confirmed and sent.response is None:
-            # Blaming the run would make a handler that scales and then reads fail every time.
+            # Don't tie it to the run, or a handler that scales an object and then calls `secondary()` would always
+            # fail.
             origin = None
         write = Write(sent.verb, sent.resource, sent.name, sent.namespace, sent.subresource, None)
         for listener in self.listeners:
@@ -473,7 +484,9 @@ class Writer:
         return response
 
     def bounded(self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:
-        """Send a request so that `abandon` can cancel it, even if the caller is a thread, which can't be cancelled."""
+        """
+        Send a request so that `abandon` can cancel it, even on behalf of a handler thread, which can't be cancelled.
+        """
         return self._bounded(request) if self._lead.is_elected else request()
 
     async def _bounded(self, request: Callable[[], Awaitable[T]]) -> T:
