@@ -170,7 +170,7 @@ class CustomElection:
         self._is_leaving = True
 
     async def end(self, *, is_at_rest: bool) -> None:
-        """Cancel the elector, and give it time to release its lock."""
+        """Cancel the custom elector, and give it time to release its lock."""
         self.running.cancel()
         await asyncio.wait({self.running}, timeout=_RELEASE)
         self._lead.lose()

@@ -45,7 +45,7 @@ Connect = Callable[[], contextlib.AbstractAsyncContextManager[tuple[ClusterApi, 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Candidate:
-    """Hold the settings and callbacks of an election."""
+    """Group the settings and callbacks with which this replica takes part in an election."""
 
     settings: LeaderElectionSettings
     lease: str
@@ -69,13 +69,15 @@ class Election(Protocol):
         """Report that the caches of these kinds are synced."""
 
     def gave_up(self, map: str | None, keeps: Collection[int]) -> None:
-        """Acknowledge a shard map. `keeps` are the lost shards that still have active runs."""
+        """
+        Acknowledge a shard map. `keeps` are the shards that moved to another replica but still have active runs here.
+        """
 
     def leave(self) -> None:
-        """Begin shutdown: keep renewing a held Lease, but don't acquire one."""
+        """Begin shutdown: keep renewing the Lease if this replica has it, but don't acquire it."""
 
     async def end(self, *, is_at_rest: bool) -> None:
-        """End the election. Release the Lease only if no run is active; otherwise let it expire."""
+        """End the election. Release the Lease if `is_at_rest` (no run is active); otherwise let it expire."""
 
 
 class LeaseElection:

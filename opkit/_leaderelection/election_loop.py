@@ -72,7 +72,7 @@ class LeaseClient:
 
 
 class ElectionLoop:
-    """Drive one elector. Create it in the event loop that it will run in."""
+    """Run the I/O loop of one elector state machine. Create this object in the event loop that it will run in."""
 
     def __init__(
         self,
@@ -114,7 +114,9 @@ class ElectionLoop:
         """By Lease name: why the server rejected the last write, and until when that is reported."""
 
     def act(self, action: Callable[[LeaseElector, float], None]) -> None:
-        """Apply an action from the operator to the elector. Call it in the election's event loop."""
+        """
+        Call `action` with the elector and the current time, then wake the loop. Call it in the election's event loop.
+        """
         action(self.elector, self._clock.now())
         self._wake.set()
 
@@ -164,7 +166,7 @@ class ElectionLoop:
             logger.info("Leader election is unblocked.")
 
     def _set_end(self, status: ElectionStatus, now: float) -> None:
-        """Compute the time by which all runs must have ended."""
+        """When leadership ends, set the deadline by which all runs must have stopped."""
         if status.state is ElectionState.LEADING:
             self._ends_at = math.inf
         elif self._announced is not None and self._announced.state is ElectionState.LEADING:
@@ -240,7 +242,7 @@ class ElectionLoop:
         Make a standby read the Lease before acquiring it, because the API server is unavailable.
 
         An outage also keeps the leader from renewing, so the leader gets time to renew afterwards. Otherwise every
-        outage would change the leader and repeat all runs.
+        outage would change the leader, and the new one would reconcile every object again.
         """
         if self._is_reached and not self._holds_one():
             self._is_reached = False

@@ -1,5 +1,5 @@
 """
-Define the elector protocol, which decides from observed Leases whether this process may work.
+Define the elector protocol, which decides from observed Leases whether this process may reconcile and write.
 
 An elector does no I/O. It receives the time and API responses, and returns requests and a status. `lease_lock` and
 `ring` implement it, and `election_loop` drives it.
@@ -30,7 +30,7 @@ _JITTER = 0.2
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Times:
-    """Hold the durations of an election, in seconds."""
+    """Store the timing settings of an election, in seconds."""
 
     duration: float = 15.0
     """The lease duration: no other replica takes over until this long after a renewal."""
@@ -56,13 +56,13 @@ class Times:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ElectionStatus:
-    """Hold a snapshot of this process's election status. Times are on the elector's clock."""
+    """Describe this process's current election status. Times are on the elector's clock."""
 
     state: ElectionState = ElectionState.STANDBY
     valid_until: float = NEVER
-    """The time until which it may start runs and send writes, even if its connection fails."""
+    """The time until which this process may start runs and send writes, even if its connection fails."""
     lease_end: float = NEVER
-    """The time by which all its runs must have ended, because another replica may take over."""
+    """The time by which all runs of this process must have ended, because another replica may take over."""
     epoch: int = 0
     """The local number of the leadership epoch. Another replica may have been the leader between two epochs."""
     term: int | None = None
@@ -128,13 +128,15 @@ class LeaseElector(Protocol):
         """Return the current election status."""
 
     def serve(self, resources: Collection[str], now: float) -> None:
-        """Record that the caches of these resources are synced. A ring member joins only after that."""
+        """Record that the caches of these resources are synced. A sharded replica requests shards only after that."""
 
     def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
-        """Acknowledge a shard map. `keeps` are the lost shards that still have active runs."""
+        """
+        Acknowledge a shard map. `keeps` are the shards that moved to another replica but still have active runs here.
+        """
 
     def leave(self) -> None:
-        """Begin shutdown: keep renewing a held Lease, but don't acquire one."""
+        """Begin shutdown: keep renewing the Lease if this replica has it, but don't acquire it."""
 
     def release(self) -> None:
         """Release the Lease after all runs have ended. The state becomes `STOPPED` when that is done."""

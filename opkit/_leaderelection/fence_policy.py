@@ -44,7 +44,11 @@ class Fence:
 
     @property
     def name(self) -> str:
-        """Return the name of the policy and its binding. Both modes use the same, so that one replaces the other."""
+        """
+        Return the name of the policy and its binding.
+
+        The name is the same with and without sharding, so that a change of mode replaces the old policy.
+        """
         return f"{_NAME}.{self.namespace}.{self.lease}"
 
     def bodies(self) -> list[Raw]:

@@ -27,7 +27,7 @@ _MOMENT = 0.1
 
 class LeaderState:
     """
-    Hold the leadership state, which starts as held.
+    Track whether this process may start runs and send writes. It starts as the leader, as without an election.
 
     `extend` and the read-only checks are thread-safe. Call the other methods in the event loop's thread.
     """
@@ -38,7 +38,7 @@ class LeaderState:
         self.is_open = True
         """Whether this process is the leader, or can resume as soon as its Lease is renewed."""
         self.is_elected = False
-        """Whether the right to work can be lost at any time, because of an election or a shared queue."""
+        """Whether permission to reconcile can be lost at any time, as with leader election or a shared queue."""
         self.shares: ShardOwnership | None = None
         """This replica's shard ownership, if sharding is enabled. It is set before any controller exists."""
         self.term: int | None = None
@@ -64,17 +64,19 @@ class LeaderState:
         return (until == _ALWAYS or self.now() < until) and (self._limit == _ALWAYS or self.now() < self._limit)
 
     def is_held_since(self, epoch: int) -> bool:
-        """Return whether leadership is held in the given epoch. A handler thread can outlive its epoch."""
+        """
+        Return whether this process is still the leader in the given epoch. A handler thread can outlive its epoch.
+        """
         return epoch == self.epoch and self.is_held
 
     def check(self, epoch: int | None = None) -> None:
-        """Raise `ApiError` if writes are not allowed now, or if the given epoch has ended."""
+        """Raise `ApiError` if writes are not allowed now, or if the given leadership epoch has ended."""
         if not (self.is_held if epoch is None else self.is_held_since(epoch)):
             self._stats.fenced += 1
             raise not_leading(in_doubt=self.is_open and epoch in (None, self.epoch))
 
     async def wait(self) -> None:
-        """Wait until leadership is held."""
+        """Wait until this process is the leader."""
         await self._works.wait()
         while not self.is_held:
             # The process was suspended, and the election is about to report the outcome.
@@ -83,16 +85,14 @@ class LeaderState:
 
     def extend(self, epoch: int, until: float) -> None:
         """
-        Set the expiry time of an epoch. This is thread-safe.
+        Set the expiry time of a leadership epoch. This is thread-safe.
 
-        Passing another epoch than the current one ends the current one immediately.
+        If `epoch` is not the current epoch, the current one ends immediately.
         """
         self._valid = (epoch, until)
 
     def limit(self, until: float) -> None:
-        """
-        Set the expiry time of the claims on a shared queue, which limits runs and writes regardless of leadership.
-        """
+        """Block runs and writes from the time `until`, when this worker's claims on shared-queue entries may expire."""
         self._limit = until
 
     def lose(self) -> None:
@@ -107,10 +107,10 @@ class LeaderState:
         self._works.set()
 
     def interrupt(self) -> None:
-        """Record that leadership is uncertain. Work pauses, but stays queued."""
+        """Record that the Lease renewal is overdue. Runs and polls pause, but requests stay queued."""
         self._works.clear()
         self._stats.doubts += 1
 
     def resume(self) -> None:
-        """Record that leadership is certain again."""
+        """Record that the Lease was renewed, so that paused work can continue."""
         self._works.set()

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class Leadership:
     """
-    Hold a snapshot of this replica's leader election state, as returned by `Operator.leadership`.
+    Describe this replica's current leader election state, as returned by `Operator.leadership`.
 
     ```python
     def describe(operator: opkit.Operator) -> str:

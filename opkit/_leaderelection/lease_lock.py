@@ -45,7 +45,7 @@ class LeaseClaim:
         self.lease_end = NEVER
         """The time from which another replica may work."""
         self.vouched_until = NEVER
-        """The time until which we may recreate a deleted Lease. No other replica does so earlier."""
+        """The time until which we may recreate our Lease if it was deleted. No other replica creates it earlier."""
         self.epoch = 0
         self._times = times
         self._unanswered: dict[LeaseRecord, float] = {}
@@ -61,11 +61,13 @@ class LeaseClaim:
         return self._unanswered.get(record)
 
     def stamps(self) -> set[str | None]:
-        """Return the timestamps in use, because every write must be distinguishable."""
+        """Return the renew times of our unconfirmed writes, which a new write must not reuse."""
         return {record.renewed for record in self._unanswered}
 
     def confirm(self, record: LeaseRecord) -> None:
-        """Record that one of our writes took effect. Earlier ones no longer can."""
+        """
+        Record that one of our Lease writes took effect, and drop the earlier unconfirmed writes, which no longer can.
+        """
         sent = self._unanswered[record]
         self._unanswered = {other: when for other, when in self._unanswered.items() if when > sent}
         if self.record is None:
@@ -75,16 +77,16 @@ class LeaseClaim:
         self.lease_end = max(self.lease_end, sent + self._times.duration)
 
     def doubt(self) -> None:
-        """Suspend the claim until a deleted Lease is recreated, because others may consider it free."""
+        """Suspend leadership until we have recreated our deleted Lease, because other replicas may consider it free."""
         if self.vouched_until == NEVER:
             self.vouched_until, self.valid_until = self.valid_until, NEVER
 
     def forget(self) -> None:
-        """Drop the unconfirmed writes, because another record has superseded them."""
+        """Drop our unconfirmed Lease writes, because another holder's write has superseded them."""
         self._unanswered.clear()
 
     def lose(self) -> None:
-        """Give up the claim."""
+        """Record that this process no longer holds the Lease."""
         self.record, self.valid_until, self.vouched_until = None, NEVER, NEVER
         self.forget()
 
@@ -118,7 +120,10 @@ class LeaseLock:
         notes: Notes = dict,
     ) -> None:
         """
-        Create the lock. `place` identifies this pod and container: a holder with the same value is known to be dead.
+        Create the lock.
+
+        `place` is this pod's UID and container name. A Lease holder with the same value is a dead predecessor of this
+        process, so its Lease can be taken at once.
         """
         self.name = name
         self.identity = identity
@@ -261,7 +266,7 @@ class LeaseLock:
         self._must_read, self._next = True, min(self._next, now)
 
     def trust_absence(self, now: float) -> None:
-        """Create a missing Lease at once, because it is known to have had no holder."""
+        """Allow a missing Lease to be created without the usual wait, because it is known to have had no holder."""
         if self._claim.record is None and self._seen.body is None:
             self._seen.trust_absence(now)
 
@@ -270,7 +275,7 @@ class LeaseLock:
         self._must_renew, self._next = True, NEVER
 
     def _renewed(self, wall: datetime.datetime, now: float) -> LeaseRecord:
-        """Return our record with a new renew time, or the first record of a new epoch."""
+        """Return our Lease record with a new renew time, or a new record if we are acquiring the Lease."""
         before = self._claim.record or LeaseRecord(
             self.identity, acquired=stamp(wall), transitions=self._seen.record.transitions + 1
         )
@@ -279,7 +284,7 @@ class LeaseLock:
         return record
 
     def _freed(self, wall: datetime.datetime) -> LeaseRecord:
-        """Return a record without a holder."""
+        """Return a Lease record without a holder, which releases the Lease."""
         return LeaseRecord("", self._stamp(wall), self._stamp(wall), self._seen.record.transitions, duration=1.0)
 
     def _stamp(self, wall: datetime.datetime) -> str:
@@ -325,7 +330,7 @@ class LeaseLock:
 
     def status(self, now: float) -> ElectionStatus:
         claim, seen = self._claim, self._seen
-        holder = "a ring of replicas" if seen.is_shared else seen.record.holder
+        holder = "a group of sharded replicas" if seen.is_shared else seen.record.holder
         return ElectionStatus(
             self.state(now), claim.valid_until, claim.lease_end, claim.epoch, self._term, self.identity, holder
         )

@@ -1,4 +1,4 @@
-"""Read and write the labels and annotations through which the members of a ring communicate."""
+"""Read and write the Lease labels and annotations through which sharded replicas (a *ring*) communicate."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from opkit._core.sharding import ShardLayout, parse_ranges, ranges
 from opkit._leaderelection.record import note_of
 
 RING = "opkit/ring"
-"""The label on all Leases of a ring."""
+"""The label on all Leases of one group of sharded replicas."""
 
 # A member publishes its shard layout, its resources, the shard map that it has acknowledged, the lost shards that still
 # have active runs, its trigger address, and whether it is shutting down.
@@ -21,14 +21,14 @@ _LONGEST_LABEL = 63
 
 
 def labels(ring: str) -> dict[str, str]:
-    """Return the labels for the Leases of a ring."""
+    """Return the labels for the Leases of the sharded replicas in the group named `ring`."""
     if len(ring) > _LONGEST_LABEL:
         ring = f"{ring[:50]}-{hashlib.sha256(ring.encode()).hexdigest()[:12]}"
     return {RING: ring}
 
 
 def selector(ring: str) -> str:
-    """Return the label selector for the Leases of a ring."""
+    """Return the label selector for the Leases of the sharded replicas in the group named `ring`."""
     return ",".join(f"{key}={value}" for key, value in labels(ring).items())
 
 
@@ -52,7 +52,7 @@ def of_member(
     is_leaving: bool,
     address: str | None,
 ) -> dict[str, str | None]:
-    """Return the annotations of a member's Lease."""
+    """Return the annotations that a sharded replica publishes on its own Lease."""
     return {
         _LAYOUT: str(layout),
         _SERVES: ",".join(sorted(serves)),
@@ -72,12 +72,12 @@ def serves_of(body: Raw | None) -> frozenset[str]:
 
 
 def seen_map_of(body: Raw | None) -> str | None:
-    """Return the version of the shard map that a member has acknowledged."""
+    """Return the version of the shard map that a replica has acknowledged in its Lease."""
     return note_of(body, _SEEN)
 
 
 def keeps_of(body: Raw | None) -> frozenset[int]:
-    """Return the lost shards in which a member still has active runs."""
+    """Return the shards that a replica has had to give up but in which it still has active runs, from its Lease."""
     try:
         return parse_ranges(note_of(body, _KEEPS) or "")
     except ValueError:

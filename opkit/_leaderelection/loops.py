@@ -1,8 +1,8 @@
 """
 Provide the event loop in which an election runs.
 
-In production, it has its own thread, so that a blocked operator keeps its Lease. In virtual time, it is the operator's
-loop.
+In production, the election has its own thread, so that a blocked operator keeps its Lease. In virtual-time tests, the
+election shares the operator's loop.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ class ElectionHost(Protocol):
     """Give the operator's event loop access to the election's event loop."""
 
     def submit(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
-        """Run a coroutine in the election's loop. Call it in the operator's loop, to which the future belongs."""
+        """Run a coroutine in the election's loop. Call this in the operator's loop, which owns the returned future."""
 
     def call(self, function: Callable[..., object], *args: object) -> None:
         """Schedule a call in the election's loop, from any thread."""
 
     def is_responsive(self, timeout: float) -> bool:
         """
-        Return whether the operator's loop has responded within a timeout. Call it repeatedly in the election's loop.
+        Return whether the operator's loop has answered a ping within `timeout`. Poll this from the election's loop.
         """
 
     def close(self) -> None:

@@ -18,17 +18,17 @@ _SPREAD = 0.5
 
 
 class ObservedLease:
-    """Hold the last observed state of one Lease."""
+    """Track the last observed state of one Lease, and the time when it expires."""
 
     def __init__(self, times: Times, random: random.Random, place: str | None = None) -> None:
-        """Start observing. `place` identifies our container: a previous holder in the same container is dead."""
+        """Start observing. `place` is our pod UID and container name: a previous holder with the same value is dead."""
         self.body: Raw | None = None
         """The last observed Lease, or `None` if it does not exist."""
         self.record = LeaseRecord()
         self.version: int | None = None
         self.is_seen = False
         self.free_at = math.inf
-        """The time from which another replica may acquire it."""
+        """The time from which a replica other than the holder may acquire the Lease."""
         self.is_shared = False
         """Whether the Lease holds a shard map. A single leader never acquires such a Lease."""
         self._times = times
@@ -38,7 +38,7 @@ class ObservedLease:
         self._has_met = False
         """Whether the Lease was ever seen to exist."""
         self._is_spared = False
-        """Whether the holder has already had an extension since its last renewal."""
+        """Whether the holder has already been given extra time after an outage, since its last renewal."""
 
     def is_older(self, body: Raw) -> bool:
         """Return whether a body is stale. Responses and watch events can arrive out of order."""
@@ -46,7 +46,9 @@ class ObservedLease:
         return version is not None and self.version is not None and version < self.version
 
     def see(self, body: Raw | None, now: float, version: int | None = None) -> None:
-        """Record the current Lease. `None` means that it does not exist as of `version`."""
+        """
+        Record the current Lease. A `body` of `None` means that the Lease does not exist at resource version `version`.
+        """
         is_new, before = not self.is_seen, (self.record, self.body is None, self.is_shared)
         record, self.is_shared = LeaseRecord.of(body), note_of(body, MAP) is not None
         is_first = body is not None and not self._has_met
@@ -76,7 +78,7 @@ class ObservedLease:
         return now + self._times.duration + _SPREAD * self._random.random()
 
     def miss(self, now: float) -> None:
-        """Restart the wait for a missing Lease, which may have existed until now."""
+        """Restart the wait before a missing Lease may be created, because it may have had a holder until now."""
         self.is_seen, self.free_at = True, self._end_of_unseen(now)
 
     def trust_absence(self, now: float) -> None:

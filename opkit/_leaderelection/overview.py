@@ -17,7 +17,7 @@ from opkit._leaderelection.record import MAP, LeaseRecord, note_of
 
 
 def overview(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[str, Any]:
-    """Summarize a Lease, and its members' Leases if it belongs to a ring."""
+    """Summarize an election's Lease and, with sharding, the Lease of each replica."""
     meta = metadata(lease)
     found = {"lease": meta["name"], "namespace": meta["namespace"]}
     if not _is_ring(lease, members):
@@ -77,7 +77,7 @@ def map_of(lease: Raw) -> ShardMap | None:
 def _members(
     lease: Raw, known: Mapping[str, ShardMember], bodies: Mapping[str, Raw], now: datetime.datetime
 ) -> Iterator[dict[str, Any]]:
-    """Describe the members in the shard map, and those that are joining."""
+    """Describe the replicas in the shard map, and those that are waiting to be added to it."""
     for name in sorted(known.keys() | {name for name, body in bodies.items() if LeaseRecord.of(body).holder}):
         body = bodies.get(name, {})
         slots = known[name].slots if name in known else frozenset()
@@ -95,7 +95,7 @@ def _members(
 
 
 def _handovers(lease: Raw, map: ShardMap, bodies: Mapping[str, Raw]) -> Iterator[dict[str, str]]:
-    """Describe the shards that wait for active runs on their previous owner."""
+    """Describe the reassigned shards whose previous replica still has active runs in them."""
     for name, body in sorted(bodies.items()):
         for other, member in map.members.items():
             if other != name and (slots := member.slots & lease_metadata.keeps_of(body)):
@@ -108,7 +108,7 @@ def _pod(lease: Raw, member: str) -> str:
 
 def owner(lease: Raw, members: Sequence[Raw], resource: str, body: Raw) -> dict[str, Any]:
     """
-    Return an object's owner and shard, and the previous owner that still has runs in that shard.
+    Return an object's shard, the replica that owns it, and any previous replica that still has runs in that shard.
 
     `resource` is a name such as `webapps.example.com`. Raises `InvalidShardMap` if the map is invalid, or uses a custom
     shard key function.

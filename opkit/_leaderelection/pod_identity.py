@@ -19,10 +19,10 @@ class PodIdentity:
     pod: str
     """The pod name, or the host name outside Kubernetes."""
     place: str | None = None
-    """The pod UID and container name. Only one live process has them, so they identify a restarted container."""
+    """The pod UID and container name. A Lease holder with the same value is this container's previous, dead process."""
     namespace: str | None = None
     address: str | None = None
-    """The address of its HTTP trigger endpoint, to which other replicas forward triggers."""
+    """The address of this process's HTTP trigger endpoint, to which other replicas forward triggers."""
 
     @classmethod
     def here(cls, environment: Mapping[str, str] = os.environ, port: int | None = None) -> PodIdentity:

@@ -15,12 +15,12 @@ PLACE = "opkit/holder"
 """The annotation with the holder's pod UID and container name."""
 
 MAP = "opkit/map"
-"""The annotation with a ring's shard map. A Lease that has it belongs to the whole ring."""
+"""The annotation with the shard map. A Lease that has it is shared by all sharded replicas, and has no leader."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LeaseRecord:
-    """Hold the holder and timestamps of a Lease. Equal records come from the same write."""
+    """Represent the holder and timestamps in a Lease's spec. Equal records come from the same write."""
 
     holder: str = ""
     """The holder identity, or an empty string if the Lease is free."""

@@ -48,7 +48,7 @@ from opkit.errors import ApiError
 
 
 class Membership:
-    """Track the Leases of one ring, in the order of their writes."""
+    """Track the Leases of a group of sharded replicas (its members), in the order in which they were written."""
 
     def __init__(self, name: str, layout: ShardLayout, times: Times, random: random.Random) -> None:
         self.name = name
@@ -61,7 +61,7 @@ class Membership:
         self.version: str | None = None
         """The resource version of the map's Lease, which distinguishes maps with equal content."""
         self.is_usable = False
-        """Whether `map` is the current content of that Lease."""
+        """Whether `map` is the current content of the shard map's Lease."""
         self.unknown_format: str | None = None
         """The reason why the map can't be read, if another version of opkit wrote it."""
         self._layout = layout
@@ -69,7 +69,7 @@ class Membership:
         self._random = random
 
     def listed(self, bodies: Collection[Raw], now: float) -> None:
-        """Process a complete list of the ring's Leases."""
+        """Process a complete list of the Leases of the sharded replicas."""
         found = {metadata(body)["name"]: body for body in bodies}
         for observed in (self.lease, *self.members.values()):
             observed.regain_sight(now)
@@ -81,7 +81,7 @@ class Membership:
             observed.lose_sight()
 
     def see(self, name: str, body: Raw | None, now: float) -> bool:
-        """Record the current state of a Lease, and return whether it changed in a way that matters."""
+        """Record the current state of a Lease, and return whether the change may be more than a plain renewal."""
         if name == self.name:
             self._see_map(body, now)
             return True
@@ -121,11 +121,13 @@ class Membership:
             del self.members[name]
 
     def rank(self, name: str) -> int:
-        """Return a member's position in name order, which staggers the writes that any member could make."""
+        """Return a replica's position in name order. Writes that any replica could make are delayed by this rank."""
         return sum(other < name for other, seen in self.members.items() if seen.record.holder)
 
     def others(self, besides: str) -> list[ObservedLease]:
-        """Return the other members that hold a Lease, or may be alive without one."""
+        """
+        Return the Leases of the other replicas that may be alive: those with a holder, and those that are missing.
+        """
         return [
             seen
             for other, seen in self.members.items()
@@ -133,19 +135,22 @@ class Membership:
         ]
 
     def has_acknowledged(self, name: str, member: ShardMember) -> bool:
-        """Return whether a member has acknowledged the current map, and so has released its lost shards."""
+        """Return whether a replica has acknowledged the current shard map, and so starts no runs in shards it lost."""
         seen = self.members[name]
         return seen.record.holder == member.process and lease_metadata.seen_map_of(seen.body) == self.version
 
     def kept(self, besides: str) -> frozenset[int]:
-        """Return the lost shards in which other members still have active runs."""
+        """Return the reassigned shards in which other replicas still have active runs."""
         known = self.map.members if self.map is not None else {}
         return frozenset().union(
             *(lease_metadata.keeps_of(self.members[name].body) for name in known if name != besides)
         )
 
     def wanted(self) -> tuple[dict[str, ShardMember], set[str]]:
-        """Return the members that belong in the map, with their current shards, and the names of those leaving."""
+        """
+        Return the replicas that belong in the shard map, with their current shards, and the names of those shutting
+        down.
+        """
         known: Mapping[str, ShardMember] = self.map.members if self.map is not None else {}
         members, leaving = {}, set()
         for name, seen in self.members.items():
@@ -162,7 +167,7 @@ class Membership:
         return members, leaving
 
     def is_for_others(self) -> bool:
-        """Return whether replicas with another shard layout are active. We wait until all of them have left."""
+        """Return whether replicas with another shard count or shard key are active, so that this one must wait."""
         try:
             layout: str | None = str(read(note_of(self.lease.body, MAP) or "").layout)
         except UnknownFormat:
@@ -176,14 +181,14 @@ class Membership:
 
 
 RANK = 0.5
-"""The delay in seconds per rank. It usually lets the first member finish a write before the next one tries."""
+"""The delay in seconds per position in name order. It usually lets one replica write before the next one tries."""
 
 # Batch joins for this many seconds after the last and after the first one, because each map costs every member a write.
 _JOINS, _ALL_JOINS = 1.0, 5.0
 
 
 class ShardMapWriter:
-    """Write the next shard map when the current one no longer matches the members."""
+    """Write the next shard map when the current one no longer matches the live replicas."""
 
     def __init__(
         self,
@@ -209,7 +214,7 @@ class ShardMapWriter:
         self._must_read, self._is_foreign = True, False
 
     def evaluate(self, now: float) -> None:
-        """Check whether the map matches the members, and schedule this member's write if it does not."""
+        """Check whether the shard map matches the live replicas, and schedule this replica's update of it if not."""
         wanted, leaving = self._membership.wanted()
         if self._fits(wanted, leaving):
             self._misfit, self.due = None, math.inf
@@ -232,14 +237,14 @@ class ShardMapWriter:
         return wanted == map.members and not any(wanted[name].slots for name in leaving)
 
     def _loses_member(self, wanted: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
-        """Return whether some shards have no working owner until the next map."""
+        """Return whether a replica in the shard map is gone or shutting down, so that its shards need a new owner."""
         map = self._membership.map
         before = map.members if map is not None and self._membership.is_usable else {}
         gone = any(name not in wanted or wanted[name].process != member.process for name, member in before.items())
         return gone or any(name in before and before[name].slots for name in leaving)
 
     def write(self, now: float, *, may_write: bool) -> Request | None:
-        """Return the request that is due: a write of the next map, or a read of its Lease."""
+        """Return the request that is due: a write of the next shard map, or a read of the Lease that stores it."""
         self.due = now + self._times.next_try(self._random)
         lease = self._membership.lease
         if (self._must_read and lease.body is None) or (self._is_foreign and now < lease.free_at):
@@ -258,7 +263,7 @@ class ShardMapWriter:
         return not self._membership.is_for_others()
 
     def erase(self) -> Request | None:
-        """Return a request that removes the map, if there is one, so that a single leader can use the Lease."""
+        """Return a request that removes the shard map, if there is one, so that a single leader can use its Lease."""
         return self._put(None) if note_of(self._membership.lease.body, MAP) is not None else None
 
     def _put(self, text: str | None) -> Request:
@@ -271,7 +276,9 @@ class ShardMapWriter:
         return Request("update" if known else "create", self._membership.name, body, self._times.timeout)
 
     def on_response(self, request: Request, response: Raw | ApiError, now: float) -> bool:
-        """Process a response about the map's Lease, and return whether the ring must be reevaluated."""
+        """
+        Process a response about the shard map's Lease, and return whether the shard assignment must be reevaluated.
+        """
         if request.verb == "get" and (not isinstance(response, ApiError) or response.status == 404):
             self.due = min(self.due, now)  # the write can follow now
         if isinstance(response, ApiError):
@@ -294,7 +301,7 @@ _TOMBSTONE = 3600.0
 
 
 class LeaseReaper:
-    """Clear the expired Leases of other members, and later delete them."""
+    """Clear the holder of other sharded replicas' expired Leases, and later delete those Leases."""
 
     def __init__(
         self, member: str, namespace: str, membership: Membership, times: Times, random: random.Random
@@ -310,7 +317,7 @@ class LeaseReaper:
         """The earliest retry time for each Lease."""
 
     def plan(self) -> None:
-        """Recompute the time of the next check after a membership change."""
+        """Recompute when the next Lease has to be cleared or deleted, after the set of replicas has changed."""
         self.due = min((at for _, at in self._dues()), default=math.inf)
 
     def _dues(self) -> Iterator[tuple[str, float]]:
@@ -325,7 +332,7 @@ class LeaseReaper:
                 yield name, max(seen.free_at + _TOMBSTONE + stagger, self._next.get(name, NEVER))
 
     def hold(self, now: float, wall: datetime.datetime) -> list[Request]:
-        """Return the requests for all Leases that are due."""
+        """Return the requests that clear expired Leases and delete long-cleared ones."""
         found = [name for name, at in self._dues() if at <= now]
         for name in found:
             self._next[name] = math.inf
@@ -333,7 +340,7 @@ class LeaseReaper:
         return [self._reap(name, wall) for name in found]
 
     def on_response(self, name: str, now: float) -> None:
-        """Schedule a retry after a request has ended. The watch reports its outcome."""
+        """Schedule a retry for a Lease after a request has ended, in case the watch shows that it had no effect."""
         self._next[name] = now + self._times.next_try(self._random)
         self.plan()
 
@@ -354,7 +361,7 @@ _LAST = 1.0
 
 
 class Ring:
-    """Act as one member of a ring."""
+    """Take part in sharding as one replica: renew its Lease, and follow and update the shard map."""
 
     def __init__(
         self,
@@ -370,7 +377,9 @@ class Ring:
         place: str | None = None,
         address: str | None = None,
     ) -> None:
-        """Create the member. `identify` returns a new identity on each call, because every rejoin needs one."""
+        """
+        Create this replica's elector. `identify` must return a new holder identity on each call, one for each rejoin.
+        """
         self.name = name
         self.member = f"{name}-{pod}"
         self._identify = identify
@@ -404,7 +413,7 @@ class Ring:
         self._known_as = self._lock.identity
         self._is_leaving = self._is_ready = self._is_sighted = False
         self._stops_at: float | None = None
-        """The time until which we wait for other members after releasing our Lease."""
+        """After releasing our Lease: the time until which we wait for other replicas that are also shutting down."""
         self._is_over = False
         self._is_dirty = True
         """Whether an input has arrived that requires a reevaluation."""
@@ -442,7 +451,7 @@ class Ring:
         self._follow(now)
 
     def _follow(self, now: float) -> None:
-        """Update our shards and scheduled writes from the observed state."""
+        """Update this replica's shards and its scheduled Lease writes from the observed Leases."""
         state, identity = self._lock.state(now), self._lock.identity
         if identity != self._known_as or (state is ElectionState.STANDBY and self._state is not ElectionState.STANDBY):
             # Our previous identity has lost its shards, even if the map still lists it.
@@ -458,7 +467,7 @@ class Ring:
             self._reaper.plan()
 
     def _give_up(self) -> None:
-        """Apply a new map, and release the shards that it assigns to other members."""
+        """Apply a new shard map, and release the shards that it assigns to other replicas."""
         self._version, self._acted_on = self._membership.version, None
         map = self._membership.map
         if not self._membership.is_usable or map is None:
@@ -469,7 +478,9 @@ class Ring:
         self._held = {name: slots & self._given.get(name, frozenset()) for name, slots in self._held.items()}
 
     def _may_take(self) -> bool:
-        """Return whether every member has acknowledged the current map."""
+        """
+        Return whether this replica may take its new shards, which needs every replica to have acknowledged the map.
+        """
         map = self._membership.map
         if not self._membership.is_usable or map is None or self._acted_on != self._version:
             return False
@@ -489,7 +500,9 @@ class Ring:
         return min(self._lock.due(), others)
 
     def _has_current_view(self) -> bool:
-        """Return whether our view of the others is current, which requires a renewed Lease and a working watch."""
+        """
+        Return whether our view of the other replicas is current, which requires a renewed Lease and a working watch.
+        """
         return self._state is ElectionState.LEADING and self._is_sighted
 
     def tick(self, now: float, wall: datetime.datetime) -> Sequence[Request]:
@@ -510,9 +523,9 @@ class Ring:
 
     def _end(self, now: float) -> Sequence[Request]:
         """
-        Remove the map if we are the last member, because it would block a single leader forever.
+        Remove the shard map if this is the last replica, because the map would block a single leader forever.
 
-        If all members leave at once, each still sees the others, so they wait briefly for each other.
+        If all replicas shut down at once, each still sees the others, so they wait briefly for each other.
         """
         if self._stops_at is None:
             self._stops_at = now + _LAST
@@ -534,7 +547,7 @@ class Ring:
         self._lock.request_read(now)
 
     def serve(self, resources: Collection[str], now: float) -> None:
-        """Join the ring once these resources are synced, or publish a change of them."""
+        """Record which resources have synced caches, publish them in our Lease, and join the sharded replicas."""
         if self._serves != frozenset(resources):
             self._serves = frozenset(resources)
             self._lock.renew_soon()
@@ -542,7 +555,9 @@ class Ring:
         self._join(now)
 
     def _join(self, now: float) -> None:
-        """Join the ring as soon as the caches are synced and the other members are listed."""
+        """
+        Start acquiring this replica's Lease, once its caches are synced and the other replicas' Leases are listed.
+        """
         if self._lock.may_take or self._is_leaving or not (self._is_ready and self._is_sighted):
             return
         self._lock.may_take = True
@@ -550,7 +565,9 @@ class Ring:
             self._lock.trust_absence(now)  # a previous holder would be in the map
 
     def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
-        """Acknowledge a shard map. `keeps` are the lost shards that still have active runs."""
+        """
+        Acknowledge a shard map. `keeps` are the shards that moved to another replica but still have active runs here.
+        """
         if map != self._version or (map == self._acted_on and self._keeps == frozenset(keeps)):
             return
         self._acted_on, self._keeps, self._is_dirty = map, frozenset(keeps), True

@@ -54,7 +54,7 @@ class Shards:
 
     @property
     def layout(self) -> ShardLayout:
-        """Return the shard layout, on which all replicas must agree."""
+        """Return the shard key and the number of shards, on which all replicas must agree."""
         key = f"{self.by.__module__}.{self.by.__qualname__}" if callable(self.by) else self.by
         return ShardLayout(key, self.slots)
 
@@ -116,15 +116,15 @@ class ShardOwnership(Protocol):
         """Return the number of shards of a kind that this replica owns."""
 
     def follow(self, status: ElectionStatus) -> Callable[[str], OwnershipChange]:
-        """Apply an election status, and return a function that gives the resulting change for each kind."""
+        """Apply an election status, and return a function that maps a kind to the change in its objects' ownership."""
 
 
 class Slots:
     """
-    Determine ownership from a ring's shard map.
+    Determine from the shard map which objects this replica owns.
 
-    A replica that caches only its own shards must list a new shard before working in it. `given` holds the shards to
-    list, and `known` those that are synced.
+    A replica that caches only its own shards must list a new shard before working in it. `given` is the shards to list,
+    and `known` those that are synced.
     """
 
     def __init__(self, shards: Shards) -> None:
@@ -161,7 +161,7 @@ def _given(status: ElectionStatus) -> Mapping[str, frozenset[int]] | None:
     """
     Return the shards that the map assigns to this replica, whether or not their previous owners have released them.
 
-    Return `None` if the replica is not in the map. It is then joining or leaving, and keeps its caches.
+    Return `None` if this replica is not in the map. The replica is then joining or leaving, and keeps its caches.
     """
     ring = status.ring
     if ring is None:
