@@ -17,7 +17,9 @@ from opkit._workqueue.requests import RESYNC_ONLY, Request, merge
 from opkit.errors import BacklogUnavailable
 
 MAX_EXPIRIES = 5
-"""The number of consecutive expired claims after which an entry backs off, because it may be crashing its workers."""
+"""
+The number of times in a row that workers may fail to finish an entry before it backs off: it may be crashing them.
+"""
 
 
 class WritesRejectedError(BacklogUnavailable):
@@ -42,7 +44,7 @@ class Place(NamedTuple):
 @dataclasses.dataclass(slots=True, eq=False)
 class Entry:
     """
-    Hold a queued run: the reference to its object, and its request.
+    Represent a run in a shared queue: the reference to its object, and its request.
 
     ```python
     from opkit.queue import Request
@@ -67,7 +69,9 @@ class Entry:
 
     @property
     def priority(self) -> int:
-        """Return the priority: 0 (the highest) for a change or an explicit request, 1 for a list, 2 for a resync."""
+        """
+        Return the priority: 0 (the highest) for a change or explicit request, 1 for a listed object, 2 for a resync.
+        """
         if self.request.triggers == RESYNC_ONLY:
             return 2
         return 1 if self.request.listed else 0
@@ -102,7 +106,7 @@ def moved(entry: Entry, by: float) -> Entry:
 
 def merge_entries(waiting: Entry, arriving: Entry) -> Entry:
     """
-    Merge an arriving entry into the queued entry with the same place, and return the queued entry.
+    Merge `arriving` into `waiting`, the queued entry for the same object and controller, and return `waiting`.
 
     ```python
     def put(queued: dict, entry):
@@ -174,7 +178,7 @@ class End:
 @dataclasses.dataclass(frozen=True, slots=True)
 class Taken:
     """
-    Hold the result of `Backlog.take`.
+    Describe the result of `Backlog.take`: the claimed entries, and when the next one is due.
 
     ```python
     async def claim(backlog) -> list[str]:
@@ -201,7 +205,7 @@ class Waiting:
 
     entry: Entry
     holder: str | None = None
-    """The worker that has claimed it, if any. Another entry for the same object and controller may be queued too."""
+    """The worker that has claimed the entry, if any. Another entry for the same object and controller may be queued."""
     left: float | None = None
     """The seconds until the claim expires, unless it is extended."""
 
@@ -209,7 +213,7 @@ class Waiting:
 @dataclasses.dataclass(frozen=True, slots=True)
 class Counts:
     """
-    Hold the numbers of one controller's entries, as returned by `Backlog.counts`.
+    Count one controller's entries in a shared queue, as returned by `Backlog.counts`.
 
     ```python
     async def depth(backlog) -> int:
@@ -264,17 +268,18 @@ class Backlog(Protocol):
 
     async def put(self, entries: Sequence[Entry]) -> None:
         """
-        Add entries durably, merging each into the queued entry with the same place.
+        Add entries durably, merging each into any queued entry for the same object and controller.
 
-        A call has at most one entry per place. Each entry is stored atomically, but the call as a whole is not. An
-        entry for a claimed object waits, so that exactly one more run follows.
+        A call has at most one entry per object and controller. Each entry is stored atomically, but the call as a whole
+        is not. An entry for an object that a worker has claimed stays queued, so that exactly one more run follows.
         """
 
     async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
         """
-        Claim up to `limit` due entries of a controller for `hold` seconds, by priority and then by due time.
+        Claim (reserve for this worker) up to `limit` due entries of a controller, for `hold` seconds.
 
-        An object that is claimed for any controller is never returned, and no object is returned twice.
+        Entries are chosen by priority and then by due time. An object that is claimed for any controller is never
+        returned, and no object is returned twice.
         """
 
     async def wait(self, resource: str, controller: str, timeout: float) -> None:
@@ -286,25 +291,32 @@ class Backlog(Protocol):
         """
 
     async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
-        """Extend claims to `hold` seconds from now, and return those that have already expired."""
+        """
+        Extend a worker's claims on entries to `hold` seconds from now, and return the claims that have already expired.
+        """
 
     async def done(self, ends: Sequence[End]) -> Sequence[Hold]:
         """
-        Release claims, and merge each follow-up entry with any entry that was put during the run.
+        Release the claims of finished runs, and merge each follow-up entry with any entry that was put during the run.
 
         Return the claims that were already lost; nothing is changed for those.
         """
 
     async def reclaim(self, delay: Callable[[Entry], float]) -> Sequence[Entry]:
-        """Requeue the expired claims of all controllers (see `returned`), and return their entries."""
+        """
+        Requeue the entries whose workers' claims have expired (see `returned`), for all controllers, and return them.
+        """
 
     async def cancel(self, places: Sequence[Place]) -> None:
-        """Remove queued entries. Active claims and their follow-up entries are unaffected."""
+        """Remove queued entries. Entries that workers are running, and their follow-up entries, are unaffected."""
 
     async def waiting(
         self, resource: str | None = None, uid: str | None = None, limit: int = 1000
     ) -> Sequence[Waiting]:
-        """Return the claimed entries, then the queued ones by due time, optionally for one resource or object."""
+        """
+        Return the entries that workers have claimed, then the queued ones by due time. `resource` and `uid` filter
+        them.
+        """
 
     async def counts(self) -> Mapping[tuple[str, str], Counts]:
         """Return the numbers of entries, by resource and controller."""

@@ -44,13 +44,13 @@ class ControllerQueue:
     queue: Queue
     serve: Serve
     urgent: bool = False
-    """Whether it is served before all non-urgent queues."""
+    """Whether this queue's requests start before those of all non-urgent queues."""
     stats: QueueCounters = dataclasses.field(default_factory=QueueCounters)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class CoordinatorStatistics:
-    """Hold a snapshot of the coordinator's counts."""
+    """Summarize the coordinator's active, queued and discarded runs."""
 
     limit: int
     running: int
@@ -138,7 +138,7 @@ class Coordinator:
         return request.key in self._running and request.is_change and not request.afresh
 
     def wake(self) -> None:
-        """Schedule a search for work in the next loop iteration. Repeated calls are coalesced."""
+        """Schedule a check for due requests in the next event loop iteration. Repeated calls are coalesced."""
         if not self._awake:
             self._awake = True
             self._loop.call_soon(self._pump)
@@ -288,7 +288,9 @@ class Coordinator:
         ]
 
     def next_due(self, ignore: Callable[[Request], bool]) -> float | None:
-        """Return the earliest due time of all requests that are not ignored, including held ones."""
+        """
+        Return the earliest due time of the requests that `ignore` does not match, even if their objects are running.
+        """
         dues = (
             request.due
             for controller_queue in self._queues
@@ -302,14 +304,17 @@ class Coordinator:
         return list(self._queues)
 
     def held(self) -> list[str]:
-        """Return the keys that can't start even if due, because they are running or gated."""
+        """
+        Return the keys that can't start even if due, because they are running or their namespace awaits a cache sync.
+        """
         return [*self._running, *self._gated]
 
     def set_gates(self, closed: frozenset[str | None]) -> None:
         """
-        Gate these namespaces, and open all others. `None` stands for all namespaces.
+        Block new runs in the namespaces in `closed`, and unblock all others. A `None` in the set blocks every
+        namespace.
 
-        Requests in a gated namespace are queued and merged, but don't start.
+        Requests in a blocked namespace are still queued and merged.
         """
         self._closed = closed
         for key in [key for key, namespace in self._gated.items() if namespace not in closed]:

@@ -38,7 +38,7 @@ class _Pace:
 
 
 class Outbox:
-    """Buffer one process's entries and cancellations. Times are on the event loop's clock."""
+    """Buffer the entries and cancellations that a process sends to a shared queue. Times are on the loop's clock."""
 
     def __init__(self, backlog: Backlog, clock: Clock, limit: int) -> None:
         """Create the outbox. It keeps at most `limit` entries while the backend is unavailable."""
@@ -61,11 +61,11 @@ class Outbox:
         return len(self._entries)
 
     def get(self, place: Place) -> Entry | None:
-        """Return the unsent entry for a place, if any."""
+        """Return the unsent entry for an object and controller, if any."""
         return self._entries.get(place)
 
     def put(self, entry: Entry) -> Added:
-        """Buffer an entry, or merge it into the unsent one."""
+        """Buffer an entry, or merge it into the unsent entry for the same object and controller."""
         waiting = self._entries.get(entry.place)
         if waiting is not None:
             before = waiting.request.due
@@ -79,7 +79,7 @@ class Outbox:
         return Added.SCHEDULED
 
     def cancel(self, place: Place, *, everywhere: bool = True) -> Entry | None:
-        """Remove and return the unsent entry for a place. With `everywhere`, also remove it from the backend."""
+        """Remove and return an object's unsent entry. With `everywhere`, also remove its entry from the backend."""
         if everywhere:
             self._cancelled[place] = None
             self._news.set()
@@ -140,10 +140,14 @@ class Outbox:
 
 
 class Ends:
-    """Buffer finished runs, and release their claims in batches."""
+    """
+    Buffer finished runs, and report them to the shared queue in batches, which frees their objects for other workers.
+    """
 
     def __init__(self, backlog: Backlog, clock: Clock, on_lost: Callable[[End], None]) -> None:
-        """Create the buffer. `on_lost` receives the runs whose claims had already expired."""
+        """
+        Create the buffer. `on_lost` receives each run that ended after the worker's claim on its entry had expired.
+        """
         self._backlog = backlog
         self._clock = clock
         self._on_lost = on_lost

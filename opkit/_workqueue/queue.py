@@ -41,7 +41,7 @@ class Added(enum.StrEnum):
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class QueueStatistics:
     """
-    Hold a snapshot of a queue's sizes.
+    Report a queue's current sizes.
 
     ```python
     from opkit.queue import InMemoryQueue
@@ -52,7 +52,7 @@ class QueueStatistics:
 
     waiting: int
     held: int
-    """The number of held keys, such as those with an active run."""
+    """The number of keys that `hold` has blocked, such as those being reconciled."""
     closed: bool
     stale: int
     """The number of obsolete internal entries that have not been removed yet."""
@@ -87,28 +87,28 @@ class Queue(Protocol):
         """Add a request, or merge it into the queued request with the same key."""
 
     def take(self, now: float) -> Request | None:
-        """Remove and return the request that has been due the longest and is not held, or `None`."""
+        """Remove and return the request that has been due the longest, or `None`. Skip keys that `hold` has blocked."""
 
     def next_due(self) -> float | None:
-        """Return the earliest due time of the requests that are not held, or `None`."""
+        """Return the earliest due time of the requests whose keys `hold` has not blocked, or `None`."""
 
     def hold(self, key: str) -> None:
-        """Prevent the request with this key from being taken until the key is released."""
+        """Block a key, for example while its object is being reconciled: `take` skips it until `release` is called."""
 
     def release(self, key: str) -> None:
-        """Allow the request with this key to be taken again."""
+        """Unblock a key after `hold`, so that its request can be taken again."""
 
     def get(self, key: str) -> Request | None:
-        """Return the queued request with this key, even if it is held."""
+        """Return the queued request with this key, even if `hold` has blocked the key."""
 
     def cancel(self, key: str) -> Request | None:
         """Remove and return the queued request with this key."""
 
     def waiting(self) -> Iterator[Request]:
-        """Return all queued requests, including held ones, in any order."""
+        """Return all queued requests in any order, including those whose keys `hold` has blocked."""
 
     def clear(self) -> None:
-        """Remove all queued requests. Held keys stay held."""
+        """Remove all queued requests. Keys that `hold` has blocked stay blocked."""
 
     def close(self) -> None:
         """Reject further additions. Queued requests stay."""
@@ -120,7 +120,7 @@ class Queue(Protocol):
         """Store a callback to call when a request becomes available by other means than `add`."""
 
     def __len__(self) -> int:
-        """Return the number of queued requests, including held ones."""
+        """Return the number of queued requests, including those whose keys `hold` has blocked."""
 
 
 _Entry = tuple[float, int, Request]
@@ -176,7 +176,7 @@ class InMemoryQueue:
         return Added.MERGED_EARLIER if earlier else Added.MERGED
 
     def _enter(self, request: Request) -> None:
-        """Add a request to the heap. For a held key, `release` does that later."""
+        """Add a request to the heap, unless `hold` has blocked its key; `release` then adds it later."""
         if request.key in self._held:
             return
         entry = request.entry = (request.due, next(self._sequence), request)
@@ -186,7 +186,9 @@ class InMemoryQueue:
 
     def _sort(self) -> None:
         """
-        Merge the heap into the sorted list, and drop stale entries. The list doubles each time, which amortizes this.
+        Merge the heap into the sorted list, and drop stale entries.
+
+        This happens only when the heap outgrows the list or most entries are stale, so the cost per request stays low.
         """
         self._sorted += self._heap
         self._heap.clear()

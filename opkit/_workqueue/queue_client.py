@@ -1,7 +1,8 @@
 """
-Connect one process to a shared queue: send its entries, claim work, and extend the claims of its active runs.
+Connect one process to a shared queue: send its entries, claim entries to run, and extend those claims.
 
-If claims can't be extended in time, writes are rejected and runs are cancelled before another worker can take over.
+A claim reserves an object for one worker until it expires. If claims can't be extended in time, writes are rejected and
+runs are cancelled before another worker can take over.
 """
 
 from __future__ import annotations
@@ -54,16 +55,18 @@ class QueueClientListener(Protocol):
         """Queue every cached object again, because entries may have been lost."""
 
     def pause(self) -> None:
-        """Cancel the active runs and start no new ones, because their claims are about to expire."""
+        """
+        Cancel the active runs and start no new ones, because this worker's claims on their entries are about to expire.
+        """
 
     def unpause(self) -> None:
         """Resume after `pause`."""
 
     def handle_stuck_runs(self) -> None:
-        """Handle runs that are still active just before their claims expire."""
+        """Handle runs that are still active just before another worker may take over their objects."""
 
     def cancel(self, resource: str, uid: str) -> None:
-        """Cancel the run of an object that another worker may have claimed."""
+        """Cancel an object's run, because this worker's claim on it was lost and another worker may be running it."""
 
 
 class QueueClient:
@@ -84,7 +87,7 @@ class QueueClient:
         watches: bool = True,
     ) -> None:
         """
-        Create the client. `hold` is the claim duration in seconds.
+        Create the client. `hold` is the seconds for which a claim reserves an entry for this worker.
 
         `limit` is the number of entries to buffer during an outage. `delay` returns the backoff in seconds for a number
         of failures. With `watches`, this process puts objects into the queue, and counts its entries for metrics.
@@ -132,7 +135,9 @@ class QueueClient:
                 await self._fail(error)
 
     async def _send(self, sender: Step) -> None:
-        """Run a sender, and record whether its writes fail: successful reads do not end such an outage."""
+        """
+        Send one batch to the backend, and record a failure, so that successful reads alone don't count as recovery.
+        """
         try:
             await sender()
         except Exception:
@@ -143,15 +148,17 @@ class QueueClient:
             self._maintain_now.set()
 
     def serve(self, fill: Step) -> None:
-        """Call a queue's prefetch function repeatedly, until `leave`."""
+        """
+        Start a task that calls `fill`, a controller queue's prefetch function, repeatedly until `leave` is called.
+        """
         self._takers.add(self._loop.create_task(self._repeat(fill), name="taking from the shared queue"))
 
     def begin(self) -> None:
-        """Allow claiming entries, because the caches are synced."""
+        """Allow taking entries from the shared queue, because the caches are synced."""
         self._begun.set()
 
     def leave(self) -> None:
-        """Stop claiming entries."""
+        """Stop taking entries from the shared queue."""
         self._leaving.set()
 
     async def finish(self) -> None:
@@ -212,7 +219,7 @@ class QueueClient:
             logger.info("The shared queue has recovered.")
 
     async def take(self, resource: str, controller: str, limit: int) -> Taken:
-        """Claim due entries, after waiting until this process may start runs. Raises `BacklogError`."""
+        """Claim due entries for this worker, after waiting until it may start runs. Raises `BacklogError`."""
         if not await self._may_take():
             return Taken(())
         sent, started = self._lead.now(), self._clock.now()
@@ -260,21 +267,23 @@ class QueueClient:
 
     @property
     def puts(self) -> bool:
-        """Return whether this process keeps the queue filled, because it watches and is not a standby."""
+        """Return whether this process adds entries to the shared queue: it has watches, and is not a standby."""
         return self._watches and self._lead.is_open
 
     def has(self, hold: Hold) -> bool:
-        """Return whether this process still has a claim."""
+        """Return whether this worker's claim on a queue entry is still active."""
         return self._holds.get((hold.entry.resource, hold.entry.request.key)) is hold
 
     def end(self, hold: Hold, again: Entry | None) -> None:
-        """Release a claim whose run has ended or never started, and queue `again`."""
+        """Release the claim on an entry whose run has ended or never started, and queue the follow-up entry `again`."""
         if self.has(hold):
             del self._holds[hold.entry.resource, hold.entry.request.key]
         self._ends.add(End(hold, again))
 
     def _ended_late(self, end: End) -> None:
-        """Queue the follow-up of a run whose claim had expired as a normal entry."""
+        """
+        Queue a run's follow-up entry through the outbox, because the claim had expired and the backend ignored it.
+        """
         if end.again is not None:
             self.outbox.put(end.again)
 
@@ -302,7 +311,7 @@ class QueueClient:
             self._identity = identity
 
     async def _count(self) -> None:
-        """Count the entries for metrics. The longer that takes, the less often it is repeated."""
+        """Count the entries for metrics, then sleep. The sleep is longer if counting was slow."""
         begun = self._clock.now()
         with contextlib.suppress(BacklogUnavailable):  # the other loops log the outage
             counts = await self._backlog.counts()
@@ -321,7 +330,9 @@ class QueueClient:
         self._sure_since(sent)
 
     def _sure_since(self, sent: float) -> None:
-        """Set the deadlines of all claims, counting from when their request was sent."""
+        """
+        Restart the expiry timers of this worker's claims from `sent`, the send time of the request that confirmed them.
+        """
         self._forget_timer()
         if self._holds:
             self._lead.limit(sent + _SURE * self._hold)
@@ -340,12 +351,18 @@ class QueueClient:
             self._timer = None
 
     def _doubt(self, last: float) -> None:
-        """Cancel the active runs, because their claims could not be extended. They must have ended by `last`."""
+        """
+        Cancel the active runs, because their queue entries could not be kept reserved. `last` is their deadline to
+        stop.
+        """
         if self._holds:
             # A process that was suspended is late, but its runs still need a moment to end.
             self._timer = self._clock.call_at(max(last, self._clock.now() + _MOMENT), self._call_last)
             self._is_paused = True
-            logger.warning("Failed to extend the claims in the shared queue; cancelling the active runs.")
+            logger.warning(
+                "Failed to extend this worker's claims on shared queue entries; cancelling the active runs "
+                "before another worker takes them over."
+            )
             self._listener.pause()
 
     def _call_last(self) -> None:
@@ -359,10 +376,15 @@ class QueueClient:
         self._stats.expired += 1
         where = f"{entry.namespace}/{entry.name}" if entry.namespace else entry.name
         if entry.returns < MAX_EXPIRIES:
-            logger.info("The claim on %s %s expired; requeued it for another worker.", entry.resource, where)
+            logger.info(
+                "A worker's claim on %s %s expired before its run ended; requeued the object for another worker.",
+                entry.resource,
+                where,
+            )
         else:
             logger.warning(
-                "%d claims in a row on %s %s expired; retrying in %.0f s. Its handler may be crashing the workers.",
+                "%d workers in a row failed to finish %s %s before their claims expired; retrying in "
+                "%.0f s. Its handler may be crashing them.",
                 entry.returns,
                 entry.resource,
                 where,

@@ -48,13 +48,11 @@ class Request:
     afresh: bool = False
     """Whether to ignore any backoff regardless of the generation, as at the start of a deletion."""
     listed: bool = False
-    """
-    Whether it comes from a list or a resync instead of a change, which gives it a lower priority in a shared queue.
-    """
+    """Whether a list or a resync, not a change, caused the request. Such requests come last in a shared queue."""
     entry: object = None
     """A field for the queue's own bookkeeping."""
     started: float = 0.0
-    """The start time of its run."""
+    """The time when the request's run started."""
 
     @property
     def in_backoff(self) -> bool:
@@ -63,7 +61,7 @@ class Request:
 
     @property
     def is_change(self) -> bool:
-        """Return whether all its triggers are external events."""
+        """Return whether all of the request's triggers are external events, such as a watch event or a poll."""
         return CHANGES.issuperset(self.triggers)
 
 
@@ -120,7 +118,7 @@ def merge(waiting: Request, arriving: Request) -> bool:
 
 
 def _starts_afresh(one: Request, other: Request) -> bool:
-    """Return whether one request has a new generation or a deletion that the other's failed runs have not seen."""
+    """Return whether either request brings a new generation or a deletion, which resets the other's retry backoff."""
     return _is_news(one, other) or _is_news(other, one)
 
 
@@ -134,9 +132,9 @@ def _is_news(change: Request, failed: Request) -> bool:
 
 def _revives(one: Request, other: Request) -> bool:
     """
-    Return whether one request is the resync left after giving up, and the other restarts the attempts.
+    Return whether one request is the resync of an object that ran out of retries, and the other resets its attempts.
 
-    A manual trigger restarts them, and so does any change of a kind without generations.
+    A manual trigger resets the attempts, and so does any change of a kind without generations.
     """
     for given_up, arriving in ((one, other), (other, one)):
         if given_up.triggers == RESYNC_ONLY:

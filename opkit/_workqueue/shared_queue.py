@@ -28,7 +28,9 @@ _STALE = 0.5
 
 
 class SharedQueue:
-    """Implement `opkit.queue.Queue` with a `QueueClient`. It sees only the entries that pass through this process."""
+    """
+    Implement `opkit.queue.Queue` on a shared queue. Lookups see only the entries buffered or running in this process.
+    """
 
     def __init__(self, queue_client: QueueClient, clock: Clock, resource: str, controller: str, *, takes: bool) -> None:
         """Create the queue. Unless it `takes`, this process only adds requests and never runs them."""
@@ -40,7 +42,7 @@ class SharedQueue:
         """The prefetched entries by UID, with times on the event loop's clock."""
         self._running: dict[str, Hold] = {}
         self._again: dict[str, Request] = {}
-        """The follow-up requests of active runs, which are sent when the claim is released."""
+        """The follow-up requests of active runs, which are sent to the backend when the run ends."""
         self._held: set[str] = set()
         self._wanted = asyncio.Event()
         self._ahead = 1
@@ -86,7 +88,9 @@ class SharedQueue:
         return request
 
     def _next_free(self) -> str | None:
-        """Return the first prefetched UID that is not held. Drop the entries whose claims were lost."""
+        """
+        Return the first prefetched UID that `hold` has not blocked. Drop the entries that this worker no longer owns.
+        """
         while (uid := next((uid for uid in self._prefetched if uid not in self._held), None)) is not None:
             if self._queue_client.has(self._prefetched[uid][0]):
                 return uid
@@ -126,7 +130,7 @@ class SharedQueue:
         return Place(self._resource, self._controller, key)
 
     def waiting(self) -> Iterator[Request]:
-        """Return the requests in this process. `opkit backlog` shows those in the backend."""
+        """Return the requests buffered in this process. `opkit backlog` shows those in the backend."""
         return iter([*self._again.values(), *(entry.request for _, entry in self._prefetched.values())])
 
     def clear(self) -> None:
@@ -152,7 +156,9 @@ class SharedQueue:
         return len(self._again) + len(self._prefetched)
 
     def _want(self, now: float) -> None:
-        """Request a prefetch. Double its size if the last one was used up quickly, and halve it if slowly."""
+        """
+        Request a prefetch. Double the batch size if the last batch was used up quickly, and halve it if that was slow.
+        """
         if not self._wanted.is_set():
             took = now - self._filled
             if took < _QUICK:

@@ -20,7 +20,7 @@ from opkit.errors import BacklogUnavailable
 
 @dataclasses.dataclass(slots=True)
 class _Claim:
-    """Represent a worker's claim on an object."""
+    """Represent a worker's exclusive, expiring claim on an object's queue entry."""
 
     entry: Entry
     token: int
@@ -30,7 +30,9 @@ class _Claim:
 
 @dataclasses.dataclass(eq=False)
 class Data:
-    """Hold the state that clients share. Times are on the event loop's clock."""
+    """
+    Store the entries and claims that the clients of an in-memory queue share. Times are on the event loop's clock.
+    """
 
     waiting: dict[Place, Entry] = dataclasses.field(default_factory=dict)
     held: dict[tuple[str, str], _Claim] = dataclasses.field(default_factory=dict)
@@ -138,7 +140,9 @@ class MemoryBacklog:
         return lost
 
     def _release(self, entry: Entry) -> None:
-        """Release the claim on an object, and wake the clients of all its controllers."""
+        """
+        Release a worker's claim on an object, and wake the clients of each controller that has an entry queued for it.
+        """
         del self.data.held[entry.resource, entry.request.key]
         for place in self.data.waiting:
             if (place.resource, place.uid) == (entry.resource, entry.request.key):

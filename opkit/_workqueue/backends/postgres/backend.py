@@ -31,11 +31,11 @@ BATCH = 1000
 
 
 _Key = tuple[str, int]
-"""An object's UID and its claim token, which is 0 without a claim."""
+"""An object's UID, and the token of the worker's claim on it, or 0 if there is no claim."""
 
 
 class _Draft(NamedTuple):
-    """Hold the entry to write for an object."""
+    """Describe the queue entry to write for an object, and the row version that the write is conditional on."""
 
     entry: Entry | None
     version: str | None = None
@@ -96,7 +96,9 @@ class PostgresBacklog:
                     await news.is_there.wait()
 
     def _hear(self, message: str | None) -> None:
-        """Process a notification from any client. `None` means that notifications may have been missed."""
+        """
+        Wake the controllers that a NOTIFY message concerns. A `message` of `None` means that some may have been missed.
+        """
         try:
             resource, controller, due, is_over = json.loads(message or "")
         except (ValueError, TypeError):
@@ -119,9 +121,9 @@ class PostgresBacklog:
 
     async def _end(self, ends: Sequence[End], *, is_overdue: bool) -> list[Hold]:
         """
-        Release claims, and return those that were already lost.
+        Release workers' claims on queue entries, and return the claims that were already lost.
 
-        With `is_overdue`, unexpired claims are not released, and are returned too.
+        With `is_overdue`, only expired claims are released, and the others are returned too.
         """
         lost = []
         for queue, batch in _batches(ends, lambda end: (end.hold.entry.resource, end.hold.entry.controller)):
@@ -181,20 +183,24 @@ class _PostgresWakeup:
         self.begin()
 
     def begin(self) -> int:
-        """Start a `take`, and return its number. Notifications from now on count as new."""
+        """Start a `take`, and return its sequence number. Only notifications from now on signal new work."""
         self.is_there.clear()
         self._next, self._is_stuck = math.inf, True
         self._looks += 1
         return self._looks
 
     def end(self, look: int, next_in: float | None, is_stuck: bool) -> None:
-        """Record when the next entry is due, and whether due entries are blocked by claims."""
+        """
+        Record the result of a `take`: when the next entry is due, and whether due entries wait for running objects.
+        """
         if look == self._looks:
             self._next = math.inf if next_in is None else time.monotonic() + next_in
             self._is_stuck = is_stuck
 
     def hear(self, due: float, is_over: bool) -> None:
-        """Process a notification that an entry is due in `due` seconds, or that a claim was released."""
+        """
+        Signal new work if a notification announces an earlier entry, or the end of a run that may have blocked one.
+        """
         if time.monotonic() + due < self._next or (is_over and self._is_stuck):
             self.is_there.set()
 
@@ -214,7 +220,7 @@ def _due(draft: _Draft) -> float:
 
 
 def _row(key: _Key, draft: _Draft) -> dict[str, object]:
-    """Return a draft as a statement parameter. The times in the encoded entry are relative to its due time."""
+    """Convert a pending write to a JSON row for the SQL statement. The entry's times are relative to its due time."""
     uid, token = key
     if (entry := draft.entry) is None:
         return {"uid": uid, "token": token}
@@ -234,7 +240,7 @@ def _entry(row: Any, resource: str, controller: str) -> Entry:
 
 
 def _draft(row: Any, queue: tuple[str, str], entries: Mapping[_Key, Entry | None]) -> _Draft:
-    """Return the next attempt at an entry, merged with the row that conflicted."""
+    """Return the write to retry after a conflict: the new entry, merged with the row that is stored now."""
     arriving = entries[row["uid"], row["token"]]
     if arriving is None or row["entry"] is None:
         return _Draft(arriving)

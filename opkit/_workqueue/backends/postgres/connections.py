@@ -139,7 +139,7 @@ class PostgresConnections:
 
     @contextlib.asynccontextmanager
     async def _use(self) -> AsyncIterator[Any]:
-        """Lend a connection from the pool."""
+        """Yield a connection from the pool, and put it back afterwards."""
         async with self._mapped_errors(), self._slots:
             connection = None
             while self._idle and (connection is None or connection.is_closed()):
@@ -190,7 +190,7 @@ class PostgresConnections:
             raise BacklogError(message if advice is None else f"{message}; {advice}") from error
 
     def _drop_idle(self) -> None:
-        """Close the idle connections, because a failure of one has probably broken the others too."""
+        """Close the idle connections, because whatever broke one connection has probably broken them too."""
         while self._idle:
             self._idle.pop().terminate()
 

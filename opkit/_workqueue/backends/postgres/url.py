@@ -84,12 +84,12 @@ class PostgresTarget:
     dsn: str
     """The parameters that asyncpg handles, including the password."""
     startup: dict[str, str]
-    """The parameters for the server."""
+    """The run-time parameters to send to the server when connecting."""
     connect_timeout: int
-    """Seconds for each address; 0 if not set."""
+    """The connection timeout for each address, in seconds; 0 if not set."""
     socket_options: list[tuple[int, int, int]]
     name: str
-    """A name for messages."""
+    """A description of the servers for error messages, without credentials."""
 
 
 def parse(url: str) -> PostgresTarget:
@@ -221,7 +221,7 @@ def _addresses(values: dict[str, str]) -> list[tuple[str | None, int]]:
 
 
 def _socket_options(values: dict[str, str]) -> list[tuple[int, int, int]]:
-    """Remove the TCP parameters, and return those that this platform has as arguments for `setsockopt`."""
+    """Remove the TCP parameters from `values`, and return `setsockopt` arguments for those this platform supports."""
     options: list[tuple[int, int, int]] = [
         (socket.SOL_SOCKET, socket.SO_KEEPALIVE, int(bool(_integer(values, "keepalives", 1))))
     ]
@@ -232,7 +232,7 @@ def _socket_options(values: dict[str, str]) -> list[tuple[int, int, int]]:
 
 
 def _integer(values: dict[str, str], name: str, default: int) -> int:
-    """Remove a parameter and return its number. As in libpq, a negative number counts as 0."""
+    """Remove a parameter from `values` and return it as an integer. As in libpq, a negative number counts as 0."""
     text = values.pop(name, str(default)).strip()
     if not re.fullmatch("[-+]?[0-9]{1,9}", text):
         raise BacklogError(f"{name} in the queue's URL must be an integer")

@@ -27,17 +27,17 @@ _FURTHEST = 1e9
 
 @dataclasses.dataclass(slots=True)
 class _Change:
-    """Describe a claim to release, an entry to store, or both."""
+    """Describe one atomic queue update: releasing a worker's claim on an object, storing an entry, or both."""
 
     hold: Hold | None
     entry: Entry | None
     waiting: str = ""
-    """The last known stored entry with the same key."""
+    """The encoded entry that Redis is believed to have for the same object and controller."""
     since: int = 0
     """The backend time that the entry's times are relative to; 0 for the time of storing."""
 
     def row(self) -> list[object]:
-        """Return the change as an argument for the script."""
+        """Return the change as an argument for the Lua script."""
         held = None if self.hold is None else _held(self.hold)
         entry = self.entry
         if entry is None:
@@ -72,7 +72,7 @@ def _read(place: Place, stored: str, now: int) -> Entry:
 
 
 def _read_hold(resource: str, uid: str, stored: str, now: int) -> Waiting:
-    """Decode a stored claim."""
+    """Decode the stored record of an entry that a worker has claimed."""
     _, until, names, entry = stored.split("\n", 3)
     controller, holder = json.loads(names)
     left = max(0.0, (int(until) - now) / 1e6)
@@ -109,7 +109,7 @@ class RedisBacklog:
         return [change.hold for change in lost if change.hold is not None]
 
     async def _change(self, changes: Sequence[_Change]) -> list[_Change]:
-        """Apply each change atomically, and return those whose claim was lost."""
+        """Apply each queue update atomically, and return those that failed because the worker's claim was lost."""
         lost = []
         for start in range(0, len(changes), _BATCH):
             left = changes[start : start + _BATCH]
@@ -138,7 +138,9 @@ class RedisBacklog:
         return Taken(holds, (int(next_due) - now) / 1e6)
 
     def _hear(self, message: str | None) -> None:
-        """Wake the controller that a notification is for. `None` wakes all, because some may have been missed."""
+        """
+        Wake the controller that a notification is for. If `message` is `None`, some may have been missed: wake all.
+        """
         if message is None:
             for news in self._news.values():
                 news.event.set()

@@ -82,7 +82,9 @@ def _cancellable() -> Iterator[None]:
 
 
 class RedisConnections:
-    """Manage one client's connections. A callback gets each notification, or `None` if some may have been missed."""
+    """
+    Manage one client's Redis connections. `notify` gets each pub/sub message, or `None` if some may have been missed.
+    """
 
     def __init__(self, url: str, name: str, notify: Callable[[str | None], None]) -> None:
         self._name, self._notify = f"{{{name}}}", notify
@@ -118,7 +120,9 @@ class RedisConnections:
         self._listener = asyncio.create_task(self._listen(channel), name="opkit queue notifications")
 
     async def _authenticate(self) -> None:
-        """Choose the interpretation of the URL whose credentials the server accepts. The last one needs no test."""
+        """
+        Try each interpretation of the URL's credentials, and keep the first that the server accepts, or else the last.
+        """
         for client in self._clients:
             self._client, self._script = client, client.register_script(SCRIPT)
             if client is self._clients[-1]:
@@ -140,7 +144,7 @@ class RedisConnections:
         await self._client.aclose()
 
     async def run(self, command: str, *request: object) -> list[Any]:
-        """Run a command of the script, and return the server's time in microseconds followed by the results."""
+        """Run a command of the Lua script, and return the server's time in microseconds followed by the results."""
         text = json.dumps(request, ensure_ascii=False, separators=(",", ":"))
         async with self._mapped_errors():
             response = await self._script(keys=[self._name], args=[command, text])

@@ -11,9 +11,10 @@ _LATE_AT = re.compile(r"[^/?#]*+(?!(/\d*)?\?\w+=[^#]*$).*@")
 
 def readings(url: str) -> list[str]:
     """
-    Return the URLs to try, in order. Raises `ValueError` if the end of the password is unclear.
+    Return the redis-py URLs that a redis-cli URL may mean, in the order to try them.
 
-    In `redis://word@host`, the word is the password for redis-cli, and a user without a password for redis-py.
+    In `redis://word@host`, the word is the password for redis-cli, and a user without a password for redis-py. Raises
+    `ValueError` if it is unclear where the password ends.
     """
     scheme, _, rest = url.strip().partition("://")
     scheme = re.sub("^valkey", "redis", scheme.lower())
