@@ -381,7 +381,7 @@ def rbac(
 
 
 def event_filter(kind: FilterKind) -> Callable[..., Callable[[F], F]]:
-    """Return the registering form of `opkit.filter.add`, `.update`, `.delete` or `.generic`."""
+    """Return the decorator form of `opkit.filter.add`, `.update`, `.delete` or `.generic`, which takes a resource."""
 
     def declare(
         *resource: ResourceWord, controller: str | None = None, registry: Registry | None = None

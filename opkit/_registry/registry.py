@@ -13,7 +13,7 @@ from opkit._registry.plan.plan import Plan
 
 class Registry:
     """
-    Hold the declarations of one operator.
+    Collect the declarations of one operator.
 
     Decorators use the process-wide default registry unless you pass `registry=`.
 

@@ -1,4 +1,6 @@
-"""Find the arguments that keep the user's value: those bound with `functools.partial`, and some defaults."""
+"""
+Find the handler parameters that opkit must not fill: those bound with `functools.partial`, and some with defaults.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,7 @@ class Kept:
 
 
 def kept_arguments(function: Callable[..., Any]) -> Kept:
-    """Return the arguments of a function that keep the user's value."""
+    """Return the parameters of a handler that opkit must not fill, because a partial or a default supplies them."""
     optional = [one for one in parameters_of(function) or () if one.default is not one.empty]
     return Kept(
         always=bound_names(function) | {one.name for one in optional if keeps_default(one)},
@@ -54,7 +56,7 @@ def keeps_default(parameter: inspect.Parameter) -> bool:
 
 
 def bound_names(function: Any) -> frozenset[str]:
-    """Return the arguments that partials have bound by keyword or position, also under decorators."""
+    """Return the parameter names that `functools.partial` has bound, looking through decorators and nested partials."""
     function = inspect.unwrap(function, stop=lambda one: isinstance(one, functools.partial))
     if not isinstance(function, functools.partial):
         return frozenset()
@@ -68,7 +70,9 @@ def bound_names(function: Any) -> frozenset[str]:
 
 
 def protect_bound(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap a function that kopf calls, so that kopf's arguments do not replace the bound ones."""
+    """
+    Wrap a login handler that kopf calls, so that kopf's arguments do not override those bound by `functools.partial`.
+    """
     function = _with_call_method(function)
     bound = bound_names(function)
     if not bound:

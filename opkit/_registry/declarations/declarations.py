@@ -57,7 +57,7 @@ class Activity(enum.StrEnum):
 
 
 class FromSettings(enum.Enum):
-    """Mark an option as unset where `None` has its own meaning."""
+    """Mark a decorator option that falls back to the settings, for options where `None` means "disabled"."""
 
     FROM_SETTINGS = "from settings"
 

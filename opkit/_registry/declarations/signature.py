@@ -32,9 +32,9 @@ _CLIENTS = {
 
 def client_library(annotation: Any) -> tuple[str | None, str | None]:
     """
-    Return the client library that an annotation requests, and an error message, either of which may be `None`.
+    Return a pair: the client library that an annotation requests, or `None`; and an error message, or `None`.
 
-    The library is `"kubernetes"` or `"pykube"`. It is an error to name any other class of these libraries.
+    The library is `"kubernetes"` or `"pykube"`. It is an error to name any class of these libraries but their client.
     """
     for choice in _choices(annotation):
         if isinstance(choice, str):
@@ -69,7 +69,7 @@ def evaluated(annotation: Any, function: Any, local: Mapping[str, Any]) -> Any:
 
 
 def _choices(annotation: Any) -> list[Any]:
-    """Return the members of a union, which may be a string, or else the annotation itself."""
+    """Return the members of a union annotation, even if it is written as a string, or else the annotation itself."""
     origin = typing.get_origin(annotation)
     if origin is typing.Annotated:
         return _choices(typing.get_args(annotation)[0])
@@ -115,7 +115,7 @@ class TypedArgument:
 
 
 class AnnotationError(ValueError):
-    """Report an unsupported annotation. The message continues `handler() has the parameter 'x' `."""
+    """Report an unsupported annotation. The caller prefixes the message with `handler() has the parameter 'x' `."""
 
 
 def typed_argument(
@@ -158,7 +158,7 @@ def typed_argument(
 
 
 def joined(found: Iterable[TypedArgument]) -> tuple[TypedArgument, ...]:
-    """Link typed parts to the class of a whole-object parameter, so that both share the same values."""
+    """Link typed `spec` and `status` parameters to the class of a whole-object parameter, so that they share values."""
     found = tuple(found)
     wholes = [one.type for one in found if not one.part]
     return tuple(
@@ -188,7 +188,7 @@ def _part(parameter: str, cls: type[Object] | None) -> str | None:
 
 
 def _is_for(wanted: Any, cls: type[Object], part: str) -> bool:
-    """Return whether an annotation equals the class's own annotation for this field."""
+    """Return whether a parameter's annotation equals the typed class's annotation for the field `part`."""
     if part not in cls.__opkit_parts__:
         return False
     try:
@@ -198,7 +198,11 @@ def _is_for(wanted: Any, cls: type[Object], part: str) -> bool:
 
 
 def _reject_other_model(wanted: Any, cls: type[Object], part: str) -> None:
-    """Raise `AnnotationError` for a model other than the class's own. Other annotations get the plain dict."""
+    """
+    Raise `AnnotationError` if a parameter's model differs from the one that the typed class declares for that field.
+
+    An annotation that is not a model is allowed, and receives the plain dict.
+    """
     if isinstance(wanted, str):
         raise AnnotationError(
             f"annotated with {wanted}, which is not defined at runtime: import it outside of `if TYPE_CHECKING`"
@@ -257,7 +261,7 @@ _MAX_LAYERS = 100
 @dataclasses.dataclass(frozen=True, slots=True)
 class ObjectNames:
     """
-    Hold the parameter names that can refer to an object of a resource.
+    List the parameter names that plausibly mean the handled object, such as `webapp` for `webapps`.
 
     `shown` is the name to suggest in messages. `cls` is the typed class that names the resource, if any.
     """
@@ -300,7 +304,7 @@ class HandlerRole(enum.Enum):
 
     @property
     def has_clients(self) -> bool:
-        """Return whether third-party clients are available. They are not in mappers, or before connecting."""
+        """Return whether this role can request third-party clients. Mappers and operator-level handlers can't."""
         return self not in (HandlerRole.SECONDARY, HandlerRole.ACTIVITY)
 
 
@@ -402,7 +406,7 @@ def wraps_async(function: Any) -> bool:
 
 
 def _layers(function: Any) -> Iterator[Any]:
-    """Yield a function and those inside it, through decorators, partials and callable objects."""
+    """Yield a function and each function that it wraps, through decorators, partials and callable objects."""
     for _ in range(_MAX_LAYERS):
         yield (function := _plain(function))
         if hasattr(function, "__wrapped__"):

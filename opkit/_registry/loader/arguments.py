@@ -17,7 +17,7 @@ from opkit._registry.loader.source_files import file_of, files_of, handlers_here
 from opkit._registry.registry import Registry
 from opkit.errors import Problem
 
-# The previous load. Its modules must be dropped first, or importing them again would register nothing.
+# The modules from the previous `load` call. They must be dropped first, or importing them again would register nothing.
 _last: Load | None = None
 
 
@@ -61,9 +61,9 @@ def forget_last() -> None:
 
 def run(sources: Sequence[Path | str], load: Load) -> tuple[Registry, list[str]]:
     """
-    Execute files and modules in order, and return their registry and module names.
+    Execute handler files and modules in order, and return their registry and module names.
 
-    Modules are searched in the working directory first. If a source fails, all modules of the load are dropped and
+    Modules are searched in the working directory first. If a source fails, every module imported so far is unloaded and
     `LoadError` is raised.
     """
     try:

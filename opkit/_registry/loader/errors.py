@@ -33,7 +33,7 @@ class LoadError(OpkitError):
 
 
 def nothing_in(sources: Iterable[object], instead: str | None = None) -> LoadError:
-    """Return the error for sources without handlers. `instead` describes the kopf handlers that they contain."""
+    """Return the error for files without opkit handlers. `instead` is a hint about their kopf handlers, if any."""
     if instead is not None:
         return LoadError(Problem("", 0, f"no opkit handlers: {instead}"))
     named = ", ".join(short_path(str(one)) if isinstance(one, Path) else str(one) for one in sources)

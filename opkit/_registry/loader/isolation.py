@@ -1,7 +1,8 @@
 """
-Isolate the modules of one load from other loads and from modules of the same name in other directories.
+Isolate each set of handler modules that is imported together (a `Load`) from other such sets.
 
-Library modules are never replaced, and modules already imported from the same directory are reused.
+Modules of the same name in other directories are hidden too. Library modules are never replaced, and modules already
+imported from the same directory are reused.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from types import ModuleType
 
 from opkit._registry.loader.source_files import file_of, is_own, lies_in
 
-# The loads whose modules are in `sys.modules`. For duplicate names, the last load wins.
+# The module sets that are currently in `sys.modules`. For duplicate names, the last set wins.
 _shown: list[Load] = []
 
 
@@ -32,12 +33,12 @@ class Load:
         _show([*_shown, self])
 
     def drop(self) -> None:
-        """Remove this load's modules and restore the modules that they shadowed."""
+        """Remove these handler modules from `sys.modules`, and restore the modules that they shadowed."""
         _show([load for load in _shown if load is not self])
 
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
-        """Hide all other loads within the block, and add the block's imports to this load."""
+        """Hide the modules of every other `Load` within the block, and add the block's imports to this one."""
         others = list(_shown)
         _show([self])
         before = dict(sys.modules)
@@ -61,10 +62,10 @@ class Load:
 
     def take_since(self, before: Mapping[str, ModuleType], declaring: Collection[str | None] = ()) -> None:
         """
-        Add the modules imported since `before` to this load.
+        Add to `modules` those imported since `before`, a snapshot of `sys.modules`.
 
-        This covers user modules, requested packages and the files in `declaring`. The next load must execute them
-        again, or it would register nothing.
+        This covers user modules, requested packages and the files in `declaring`. They must be executed again the next
+        time that handlers are loaded, or their decorators would register nothing.
         """
         for name, module in list(sys.modules.items()):
             if before.get(name) is not module and (
@@ -127,7 +128,7 @@ def import_library(name: str) -> None:
 
 
 def _show(loads: Sequence[Load]) -> None:
-    """Make exactly these loads importable. Later loads take precedence."""
+    """Put the modules of exactly these `Load` objects into `sys.modules`. For duplicate names, the last one wins."""
     if loads != _shown:
         for load in reversed(_shown):
             load._leave()

@@ -48,7 +48,8 @@ def named_for_metrics(plans: Sequence[ResourcePlan]) -> tuple[ResourcePlan, ...]
     """
     Return the plans with a unique `metrics_name` for each controller.
 
-    The name is the user's `controller=` or, as in controller-runtime, the resource. It is qualified only on a clash.
+    The name is the user's `controller=` or, as in controller-runtime, the resource's name. The API group or the
+    handler's name is added only if two names would clash.
     """
     wishes = [[list(_candidates(plan, controller)) for controller in plan.controllers] for plan in plans]
     uses = collections.Counter(name for names in wishes for one in names for name in one)

@@ -18,7 +18,7 @@ MODELS_MISSING = "typed resources need pydantic: run `pip install pydantic`, or 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Definitions:
-    """Hold the CRD manifests in declaration order, and notes on what they can't express."""
+    """Store the CRD manifests in declaration order, and warnings about model features that a CRD can't express."""
 
     bodies: tuple[dict[str, Any], ...] = ()
     notes: tuple[str, ...] = ()
@@ -30,7 +30,7 @@ def has_models() -> bool:
 
 
 def declared_classes(declarations: Iterable[Declaration]) -> list[ClassDeclaration]:
-    """Return the typed classes that are declared here or referenced by other declarations."""
+    """Return the typed classes that these declarations define or refer to."""
     found: dict[int, ClassDeclaration] = {}
     for declaration in declarations:
         if isinstance(declaration, ClassDeclaration):
@@ -169,7 +169,7 @@ def _compare(plural: str, classes: Sequence[ClassDeclaration], problems: Problem
 
 
 def _shared(one: ClassDeclaration, option: str) -> Any:
-    """Return the effective value of an option that all versions must share."""
+    """Return a class's value, or the default, for a CRD option that must be the same in all API versions."""
     kind = one.kind or one.function.__name__
     match option:
         case "kind":

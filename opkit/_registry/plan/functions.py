@@ -62,7 +62,7 @@ def compile_handler(declaration: Declaration, role: HandlerRole, problems: Probl
 
 
 def _object_names(declaration: Declaration) -> ObjectNames | None:
-    """Return the parameter names for a handler's object, or `None` if it has no valid resource."""
+    """Return the parameter names that can mean a handler's object, or `None` if the handler has no valid resource."""
     named = _named_by(declaration)
     if named is None:
         return None
@@ -77,7 +77,7 @@ def _object_names(declaration: Declaration) -> ObjectNames | None:
 
 
 def _named_by(declaration: Declaration) -> Any:
-    """Return the decorator arguments that name the resource of a handler's object."""
+    """Return the decorator arguments that name the resource that a handler is called for."""
     if isinstance(declaration, ResourceDeclaration):
         return declaration.resource
     return declaration.of if isinstance(declaration, PollDeclaration) else None

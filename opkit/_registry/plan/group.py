@@ -54,7 +54,7 @@ class ResourceGroup:
                 self.polls.append(declaration)
 
     def plan(self) -> ResourcePlan:
-        """Compile the group."""
+        """Compile this resource's declarations into its plan, recording any problems."""
         names = [self._name(declaration) for declaration in self.reconciles]
         filters = [one for one in self.filters if self._knows(one, f"filter.{one.kind}", names)]
         for one in self.filters:
@@ -86,7 +86,11 @@ class ResourceGroup:
         return self.problems.attempt(declaration.place, options.text, declaration.controller, "controller") or default
 
     def _knows(self, declaration: FilterDeclaration | DeleteDeclaration, what: str, names: list[str]) -> bool:
-        """Return whether the named controller exists. A resource without controllers is reported elsewhere."""
+        """
+        Return whether a declaration's `controller=` names an existing controller, and record a problem if not.
+
+        A resource without any controller passes, because that problem is reported elsewhere.
+        """
         if declaration.controller is None or not names or declaration.controller in names:
             return True
         self.problems.add(

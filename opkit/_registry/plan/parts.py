@@ -65,7 +65,7 @@ class Finalizer:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Filters:
-    """Hold one controller's filters, combined by kind. `None` accepts all events."""
+    """Store one controller's filters, combined by event type. A filter of `None` accepts all events of that type."""
 
     add: Filter | None = None
     update: Filter | None = None
@@ -116,7 +116,7 @@ class Secondary:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Poll:
-    """Describe a function that polls external state every `interval` seconds, for all objects or for each."""
+    """Describe a poll handler, which is called every `interval` seconds: once, or with `each` once per object."""
 
     of: ResourceSelector
     interval: float
@@ -129,7 +129,8 @@ class ResourcePlan:
     """
     Describe one primary resource and its controllers.
 
-    `finalizers` are in execution order. `resource` merges all of the user's references to the resource.
+    `finalizers` are in execution order. `resource` combines the group and version from all decorators that name the
+    resource.
     """
 
     resource: ResourceSelector
@@ -162,7 +163,7 @@ class Permission:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Parts:
-    """Hold the fields of a `Plan`."""
+    """Define the fields of `Plan`, in a base class that the printing code can import without a cycle."""
 
     resources: tuple[ResourcePlan, ...] = ()
     startup: tuple[Handler, ...] = ()

@@ -154,7 +154,7 @@ def watches(
 
 
 def as_dict(plan: Parts) -> dict[str, Any]:
-    """Return the plan as JSON-compatible data. A null controller option comes from the settings."""
+    """Return the plan as JSON-compatible data. A controller option is null if its value comes from the settings."""
     return {
         "resources": [
             {

@@ -101,7 +101,7 @@ def parameter_names(selector: ResourceSelector) -> frozenset[str]:
 
 
 def natural(selector: ResourceSelector) -> str:
-    """Return the parameter name to suggest for an object: its likely singular."""
+    """Return the likely singular of a resource's name, to suggest as the name of a handler's object parameter."""
     name = plain(selector.name)
     for kinds in _WELL_KNOWN.values():
         for names in kinds:

@@ -10,7 +10,7 @@ from opkit.errors import Problem
 
 
 def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iterator[Problem]:
-    """Check the resources against the queue settings, which startup handlers can change after compilation."""
+    """Yield the handlers' conflicts with the queue settings. This is repeated after the startup handlers have run."""
     resources = list(resources)
     if settings.queue.is_shared:
         yield from _of_versions(resources)
@@ -24,16 +24,21 @@ def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iter
 
 
 def _of_custom_queue(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
-    """Reject all controllers but the first: requests name no controller, so each would drop those of the others."""
+    """
+    Report every controller after the first, because one custom queue instance can't serve several controllers.
+
+    Requests don't name their controller, so each controller would take and drop the requests of the others.
+    """
     controllers = [(one, resource.resource) for resource in resources for one in resource.controllers]
     for controller, resource in controllers[1:]:
         first, first_resource = controllers[0]
         yield Problem(
             controller.reconcile.file,
             controller.reconcile.line,
-            f"a second controller for {resource} (besides {first.name!r} for {first_resource}) needs a queue of its "
-            "own, but settings.queue.strategy is one object; use opkit.QueueStrategy.IN_MEMORY, or run each "
-            "controller in a separate operator",
+            f"a second controller for {resource} (besides {first.name!r} for {first_resource}) needs a "
+            "queue of its own, but settings.queue.strategy is a single queue instance, which controllers "
+            "can't share; use opkit.QueueStrategy.IN_MEMORY, or run each controller in a separate "
+            "operator",
         )
 
 
@@ -42,13 +47,15 @@ def _of_controller(controller: ControllerPlan, settings: Settings) -> Iterator[P
     if (controller.strategy or settings.reconcile.strategy) is ReconcileStrategy.BY_RESOURCE_VERSION:
         yield _problem(
             handler,
-            "the strategy by-resource-version can't be used with workers, because each of their writes "
-            "would trigger another run; use by-generation",
+            "the strategy by-resource-version can't be used with shared-queue workers, because the "
+            "watching process can't recognize their writes, so each would trigger another run; use "
+            "by-generation",
         )
     if (delete := controller.delete) is not None:
         yield _problem(
             delete,
-            f"{delete.name}() is a delete handler, but workers can't read deleted objects; use @opkit.finalizer",
+            f"{delete.name}() is a delete handler, but shared-queue workers read each object from the API "
+            "server, and can't read a deleted one; use @opkit.finalizer",
         )
 
 

@@ -72,5 +72,7 @@ def _misses_any(meta: Raw, finalizers: Collection[str]) -> bool:
 
 
 def _deletion(meta: Raw) -> tuple[object, ...]:
-    """Return the fields that advance a deletion. The status is excluded, or each status write would trigger a run."""
+    """
+    Return the metadata that changes as a deletion progresses. The status is left out, so its writes trigger no run.
+    """
     return meta.get("generation"), meta.get("deletionTimestamp"), meta.get("finalizers") or []

@@ -38,7 +38,7 @@ class FilterKind(enum.StrEnum):
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class FilterDecision:
     """
-    Hold the result of a filter and the part of the expression that decided it.
+    Describe the result of a filter and the part of the expression that decided it.
 
     `by` is the smallest subexpression that explains the result: the rejecting operand of `a & b`, the accepting operand
     of `a | b`, or else the whole expression. If `error` is set, `by` is the function that raised it and the event is
@@ -279,7 +279,7 @@ def _operands(part: object, form: type[AllOf] | type[AnyOf]) -> tuple[Filter, ..
 
 
 def _plain_partial(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Rebuild a partial without `__wrapped__`, with which its signature would still list the bound arguments."""
+    """Rebuild a partial without its `__wrapped__`, which would make `inspect.signature` list the bound arguments."""
     if type(function) is not functools.partial:
         return function
     return functools.partial(_plain_partial(function.func), *function.args, **function.keywords)
