@@ -171,7 +171,10 @@ class ClusterEdits:
         return self._names.target(ref)
 
     def _uid(self, ref: Reference | None) -> str | None:
-        """Return the UID for a reference. A name resolves to the current object, or else to the last one reconciled."""
+        """
+        Return the UID of the object that `ref` names. For a deleted object, use the last one reconciled under that
+        name.
+        """
         if ref is None:
             return None
         target = self._target(ref)

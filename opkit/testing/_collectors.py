@@ -1,8 +1,8 @@
 """
 Let handlers create their Prometheus metrics again in each test, and after each restart.
 
-prometheus_client rejects a second metric of one name, but a test session is one process for many operator processes.
-While handlers run, a new metric therefore replaces that of an earlier simulated process. A duplicate within one
+prometheus_client rejects duplicate metric names, but one test session simulates many operator processes. While handlers
+run, a new metric therefore replaces the same metric of an earlier simulated process. A duplicate within one simulated
 process still fails, as it does in production.
 """
 
@@ -50,7 +50,7 @@ class _Registration:
 
 
 class Collectors:
-    """Track the collectors that the handlers of one test register."""
+    """Track the Prometheus collectors that the handlers of one test register."""
 
     def __init__(self) -> None:
         self._class = _registry_class()
@@ -58,12 +58,12 @@ class Collectors:
         self._imported: set[Any] = set()
 
     def restart(self) -> None:
-        """Let the next import of the modules replace their collectors."""
+        """Let the next import of the handler modules replace the Prometheus collectors that they registered before."""
         self._imported.clear()
 
     @contextlib.contextmanager
     def tracking(self) -> Iterator[None]:
-        """Intercept registrations during a block."""
+        """Intercept the registration of Prometheus collectors during a `with` block."""
         if self._class is None:
             yield
             return
@@ -106,7 +106,7 @@ class Collectors:
 
     @contextlib.contextmanager
     def temporary(self) -> Iterator[None]:
-        """Restore the collectors that a block replaces."""
+        """After a `with` block, restore the Prometheus collectors that were replaced in it."""
         start = len(self._log)
         try:
             yield
@@ -114,7 +114,7 @@ class Collectors:
             self.undo(start)
 
     def undo(self, start: int = 0) -> None:
-        """Restore replaced collectors, and unregister those of modules that are unloaded. Libraries keep theirs."""
+        """Restore the replaced Prometheus collectors, and unregister those whose modules have been unloaded."""
         for entry in reversed(self._log[start:]):
             if entry.replaced or _is_unloaded(entry.importer):
                 self._log.remove(entry)

@@ -68,7 +68,7 @@ class Step:
     args: tuple[Any, ...]
     options: Mapping[str, Any]
     owners: Mapping[str, Handle] = dataclasses.field(default_factory=dict)
-    """The existing objects whose UIDs are in the arguments."""
+    """By UID: the existing objects that owner references in the arguments point to."""
 
     def play(self, injector: Replayable) -> None:
         """Repeat the call on another injector, ignoring a missing object."""
@@ -158,10 +158,10 @@ def _by_name(value: Any) -> Any:
 
 def check(history: History, expected: Store, fresh: Callable[[], Replayable], ignore: Collection[str] = ()) -> None:
     """
-    Replay the history twice per step: with a kill before the operator sees the step, and with one after it starts
-    acting.
+    Replay a test's steps, killing the operator at each step in turn, and compare the final states with `expected`.
 
-    Raises `AssertionError` for the first final state that differs from `expected`.
+    Each step is tried twice: with a kill before the operator sees it, and with a kill after the operator starts acting
+    on it. Raises `AssertionError` for the first final state that differs.
     """
     wanted = state(expected, ignore)
     for position, step in enumerate(history.steps):

@@ -1,4 +1,4 @@
-"""Define the errors that fail a test apart from its own assertions."""
+"""Define the errors with which opkit itself fails a test, such as for leftover tasks."""
 
 from __future__ import annotations
 
@@ -35,7 +35,11 @@ class RuntimeFailed(OpkitError):
 
 
 def verify(errors: Sequence[BaseException], leftovers: Sequence[str]) -> None:
-    """Raise for the first error that occurred outside handler calls, or else for leftover tasks."""
+    """
+    Raise the first of `errors`, which occurred outside handler calls.
+
+    If there are none, raise `LeftRunning` if `leftovers` names any task that outlived the operator.
+    """
     for error in errors:
         if isinstance(error, OpkitError):
             raise error

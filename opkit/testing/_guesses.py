@@ -27,16 +27,16 @@ class Guesses:
         self._store = store
         self._plan = plan
         self._made: dict[Key, ResourceSelector] = {}
-        """The selector of the plan from which each CRD was guessed."""
+        """For each guessed CRD: the resource name in the handlers' decorators that it was guessed from."""
 
     def define_missing(self) -> None:
-        """Create a permissive CRD for each resource of the plan that is not served."""
+        """Create a permissive CRD for each resource that the handlers name but the simulated cluster lacks."""
         for selector in self._plan.named_resources():
             if not self._is_served(selector):
                 self._define(selector, selector.group or _GROUP, selector.version or "v1")
 
     def learn(self, wanted: ResourceSelector) -> None:
-        """Correct a guess, if that makes the store serve `wanted`."""
+        """Correct the kind, group or version of a guessed CRD, if that makes the simulated cluster serve `wanted`."""
         if not self._made or self._is_served(wanted):
             return
         for key, selector in list(self._made.items()):
@@ -85,7 +85,7 @@ class Guesses:
 
 
 def _names(name: str) -> tuple[str, str]:
-    """Return the plural and the kind, given either of them or the singular."""
+    """Return a resource's plural and kind, guessed from its plural, singular or kind."""
     if name[0].isupper():
         return plural_of(name.lower()), name
     singular = singular_of(name)

@@ -183,7 +183,10 @@ class FakeEventInjector(Harness, Observations):
                 triggers = ", ".join(sorted(one.trigger))
                 lines.append(f"{one.controller} of {self._name_of(one.uid)} is due in {one.due_in:g} s ({triggers})")
         if timer is None and running:
-            lines.append("nothing can wake them any more; waiting tasks: " + "; ".join(self._loop.waiting_tasks()))
+            lines.append(
+                "nothing can wake the running handlers, because no timer is left; waiting tasks: "
+                + "; ".join(self._loop.waiting_tasks())
+            )
         return f"not settled within {within:g} s of virtual time:\n  " + "\n  ".join(lines or ["a watch is down"])
 
     def _name_of(self, uid: str) -> str:

@@ -18,7 +18,7 @@ from opkit.testing._references import Reference
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Scheduled:
-    """Describe a queued request. `due_in` is in seconds, and is negative while it waits behind a run."""
+    """Describe a queued request. `due_in` is in seconds, and is negative if it is overdue, as behind an active run."""
 
     uid: str
     due_in: float

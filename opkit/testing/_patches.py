@@ -21,7 +21,7 @@ _patches: weakref.WeakKeyDictionary[ModuleType, _Patches] = weakref.WeakKeyDicti
 
 
 class _Watched(ModuleType):
-    """Record attributes that are set from outside the module. Its own `global` assignments bypass this."""
+    """Record module attributes that a test sets from outside. The module's own `global` assignments bypass this."""
 
     def __setattr__(self, name: str, value: Any) -> None:
         setter = sys._getframe(1).f_globals.get("__name__", "")
@@ -56,7 +56,7 @@ def _changed_constants(module: ModuleType) -> _Patches:
 
 
 def patches_of(module: ModuleType) -> dict[str, Any]:
-    """Return the patches that the module has not overwritten since."""
+    """Return the attributes that a test has patched in a module, except those that the module has since reassigned."""
     return {name: value for name, (_, value) in _in_force(module).items()}
 
 
@@ -79,7 +79,7 @@ def hold(module: ModuleType, values: Mapping[str, Any]) -> None:
 
 def carry_over(before: Mapping[str, Any], now: Any) -> None:
     """
-    Copy untracked patches into a re-executed module.
+    Copy a test's untracked patches from a module's old attributes, `before`, into the re-executed module `now`.
 
     These are mocks and substitutes that were set before tracking began, or inside the module's classes and objects.
     They can only be recognized by their values.

@@ -13,7 +13,7 @@ from opkit.errors import ForgottenAwait
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Moment:
-    """Hold one timeline entry: its virtual time in seconds, its kind, its subject and its replica."""
+    """Represent one timeline entry: its virtual time in seconds, its kind, its subject and its replica."""
 
     at: float
     kind: str

@@ -46,7 +46,7 @@ def endpoint_of(store: Store, resource: Resource) -> Endpoint:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Target:
-    """Hold a resolved reference. `uid` is set only for a handle."""
+    """Identify the object that a test's reference resolved to. `uid` is set only if the reference was a `Handle`."""
 
     resource: Resource
     name: str
@@ -55,7 +55,7 @@ class Target:
 
 
 class NameResolver:
-    """Resolve names to resources. An ambiguous name prefers the resources of the plan."""
+    """Resolve names to resources. For an ambiguous name, prefer the resources that the handlers declare."""
 
     def __init__(self, store: Store, plan: Plan, guesses: Guesses) -> None:
         self._guesses = guesses
@@ -97,7 +97,10 @@ class NameResolver:
         )
 
     def endpoint_for(self, body: Raw) -> Endpoint:
-        """Return the endpoint for the kind of a body. Raises `ValueError` if it has none, and `NotFound`."""
+        """
+        Return the API endpoint for a body's kind. Raises `ValueError` without a kind, or `NotFound` if it is not
+        served.
+        """
         if missing := [key for key in ("apiVersion", "kind") if not body.get(key)]:
             raise ValueError(f"the body has no {' or '.join(missing)}, which every object needs")
         group, _, version = str(body["apiVersion"]).rpartition("/")
@@ -122,7 +125,7 @@ class NameResolver:
         return Target(resource, reference[1], namespace if resource.namespaced else None)
 
     def _as_served(self, resource: Resource) -> Resource:
-        """Return a handle's resource, in the preferred version if its own is no longer served."""
+        """Return `resource`, or the preferred API version of its kind if its own version is no longer served."""
         kind = self._store.kind_at(resource.kind_key)
         if kind is None or kind.endpoint(resource.version) is not None or not kind.served_versions:
             return resource

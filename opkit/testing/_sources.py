@@ -30,7 +30,7 @@ Handlers = Source | Registry | Sequence[Source]
 
 
 class Code:
-    """Hold a test's handler declarations and their modules."""
+    """Load, restart and unload a test's handler modules, and keep their declarations."""
 
     def __init__(
         self,
@@ -50,7 +50,7 @@ class Code:
     @classmethod
     def of(cls, handlers: Handlers, beside: Sequence[Path] = ()) -> Code:
         """
-        Load the handlers. A relative path is searched in `beside`, the calling file's directory and the current one.
+        Load the handlers. A relative path is tried in `beside`, the calling file's directory and the working directory.
 
         Raises `LoadError` if loading fails, or `ValueError` if a module declares no handlers.
         """
@@ -101,7 +101,9 @@ class Code:
 
     @contextlib.contextmanager
     def tried(self) -> Iterator[None]:
-        """Restore the modules after a block that may restart them."""
+        """
+        Save the handler modules' attributes, and restore them after a `with` block that may re-execute the modules.
+        """
         registry, before = self.registry, [(module, dict(vars(module))) for module in self._modules().values()]
         try:
             with self._collectors.temporary():
@@ -118,7 +120,7 @@ class Code:
             yield
 
     def close(self) -> None:
-        """Unload the loaded modules, and restore those that the test had imported itself."""
+        """Unload the handler modules that were loaded for the test, and restore those that the test imported itself."""
         for module, own in self._before.items():
             hold(module, {**own, **patches_of(module)})  # the test's fixtures undo the remaining patches later
         self._before.clear()

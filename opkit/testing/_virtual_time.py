@@ -293,7 +293,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
         return scheduled[0]._when if scheduled else None
 
     def count_call(self, call: str, triggers: Iterable[str]) -> None:
-        """Count a call of a handler for an object, and end the current step with `Endless` if it loops."""
+        """
+        Count a handler call for an object, and make the loop raise `Endless` if it repeats while time stands still.
+        """
         self._calls[call] += 1
         # Every other object may trigger this one once.
         if self._calls[call] > MAX_CALLS + len(self._calls):

@@ -117,7 +117,7 @@ async def eventually(ask: Callable[[], Awaitable[Sequence[Any]]]) -> Sequence[An
 
 
 async def lose(backlog: Backlog, hold: Hold, delay: Callable[[Entry], float] = lambda _: HOUR) -> Entry:
-    """Expire a claim as if its worker had been killed, and return the requeued entry."""
+    """Expire a worker's claim on an entry, as if the worker had been killed, and return the requeued entry."""
     await backlog.extend([hold], 0.0)
     (back,) = await eventually(lambda: backlog.reclaim(delay))
     assert isinstance(back, Entry)
@@ -137,7 +137,7 @@ def _facts(entry: Entry) -> dict[str, Any]:
 
 
 def check_same(found: Entry, expected: Entry, since: float) -> None:
-    """Assert that an entry equals the one that was put after `since`, allowing for the elapsed time."""
+    """Assert that `found` equals `expected`, whose times may have counted down since the monotonic time `since`."""
     assert _facts(found) == _facts(expected)
     passed = time.monotonic() - since
     for name in ("due", "retry_due"):
@@ -286,11 +286,11 @@ class _Crowd:
 
 
 class HoldConformance(BacklogSuite):
-    """Test the guarantees about claimed entries."""
+    """Test the guarantees about entries that a worker has claimed (taken, but not yet finished)."""
 
     @two_clients
     async def test_a_put_during_a_run_gives_one_more(self, one: Backlog, other: Backlog) -> None:
-        """Check that any number of puts during a claim cause exactly one run after it."""
+        """Check that any number of puts for an object that a worker is running cause exactly one more run."""
         await one.put([entry("a")])
         (hold,) = await take(one)
         for _ in range(3):
@@ -306,7 +306,7 @@ class HoldConformance(BacklogSuite):
     @two_clients
     async def test_an_object_is_held_for_all_controllers(self, one: Backlog, other: Backlog) -> None:
         """
-        Check that a claim blocks the object for the other controllers of its resource, but not for other resources.
+        Check that an object that one controller is running is blocked for the other controllers of the same resource.
         """
         await one.put([entry("a"), entry("a", controller=AUDIT), entry("a", resource="others.example.com")])
         (hold,) = await take(one)
@@ -317,7 +317,7 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_what_is_held_hides_nothing(self, one: Backlog, other: Backlog) -> None:
-        """Check that a free entry is returned even behind 1,000 entries that are blocked by other claims."""
+        """Check that `take` finds an available entry behind 1,000 entries whose objects other workers are running."""
         uids = [f"u{number}" for number in range(1000)]
         await one.put([entry(uid) for uid in uids])
         assert len(await take(one, 2000)) == 1000
@@ -352,7 +352,7 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_tokens_rise(self, one: Backlog, other: Backlog) -> None:
-        """Check that an object's fencing token increases with every claim, however the previous one ended."""
+        """Check that an object's fencing token increases each time it is taken, however the previous run ended."""
         tokens = []
         for client, controller in ((one, WEB), (other, AUDIT), (other, WEB), (one, AUDIT)) * 2:
             await client.put([entry("a", controller=controller)])
@@ -367,7 +367,7 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_a_lost_run_comes_back(self, one: Backlog, other: Backlog) -> None:
-        """Check that an expired claim is requeued exactly once, merged with any entry put meanwhile."""
+        """Check that a dead worker's entry is requeued exactly once, merged with any entry put meanwhile."""
         await one.put([entry("a", attempt=3, generation=1), entry("b")])
         (lost,) = await take(one, 1, hold=0.1)
         (kept,) = await take(one, 1)
@@ -387,7 +387,9 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_a_run_that_is_always_lost_has_to_wait(self, one: Backlog, other: Backlog) -> None:
-        """Check that the fifth consecutive expired claim is delayed, and that a completed run resets the count."""
+        """
+        Check that an entry backs off after five of its workers die in a row, and that a finished run resets the count.
+        """
         await one.put([entry("a")])
         for client in (one, other) * 2:
             (hold,) = await take(client)
@@ -404,7 +406,7 @@ class HoldConformance(BacklogSuite):
 
     @two_clients
     async def test_who_has_lost_an_object_changes_nothing(self, one: Backlog, other: Backlog) -> None:
-        """Check that `extend` and `done` report an expired claim, and leave the new claim untouched."""
+        """Check that `extend` and `done` report a worker's expired claim, and don't affect the object's new worker."""
         await one.put([entry("a"), entry("b")])
         old, kept = sorted(await take(one), key=lambda hold: hold.entry.request.key)
         await one.extend([old], 0.0)
@@ -492,7 +494,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_the_most_urgent_come_first(self, one: Backlog, other: Backlog) -> None:
-        """Check the order of `take`: changes, then initial lists, then resyncs, each oldest first, up to `limit`."""
+        """Check that `take` returns changes, then objects from initial lists, then resyncs, each oldest first."""
         resync = {Trigger.RESYNC}
         await one.put([entry("f", -50, triggers=resync), entry("d", -40, listed=True), entry("b", -20)])
         await one.put([entry("e", -30, listed=True), entry("a", -30), entry("g", -5, triggers=resync)])
@@ -575,7 +577,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
 
     @two_clients
     async def test_others_see_what_waits(self, one: Backlog, other: Backlog) -> None:
-        """Check the order and filters of `waiting` (claimed entries first, then by due time), and `counts`."""
+        """Check that `waiting` filters and orders entries (running ones first), and that `counts` is correct."""
         elsewhere = "others.example.com"
         await one.put([entry("a"), entry("b", HOUR), entry("c", -5.0, listed=True), entry("d", LONG)])
         await one.put([entry("b", -9.0, controller=AUDIT), entry("b", 1 + LONG, resource=elsewhere)])

@@ -78,7 +78,7 @@ class QueueConformance:
         assert taken.attempt == 1
 
     def test_a_backoff_is_overtaken_once(self) -> None:
-        """Check that one change of the same generation runs early, and that the next waits for the retry."""
+        """Check that during a backoff only the first event without a new generation runs before the retry is due."""
         queue = self.make_queue()
         queue.add(request("a", 60.0, generation=1, attempt=4))
         queue.add(request("a", 0.0, generation=1))
@@ -92,7 +92,7 @@ class QueueConformance:
         assert queue.take(60.0) is not None
 
     def test_a_held_key_is_kept_and_let_go(self) -> None:
-        """Check that requests for a held key wait and merge, and are taken once after the release."""
+        """Check that requests for a key blocked by `hold` are merged, and are taken once after `release`."""
         queue = self.make_queue()
         queue.hold("a")
         queue.add(request("a", 0.0))
@@ -142,7 +142,7 @@ class QueueConformance:
         assert queue.add(request("b")) is Added.SCHEDULED
 
     def test_clearing_leaves_the_holds(self) -> None:
-        """Check that `clear` removes all requests, and that held keys stay held."""
+        """Check that `clear` removes all requests, and that keys blocked by `hold` stay blocked."""
         queue = self.make_queue()
         queue.hold("a")
         queue.add(request("a"))

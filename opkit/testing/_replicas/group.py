@@ -65,7 +65,7 @@ class Overlap(OpkitError):
 
 
 class Worker(Protocol):
-    """Describe a replica for the overlap check."""
+    """Define what the check for two replicas handling the same object needs from each replica."""
 
     name: str
 
@@ -74,7 +74,7 @@ class Worker(Protocol):
 
 
 class OverlapChecker:
-    """Detect overlaps among the replicas of a group."""
+    """Detect overlaps: one replica running or writing for an object while another replica is allowed to."""
 
     def __init__(self, workers: Sequence[Worker]) -> None:
         self._workers = workers
@@ -178,7 +178,9 @@ _NO_ELECTION = "; leader election is off, so set settings.leader_election.mode, 
 
 
 def _with_election(registry: Registry) -> Registry:
-    """Return a copy of a registry with a last startup handler, which turns leader election on if no other has."""
+    """
+    Return a copy of a registry with an extra, last startup handler that enables leader election if it is still off.
+    """
 
     async def elect_a_leader(settings: Settings) -> None:
         election = settings.leader_election
@@ -355,11 +357,11 @@ class ReplicaGroup(Harness):
         if not any(replica.leads for replica in self._replicas):
             return "there is no leader"
         if self._has_gap():
-            return "some shards are not held by any replica"
+            return "some shards are not owned by any replica"
         return next((f"{one.name} {unrest}" for one in self._replicas if (unrest := one.unrest())), "")
 
     def _has_gap(self) -> bool:
-        """Return whether any shard is held by no replica."""
+        """Return whether any shard has no replica that owns it."""
         shares = [slots for one in self._replicas if one.leads and (slots := one.operator.slots()) is not None]
         held: collections.Counter[str] = collections.Counter()
         for slots in shares:

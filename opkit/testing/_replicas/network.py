@@ -70,7 +70,7 @@ RESET = _SHORTEST
 
 
 class Network:
-    """Draw message latencies, which are constant without `chance`, and count the messages in flight."""
+    """Choose message latencies, and count the messages in flight. Latencies are constant if `chance` is `None`."""
 
     def __init__(self, timeline: Timeline, chance: random.Random | None) -> None:
         self.timeline = timeline
@@ -131,12 +131,12 @@ class Channel:
         self._timeline.after(seconds, end)
 
     def forget(self) -> None:
-        """Drop the messages held by a partition, because the sender was paused or killed."""
+        """Drop the messages that wait for a partition to end, because the sender was paused or killed."""
         self.sends_again = False
         self._held.clear()
 
     def heal(self) -> None:
-        """End the partition, and resend the held messages."""
+        """End the partition, and resend the messages that it blocked."""
         self.is_cut = False
         held, self._held = self._held, []
         for message in held:
@@ -153,7 +153,7 @@ Pump = Callable[[], None]
 
 @dataclasses.dataclass(slots=True, eq=False)
 class NetworkRequest:
-    """Hold one request in flight."""
+    """Represent one API request in flight on the simulated network."""
 
     verb: str
     resource: Resource
@@ -163,11 +163,11 @@ class NetworkRequest:
     reply: Callable[[Any], None]
     """Send the response, which may be an error."""
     closed: float = math.inf
-    """The time at which the client closed the connection. The request is dropped if the server learns of that first."""
+    """The time when the client closed the connection. A request that arrives `RESET` seconds later is dropped."""
 
 
 class ApiServer:
-    """Simulate an API server that can be down. With `chance`, some requests then hang until it is up again."""
+    """Simulate an API server that can be down. If `chance` is given, some requests hang during an outage."""
 
     def __init__(self, timeline: Timeline, faults: FaultPlan, chance: random.Random | None) -> None:
         self._timeline = timeline
@@ -307,7 +307,7 @@ class NetworkConnection(Connection):
         self._on_write = on_write
 
     def _reply(self, callback: Callable[[], None]) -> None:
-        """Send a callback from the server to this process."""
+        """Send a response over the simulated network: `callback` runs in this replica's process when it arrives."""
         self._pod.replies.send(functools.partial(self._arrive, callback))
 
     def _arrive(self, callback: Callable[[], None]) -> None:

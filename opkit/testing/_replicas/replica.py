@@ -23,7 +23,9 @@ _RESTART = 1.0
 
 
 class Replica:
-    """Inject faults into one pod. They apply immediately, and their effects show when the group's time advances."""
+    """
+    Represent one replica, and inject faults into it. A fault's effects show when the group's virtual time advances.
+    """
 
     def __init__(
         self,
@@ -82,7 +84,9 @@ class Replica:
         return self.is_paused or self.requests.is_cut or self.replies.is_cut
 
     def unrest(self) -> str:
-        """Describe the replica's outstanding work. The result is empty if it is idle, or stuck until the test acts."""
+        """
+        Describe the replica's outstanding work. Return "" if it is idle, or is paused or partitioned indefinitely.
+        """
         if not self.is_running or (self.is_stuck and not self._recoveries):
             return ""
         if self._recoveries:
@@ -248,11 +252,11 @@ class Replica:
         return self._here + (self._timeline.now - self._there) * self._rate
 
     def reconsider(self) -> None:
-        """Discard the cached due time after an outside change to the process."""
+        """Discard the cached time of the replica's next work, after a fault or a test step has changed its process."""
         self._due = None
 
     def due(self) -> float:
-        """Return the group time of the replica's next work, or `math.inf`."""
+        """Return when the replica next has work, on the replica group's shared clock, or `math.inf`."""
         if self._due is None:
             self._due = self._next_due()
         return self._due
