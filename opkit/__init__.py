@@ -153,7 +153,7 @@ __all__ = [
 ]
 
 
-# What most handler modules have no use for. Some of it brings the event loop.
+# Imported on first use: most handler modules don't need these names, and some of them import asyncio.
 _ON_DEMAND = {
     "BlockingCluster": "opkit._runtime.handlers.cluster",
     "Cluster": "opkit._runtime.handlers.cluster",

@@ -382,7 +382,11 @@ class Unreachable(ApiError):
 
 
 def not_leading(*, in_doubt: bool) -> ApiError:
-    """Return the error for a write that opkit blocks on a non-leader. If `in_doubt`, it can be retried soon."""
+    """
+    Return the error for a write that opkit blocks because this replica is not the leader.
+
+    With `in_doubt`, the Lease may still be renewed, so the error is a retryable one.
+    """
     if in_doubt:
         return Unreachable("writes are paused until the Lease is renewed", reason=_NOT_LEADING)
     return Forbidden("this process is no longer the leader, so it must not write", reason=_NOT_LEADING)
