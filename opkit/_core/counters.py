@@ -211,7 +211,7 @@ class LeaseCounters:
         self.renewals = Histogram(REQUEST_BOUNDS)
         """The latency of Lease renewals, in seconds."""
         self.looks = 0
-        """Reads of the Lease after a rejected write."""
+        """The number of times that the Lease was read again because the API server rejected a write to it."""
         self.transitions = 0
         """Times that this replica became the leader."""
         self.doubts = 0
@@ -227,17 +227,21 @@ class BacklogCounters:
 
     def __init__(self) -> None:
         self.takes = Histogram(REQUEST_BOUNDS)
-        """The latency of claiming entries from the backend, in seconds."""
+        """The latency of taking entries from the shared queue's backend, in seconds."""
         self.expired = 0
-        """Entries that were requeued because their claim expired."""
+        """
+        Shared queue entries that were requeued because the worker processing them stopped renewing its claim on them.
+        """
         self.lost = 0
-        """Runs that lost their claim, so another worker may have started them again."""
+        """
+        Runs whose claim on their shared queue entry was lost, so another worker may have reconciled the same object.
+        """
         self.counts: dict[tuple[str, str], tuple[int, int, int]] = {}
-        """The latest numbers of due, scheduled and claimed entries, by resource and controller."""
+        """The latest numbers of due, scheduled and in-progress shared queue entries, by resource and controller."""
 
 
 class Counters:
-    """Hold all counters of an operator."""
+    """Store all counters of an operator."""
 
     def __init__(self, controllers: Iterable[tuple[str, str]] = ()) -> None:
         """Create counters for `controllers`, which are pairs of metrics name and handler name."""

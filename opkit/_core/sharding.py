@@ -81,16 +81,20 @@ class ShardLayout:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ShardMap:
-    """Assign each shard to exactly one member."""
+    """Assign each shard to exactly one replica."""
 
     layout: ShardLayout
     members: Mapping[str, ShardMember]
-    """The members, by Lease name."""
+    """The replicas that share the objects, by the name of each replica's Lease."""
     epoch: int = 1
     """The map's sequence number, starting at 1. It is informational only."""
 
     def share(self, name: str, resource: str) -> frozenset[int]:
-        """Return a member's shards for a resource, including those adopted from members without handlers for it."""
+        """
+        Return the shards of a resource that the replica `name` reconciles.
+
+        These include the shards that it takes over from replicas that have no handlers for the resource.
+        """
         if resource not in self.members[name].serves:
             return frozenset()
         adopted = {
@@ -103,12 +107,18 @@ class ShardMap:
         return self.members[name].slots | adopted
 
     def _heir(self, slot: int, resource: str) -> str:
-        """Return the member that adopts a shard. The choice is deterministic, so all members agree on it."""
+        """
+        Return the replica that takes over a shard whose owner has no handlers for `resource`.
+
+        The choice is deterministic, so all replicas agree on it.
+        """
         able = (name for name, member in self.members.items() if resource in member.serves)
         return max(able, key=lambda name: (slot_of_text(f"{slot} {resource} {name}", 1 << 32), name))
 
     def owner(self, slot: int, resource: str) -> str | None:
-        """Return the member that handles a shard for a resource, or `None` if no member serves the resource."""
+        """
+        Return the replica that reconciles a shard of a resource, or `None` if no replica has handlers for the resource.
+        """
         found = next((name for name, member in self.members.items() if slot in member.slots), None)
         if found is None or resource in self.members[found].serves:
             return found

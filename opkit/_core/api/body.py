@@ -88,7 +88,9 @@ def is_deleting(raw: Raw) -> bool:
 
 
 def map_at(parent: Raw, key: str) -> Raw:
-    """Return the map in a field, or a placeholder if the field is absent or null."""
+    """
+    Return the dict at `parent[key]`. If it is absent or null, return an empty dict that adds itself on first write.
+    """
     found = parent.get(key)
     if found is None:
         return Placeholder.at(parent, key)
@@ -97,7 +99,7 @@ def map_at(parent: Raw, key: str) -> Raw:
 
 class Meta(dict[str, Any]):
     """
-    Hold an object's metadata as a dict with kopf-compatible shortcuts.
+    Represent an object's metadata as a dict with kopf-compatible shortcuts.
 
     ```python
     meta = opkit.Meta(name="shop", labels={"tier": "frontend"})
@@ -140,7 +142,7 @@ class _AbsentMeta(Placeholder, Meta):
 
 class Body(dict[str, Any]):
     """
-    Hold a Kubernetes object as a dict with kopf-compatible shortcuts.
+    Represent a Kubernetes object as a dict with kopf-compatible shortcuts.
 
     `body.spec`, `body.labels` and similar shortcuts are always dicts, even if the field is absent or null. Editing them
     changes the body; reading them does not.

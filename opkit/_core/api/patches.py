@@ -26,7 +26,7 @@ def would_change(body: Any, patch: Any) -> bool:
 
 def sets_in_vain(body: Any, operations: Sequence[Mapping[str, Any]]) -> bool:
     """
-    Return whether a JSON patch is idempotent and none of its values is in the body.
+    Return whether a JSON patch is safe to resend and the body contains none of the values that the patch sets.
 
     The server may have applied the patch and then defaulted or pruned the values. So only patches that set map fields
     qualify; resending another patch could append a list item twice.

@@ -26,7 +26,7 @@ is_optional_request = contextvars.ContextVar("opkit_optional_request", default=F
 
 
 class Mark(enum.Enum):
-    """Delimit a list within a watch."""
+    """Mark the start and the end of the initial list among the events that `ClusterApi.watch` yields."""
 
     BEGIN_LIST = "begin-list"
     """All objects in scope follow as `LISTED` events, in one or more batches."""
@@ -77,7 +77,7 @@ class Topology:
     claims: Mapping[ResourceSelector, Resource] = dataclasses.field(default_factory=dict)
     """The resource that each selector resolves to."""
     unresolved: Mapping[ResourceSelector, str] = dataclasses.field(default_factory=dict)
-    """The selectors that are not served although objects may exist, each with the reason."""
+    """The selectors that can't be watched although their objects may exist, each with the reason."""
 
     @classmethod
     def of(
@@ -110,7 +110,9 @@ class ClusterApi(Protocol):
     """Access a Kubernetes API server."""
 
     async def resolve(self, selector: ResourceSelector) -> Resource:
-        """Return the resource that is named. Raises as `opkit._core.api.resolution.resolution_error` describes."""
+        """
+        Return the API resource that a selector names. Raises `ApiError` if it names none or several.
+        """
 
     async def get(self, resource: Resource, name: str, namespace: str | None = None) -> Raw: ...
 

@@ -43,7 +43,7 @@ def resolution_error(selector: ResourceSelector, served: Sequence[Resource], fai
 def unresolved(
     selectors: Iterable[ResourceSelector], served: Sequence[Resource], failed: Collection[str] = ()
 ) -> dict[ResourceSelector, str]:
-    """Return those of the unwatched selectors whose objects may exist, each with the reason."""
+    """Return the reason why each selector can't be watched, omitting those whose CRD is simply not installed."""
     reasons = {}
     for selector in selectors:
         if len(selector.select(served)) == 1:

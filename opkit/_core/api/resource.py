@@ -95,7 +95,7 @@ class ServedAs:
 
     now: Resource
     before: Resource | None = None
-    """The previously used version, if any."""
+    """The API version of this resource that was in use before `now`, if the version has changed."""
 
     def move(self, resource: Resource) -> None:
         """Switch to new discovery data."""

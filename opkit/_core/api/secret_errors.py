@@ -49,13 +49,13 @@ _QUOTATIONS = re.compile(
 
 
 class SecretText(str):
-    """Mark the value of a pydantic secret in a request for any kind, so that errors can be redacted."""
+    """Mark a string as the value of a pydantic secret, so that it is redacted from API errors for any resource."""
 
     __slots__ = ()
 
 
 def redact_marked(error: ApiError, payload: Any) -> None:
-    """Redact the values in a request that are marked as `SecretText` from its error."""
+    """Remove every `SecretText` value in a request's payload from the error that the request caused."""
     if marked := list(_marked(payload)):
         redact_error(error, {"data": marked})
 

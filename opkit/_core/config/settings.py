@@ -117,7 +117,7 @@ class Role(enum.StrEnum):
     """
 
     ALL = "all"
-    """Watch objects and run handlers."""
+    """The process watches objects and also runs handlers."""
 
     WATCH = "watch"
     """Watch objects and enqueue reconcile requests, without running handlers."""
@@ -146,7 +146,7 @@ class LeaderElectionMode(enum.StrEnum):
     """The objects are sharded across the replicas."""
 
     CUSTOM = "custom"
-    """Your own `elector` object decides."""
+    """Your own `leader_election.elector` object decides when this replica is the leader."""
 
 
 class OnStuck(enum.StrEnum):
@@ -380,7 +380,7 @@ class LeaderElectionSettings(Group):
     """Seconds after the last renewal until another replica may acquire the Lease. Must be a whole number."""
 
     renew_deadline: float = 10.0
-    """Seconds after the last renewal until the leader pauses its work."""
+    """Seconds after the last successful Lease renewal until the leader stops reconciling and writing."""
 
     retry_period: float = 2.0
     """Seconds between attempts to acquire or renew the Lease."""
@@ -404,7 +404,7 @@ class LeaderElectionSettings(Group):
     """
 
     handover_grace: float = 25.0
-    """Seconds that a run gets to finish when its shard moves to another replica, before it is cancelled."""
+    """Seconds that a run gets to finish when its shard moves to another replica, before the run is cancelled."""
 
     elector: Any = None
     """The `opkit.Elector` to use in `CUSTOM` mode."""
@@ -431,7 +431,7 @@ class QueueSettings(Group):
     """The role of this process with a shared queue. Accepts a string."""
 
     hold: float = 30.0
-    """Seconds until the claim of a dead or disconnected worker expires and another worker takes the object."""
+    """Seconds until an object that a dead or disconnected shared-queue worker was processing goes to another worker."""
 
     limit: int = 100_000
     """The maximum number of requests buffered in memory while the shared queue is unreachable."""
@@ -515,7 +515,7 @@ class PageSettings(Group):
 @dataclasses.dataclass(eq=False, repr=False)
 class Settings(Group):
     """
-    Hold all settings of an operator. Change them in a startup handler; they are frozen afterwards.
+    Store all settings of an operator. Change them in a startup handler; they are frozen afterwards.
 
     ```python
     @opkit.startup()

@@ -25,7 +25,7 @@ _AGE = {"jsonPath": ".metadata.creationTimestamp", "name": "Age", "type": "date"
 
 @dataclasses.dataclass(frozen=True)
 class CrdNames:
-    """Hold the CRD fields that all versions share."""
+    """Store the CRD fields that all versions share."""
 
     group: str
     plural: str
@@ -38,7 +38,7 @@ class CrdNames:
 
 @dataclasses.dataclass(frozen=True)
 class CrdVersion:
-    """Hold a typed class and the decorator options for its version."""
+    """Describe one CRD version: its typed class and its `@opkit.resource` options."""
 
     cls: type[Object]
     name: str
@@ -52,7 +52,7 @@ class CrdVersion:
 
 @dataclasses.dataclass
 class Outline:
-    """Hold the schema of one version, with notes and problems for the user."""
+    """Store the schema of one CRD version, with the warnings (`notes`) and errors (`problems`) to show to the user."""
 
     schema: dict[str, Any]
     notes: list[str]
@@ -60,7 +60,7 @@ class Outline:
 
 
 def outline(cls: type[Object]) -> Outline:
-    """Build the schema of a class, and collect its notes and problems."""
+    """Build the CRD schema of a typed class, and collect the warnings and errors about its fields."""
     properties: dict[str, Any] = dict(_METADATA)
     found = Outline({}, [], [])
     required = []

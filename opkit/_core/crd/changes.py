@@ -17,11 +17,11 @@ Schema = dict[str, Any]
 
 def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any]:
     """
-    Return a merge patch from the stored part to a model of it; empty if nothing differs.
+    Return the merge patch that turns a stored spec or status into the model `wanted`; empty if nothing differs.
 
-    With `defaults`, fields that the stored part lacks are written with their default, because the server fills in
-    none under `status`. Otherwise only those that were set explicitly are. An empty list of conditions is ignored:
-    the handler's `conditions` changes them. Raises `ValueError` for a value that no API server would accept.
+    With `defaults`, fields that `stored` lacks are written with their default, because the server fills in no defaults
+    under `status`. Otherwise only explicitly set fields are added. An empty list of conditions is ignored, because the
+    handler's `conditions` argument changes those. Raises `ValueError` for a value that no API server would accept.
     """
     type_: Any = type(wanted)
     after = models.written(type_, wanted)
@@ -56,7 +56,7 @@ def _conditions(type_: Hashable) -> tuple[str, ...]:
 
 
 def _of_objects(before: Schema, after: Schema, stored: Schema, given: Schema, schema: Schema) -> dict[str, Any]:
-    """Return the patch for one object. The fields in `given` must be stored even if they equal their default."""
+    """Return the merge patch for one JSON object. Fields in `given` must be stored even if they equal their default."""
     known = schema.get("properties", before)
     patch: dict[str, Any] = {key: None for key in before if key not in after and key in stored and key in known}
     for key, value in after.items():
@@ -75,7 +75,7 @@ def _of_objects(before: Schema, after: Schema, stored: Schema, given: Schema, sc
 
 
 def _lacks(stored: Any, given: Any) -> bool:
-    """Return whether a given value, or a field at any depth of it, is not stored."""
+    """Return whether `stored` lacks the value `given`, or any of its nested fields."""
     if isinstance(given, dict) and isinstance(stored, dict):
         return any(_lacks(stored.get(key), one) for key, one in given.items())
     if isinstance(given, list) and isinstance(stored, list):

@@ -101,7 +101,9 @@ class _Generator(GenerateJsonSchema):
         return super().definitions_schema(schema)
 
     def _is_secret(self, schema: Any, found: JsonSchema) -> bool:
-        """Return whether a default contains a secret, or a plain value where the type has one."""
+        """
+        Return whether a field's default contains a secret, or a plain value that validation would turn into a secret.
+        """
         if has_secret(schema.get("default")):
             return True
         # pydantic marks secrets in this way. Other defaults are not validated, which would run the user's code.

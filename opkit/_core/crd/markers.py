@@ -203,7 +203,7 @@ _CONDITION_REASON = "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
 
 @dataclasses.dataclass(frozen=True)
 class CelRule:
-    """Hold a CEL rule, for use as an annotation marker or a class decorator."""
+    """Represent a CEL validation rule, for use as an annotation marker or a class decorator."""
 
     keys: Mapping[str, str]
 

@@ -24,7 +24,7 @@ Scope = tuple[dict[str, Any], dict[str, Any]]
 
 
 class BodySource(Protocol):
-    """Supply the data of a typed object, from a run or an API response."""
+    """Supply the body that a typed `Object` wraps, from the object being reconciled or from an API response."""
 
     raw: Raw
     body: Body

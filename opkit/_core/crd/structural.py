@@ -138,7 +138,7 @@ _MISSING = object()
 
 
 class StructuralSchema:
-    """Build the structural `schema` of one type, with `notes` and `problems` that name their fields."""
+    """Build the structural `schema` of one type, and collect warnings (`notes`) and errors (`problems`) by field."""
 
     def __init__(self, found: Schema, path: str, *, has_defaults: bool = True) -> None:
         """Convert the JSON schema `found`. `has_defaults=False` omits defaults, as needed for a status."""

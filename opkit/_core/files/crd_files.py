@@ -1,4 +1,4 @@
-"""Find the CRD files beside the handlers, for the injector and for `opkit generate`."""
+"""Find the CRD files beside the handler modules, for the `event_injector` test fixture and `opkit generate`."""
 
 from __future__ import annotations
 

@@ -63,7 +63,7 @@ def read_documents(path: str | os.PathLike[str], *, allow_duplicate_keys: bool =
 def parse_documents(
     text: str, path: str | os.PathLike[str], *, first_line: int = 1, allow_duplicate_keys: bool = False
 ) -> list[Any]:
-    """Return the documents in a text from `read_text`, or in the part of one that starts at `first_line`."""
+    """Parse the JSON or YAML documents in `text`. Errors name `path`, and count lines from `first_line`."""
     # Imported here, because reading a token needs no YAML parser.
     import yaml
 

@@ -60,7 +60,7 @@ class Call:
 @dataclasses.dataclass(eq=False, slots=True)
 class Subject:
     """
-    Hold the object that a handler was called for, as the handler saw it, with its resource and controller.
+    Describe the object that a handler was called for, as the handler saw it, with its resource and controller.
 
     ```python
     def describe(subject: opkit.observer.Subject):
@@ -105,7 +105,7 @@ def object_reference(raw: Raw) -> dict[str, Any]:
 @dataclasses.dataclass(slots=True)
 class Report:
     """
-    Hold the outcome of one run.
+    Represent the outcome of one run.
 
     ```python
     def log_failure(report: opkit.observer.Report):
@@ -127,7 +127,7 @@ class Report:
     """The handler's condition changes, which are sent with the patch."""
     finalizing: bool = False
     by_runtime: bool = False
-    """Whether the failure came from one of opkit's own requests rather than the handler."""
+    """Whether the run failed in one of opkit's own API requests rather than in the handler."""
     is_invalid: bool = False
     """Whether the object failed validation, so that the handler was not called and a retry is pointless."""
     timed_out: bool = False
@@ -135,7 +135,7 @@ class Report:
     refused_by: str = ""
     """The `when=` condition that caused the run to be skipped."""
     call: Call | None = None
-    """The record for observers. It is marked as failed if the server rejects the patch."""
+    """The handler call that observers receive. It is marked as failed if the server rejects the handler's patch."""
     handler: str = ""
     duration: float = 0.0
 

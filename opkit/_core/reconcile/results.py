@@ -13,7 +13,7 @@ LONGEST_DELAY = 10 * 365 * 24 * 3600.0
 @dataclasses.dataclass(frozen=True, slots=True)
 class Result:
     """
-    Hold the result of one run. Create it with `opkit.success` or `opkit.failure`.
+    Represent the result of one run. Create it with `opkit.success` or `opkit.failure`.
 
     ```python
     def reconcile(spec) -> opkit.Result:

@@ -37,7 +37,11 @@ class Backoff:
         """The number of consecutive failures, including connections that ended cleanly but too soon."""
 
     def ended(self, lasted: float) -> float:
-        """Return the delay after a clean end. Backoff starts with the second consecutive early end."""
+        """
+        Return the reconnect delay after a connection that lasted `lasted` seconds closed without an error.
+
+        The delay is zero until two connections in a row have closed within `TOO_SHORT` seconds.
+        """
         if lasted >= TOO_SHORT:
             self.failures = 0
             return 0.0
