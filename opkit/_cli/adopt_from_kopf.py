@@ -29,7 +29,7 @@ Patch = list[Raw]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class KopfNames:
-    """Hold the finalizer names and annotation prefixes that a kopf operator uses."""
+    """Store the finalizer names and annotation prefixes that a kopf operator uses."""
 
     finalizers: Collection[str] = (FINALIZER,)
     prefixes: Collection[str] = PREFIXES
@@ -42,7 +42,7 @@ class KopfNames:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class KopfMetadata:
-    """Hold the kopf metadata found on one object."""
+    """Store the kopf metadata found on one object."""
 
     finalizers: dict[int, str]
     """The finalizers, by list index."""

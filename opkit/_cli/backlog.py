@@ -85,7 +85,7 @@ def backlog(
 
 
 async def _forget(backlog: Backlog, controller: str, is_chosen: Callable[[Waiting], bool]) -> int:
-    """Delete a controller's selected, unclaimed entries, and return their number."""
+    """Delete a controller's selected queue entries that no worker is processing, and return how many were deleted."""
     counts = await backlog.counts()
     found = await backlog.waiting(limit=sum(map(_total, counts.values())) + 1)
     waiting = [one for one in found if one.holder is None and one.entry.controller == controller]
@@ -95,7 +95,7 @@ async def _forget(backlog: Backlog, controller: str, is_chosen: Callable[[Waitin
 
 
 def _means(resource: str, kind: str) -> bool:
-    """Return whether `resource` names this resource, with or without its group."""
+    """Return whether the user's `resource` argument names `kind` (`plural.group`), with or without the group."""
     return resource in (kind, kind.partition(".")[0])
 
 

@@ -60,7 +60,7 @@ class ChildProcess:
     async def wait(self) -> int:
         """Wait for the process to exit, kill its leftover subprocesses, and return its shell-style exit status."""
         status = await self._process.wait()
-        # They could still work on objects that the next process takes over.
+        # Leftover subprocesses could still work on objects that the next process takes over.
         self.kill()
         return status if status >= 0 else 128 - status
 

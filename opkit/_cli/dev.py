@@ -134,7 +134,7 @@ def _log(text: str) -> None:
 
 
 async def _nothing(_: object) -> None:
-    """Install nothing: a half-written file must not change a real cluster."""
+    """Skip installing CRDs with `--cluster`, because a half-written handler file must not change a real cluster."""
 
 
 async def _embedded(

@@ -95,7 +95,7 @@ class _Requested:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class EndpointOptions:
-    """Hold all endpoints requested on the command line."""
+    """Store all endpoints requested on the command line."""
 
     requested: tuple[_Requested, ...]
 

@@ -51,7 +51,7 @@ def explain(running: StatusClient, resource: str, name: str, namespace: str | No
 
 
 def _new_decisions(running: StatusClient, found: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield new decisions about the object as they are recorded."""
+    """Yield the object's new decision log entries (events, reconciles and writes) as the operator records them."""
     place = "/".join((found["resource"], found["namespace"] or "-", found["name"]))
     last = max((one["at"] for one in found["decisions"]), default=0.0)
     for event in running.follow("stream", object=place):
@@ -79,7 +79,7 @@ def _shown(found: dict[str, Any]) -> Iterator[str]:
 
 
 def _decision_lines(decisions: list[dict[str, Any]]) -> Iterator[str]:
-    """Format decisions as lines, with local times."""
+    """Format an object's decision log entries (events, reconciles and writes) as lines, with local times."""
     for line in describe_decisions(decisions):
         until = f" {_moment(line.until)}" if line.until is not None else ""
         yield f"{_moment(line.at):<10}{line.text}{until}"
@@ -90,7 +90,9 @@ def _moment(text: str) -> str:
 
 
 def _now(one: dict[str, Any], is_shared: bool) -> str:
-    """Describe the object's state in one controller. With a shared queue, only claimed requests are known."""
+    """
+    Describe the object's state in one controller. With a shared queue, the time of the next run is not known here.
+    """
     match one["state"]:
         case "running":
             now = f"{one['controller']} is running, attempt {one['attempt']}"

@@ -148,7 +148,7 @@ def lease(
 
 
 async def _leases(cluster: RemoteCluster, name: str, namespace: str | None) -> tuple[Raw, Sequence[Raw]]:
-    """Return the named Lease, and the member Leases of its ring."""
+    """Return the named Lease and, with sharding, the Lease of each replica."""
     if not namespace:
         raise Failure("the kubeconfig has no default namespace; pass --lease-namespace")
     try:

@@ -20,7 +20,7 @@ _ROLES = [role.value for role in Role]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class QueueOptions:
-    """Hold the shared queue options given on the command line."""
+    """Store the shared queue options given on the command line."""
 
     backlog: Backlog | None
     role: str | None

@@ -44,7 +44,7 @@ _MODES = [LeaderElectionMode.NONE.value, LeaderElectionMode.SINGLE.value, Leader
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ElectionOptions:
-    """Hold the leader election options given on the command line."""
+    """Store the leader election options given on the command line."""
 
     mode: str | None
     lease: str | None

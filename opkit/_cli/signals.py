@@ -59,9 +59,10 @@ class SignalThread:
 
     def reinstall(self) -> bool:
         """
-        Install the wakeup descriptor, and return whether it had been replaced, so that signals may have been missed.
+        Install this thread's signal wakeup descriptor, and return whether other code had replaced it.
 
-        Every `loop.add_signal_handler` call replaces it. Call this in the main thread.
+        Every `loop.add_signal_handler` call replaces the descriptor, and the thread then misses signals. Call this
+        method in the main thread.
         """
         if self._is_closing:
             return False
@@ -89,7 +90,7 @@ _running = 0
 
 
 class _Blocked(threading.local):
-    """Hold the forking thread's previous signal mask, or `None` if the mask was not changed."""
+    """Store the forking thread's previous signal mask, or `None` if the mask was not changed."""
 
     before: set[int | signal.Signals] | None = None
 

@@ -47,7 +47,7 @@ class IdleWatch:
         self.problems: list[str] = []
         """The problems other than failed handler calls, one line each."""
         self.created = self.hint = ""
-        """The summary's list of created objects and its closing hint, with the embedded server."""
+        """The list of created objects and the closing hint for the summary. Both are set only with `--embedded`."""
 
     async def run(self) -> None:
         """Stop the operator when there is nothing to wait for."""
@@ -110,7 +110,7 @@ class IdleWatch:
         return [_shown(one) for one in pending if one.key not in self._failing and _counts(one)]
 
     def _keep_failing(self, pending: Collection[Pending]) -> set[str]:
-        """Return the objects that keep failing. An object that is running keeps its previous state."""
+        """Return the UIDs of the objects that keep failing. An object stays in this set while it is being retried."""
         running = {one.key for one in pending if one.running}
         by_attempt = {one.key for one in pending if one.attempt > _ATTEMPTS}
         return by_attempt | self._summary.keep_failing(_ATTEMPTS) | (self._failing & running)

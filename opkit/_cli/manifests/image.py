@@ -76,7 +76,7 @@ _LOCKED_SOURCE = re.compile(rf'\{{ (?:git = |url = |registry = "{_REMOTE}|path =
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class BuildContext:
-    """Hold the directory that becomes `/app` in the image, and the handler arguments for `opkit run`."""
+    """Store the directory that becomes `/app` in the image, and the handler arguments for `opkit run`."""
 
     folder: Path
     handlers: tuple[str, ...]
@@ -96,7 +96,7 @@ class Image:
     """Describe the image of one operator."""
 
     def __init__(self, source: BuildContext, plan: Plan, opkit: OpkitSource | None) -> None:
-        """Read the project's dependencies. `opkit` is the source that the user named. Raises `OpkitError`."""
+        """Read the project's dependencies. `opkit` is the `--opkit-source` value, if given. Raises `OpkitError`."""
         self._source = source
         self._extras = _extras(plan)
         self._file = next((name for name in _DEPENDENCY_FILES if (source.folder / name).is_file()), None)

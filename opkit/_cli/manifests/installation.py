@@ -1,4 +1,4 @@
-"""Hold the names and options with which an operator is installed in a cluster."""
+"""Store the names and options with which an operator is installed in a cluster."""
 
 from __future__ import annotations
 
@@ -43,10 +43,11 @@ class Installation:
     @property
     def role_name(self) -> str:
         """
-        Return the name of the roles and their bindings, which is unique in the cluster.
+        Return a cluster-wide unique name for the operator's roles and role bindings.
 
-        Roles need that too, since several installations may need one in the same namespace. Neither part can contain
-        a dot, and only one installation of a name can be in the derived namespace.
+        Namespaced Roles need a unique name too, because several installations may each create a Role in the same
+        namespace. The name is `NAME.NAMESPACE`, which is unambiguous because neither part can contain a dot. In the
+        default namespace `NAME-system`, it is just `NAME`.
         """
         return self.name if self.has_default_namespace else f"{self.name}.{self.namespace}"
 

@@ -59,7 +59,7 @@ class RbacKind:
     is_known: bool = True
     """Whether the plural and the scope are known rather than assumed."""
     is_external: bool = False
-    """Whether it needs a CRD that opkit does not generate."""
+    """Whether the resource needs a CRD that opkit does not generate."""
 
     def __str__(self) -> str:
         return f"{self.plural}.{self.group}" if self.group else self.plural
@@ -89,7 +89,9 @@ class Kinds:
         return self.named(selector.group, selector.name)
 
     def named(self, group: str, plural: str) -> RbacKind:
-        """Return the kind with this plural, or an assumed one."""
+        """
+        Return the resource with this group and plural. An unknown resource is assumed to be a namespaced custom one.
+        """
         for kind in self._known:
             if (kind.group, kind.plural) == (group, plural):
                 return kind

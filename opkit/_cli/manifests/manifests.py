@@ -84,7 +84,11 @@ class Manifests:
         return sorted(objects, key=lambda one: _ORDER.index(one["kind"]) if one["kind"] in _ORDER else len(_ORDER))
 
     def files(self, part: Part, *, monitored: bool) -> dict[str, str]:
-        """Return a part's files by name. `all` always has monitoring.yaml, but lists it only with `monitored`."""
+        """
+        Return the generated files of a part, by name.
+
+        For `all`, monitoring.yaml is always generated, but kustomization.yaml lists it only if `monitored` is true.
+        """
         written = {name: MARK + as_yaml(found) for name, found in self.objects(part, monitored=True).items()}
         if part is Part.ALL:
             used = [name for name in sorted(written) if monitored or name != MONITORING]

@@ -19,7 +19,9 @@ _URL = re.compile(r"""(https?|git\+(https?|ssh|file))://[^\s"'\\]+""")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class OpkitSource:
-    """Name a URL, or a wheel to copy into the project. With neither, the running opkit is packed into one."""
+    """
+    Describe where an image gets opkit: a URL, a wheel file or, with neither, a wheel built from the running opkit.
+    """
 
     url: str | None = None
     file: Path | None = None
@@ -46,7 +48,7 @@ class OpkitSource:
 
     @property
     def wheel(self) -> str | None:
-        """Return the path of the wheel in the project, if there is to be one."""
+        """Return the relative path of opkit's wheel in the project, or `None` if opkit is installed from a URL."""
         return None if self.url else f"{VENDOR}/{self.file.name if self.file else wheel_name()}"
 
     def requirement(self, extras: Iterable[str]) -> str:
@@ -55,7 +57,11 @@ class OpkitSource:
         return f"{DISTRIBUTION}[{listed}] @ {self.url}" if self.url else f"./{self.wheel}[{listed}]"
 
     def vendor(self, project: Path, *, replace: bool) -> Path | None:
-        """Put the wheel into a project, and return its path if it was written. A wheel that the user named wins."""
+        """
+        Write opkit's wheel into a project, and return its path, or `None` if nothing was written.
+
+        An existing wheel is overwritten only with `replace`, or by a wheel that was given with `--opkit-source`.
+        """
         if self.wheel is None:
             return None
         target = project / self.wheel

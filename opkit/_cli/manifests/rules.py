@@ -100,7 +100,9 @@ def rules_for(
 
 
 def assumptions(kinds: Kinds, installation: Installation) -> Iterator[str]:
-    """Yield a warning for each kind whose unknown scope decided between a Role and a ClusterRole."""
+    """
+    Yield a warning for each unknown resource that got a Role, not a ClusterRole, on the guess that it is namespaced.
+    """
     for kind in kinds.assumed if None not in installation.places else ():
         yield (
             f"{kind} is assumed to be namespaced; if it is cluster-scoped, save its CRD beside the handlers: "

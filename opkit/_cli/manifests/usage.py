@@ -18,7 +18,7 @@ class UnusableUsage(OpkitError):
 
 
 class Usage:
-    """Hold the verbs that tests used on each resource."""
+    """Store the verbs that tests used on each resource."""
 
     def __init__(self, used: Used) -> None:
         self.used = used

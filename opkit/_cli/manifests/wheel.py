@@ -47,7 +47,7 @@ def _stem() -> str:
 
 
 def _files(folder: Path) -> Iterator[Path]:
-    """Yield the files of a package, without what Python and other tools leave in a checkout."""
+    """Yield the files of a package, except `__pycache__` and hidden files other than `.gitignore`."""
     for path in sorted(folder.iterdir()):
         # The project template has a .gitignore.
         if path.name == "__pycache__" or (path.name.startswith(".") and path.name != ".gitignore"):

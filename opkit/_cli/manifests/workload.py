@@ -24,9 +24,9 @@ _EXIT_TIME = 15
 
 def namespace(installation: Installation) -> Raw | None:
     """
-    Return the operator's Namespace, or `None` for one that must not be deleted with the operator.
+    Return the Namespace manifest, or `None` if the namespace must not be created and deleted with the operator.
 
-    It enforces a Pod Security level only if it is the operator's alone: the pods of others may not meet that level.
+    A Pod Security level is enforced only in a namespace dedicated to the operator, because other pods may not meet it.
     """
     name = installation.namespace
     if not installation.create_namespace or name in installation.served or _OF_THE_PLATFORM.fullmatch(name):

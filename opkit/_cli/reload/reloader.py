@@ -162,7 +162,9 @@ class Reloader:
             yield from folder.glob("*.py")
 
     async def _until(self, watched: FileWatcher) -> None:
-        """Wait for a change that needs a restart. Changed manifests are applied without one."""
+        """
+        Wait for a file change that needs a restart of the operator. Changed manifests are applied without a restart.
+        """
         while True:
             changed = await self._change(watched)
             self._log(f"Changed: {', '.join(short_path(str(path)) for path in changed)}")

@@ -19,7 +19,7 @@ _RESERVED = (".k8s.io", ".kubernetes.io")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ResourceNames:
-    """Hold the names of a custom resource."""
+    """Store the names of a custom resource."""
 
     group: str
     kind: str

@@ -26,17 +26,19 @@ _LOADING = 60.0
 
 
 class ChildResponse(NamedTuple):
-    """Hold a child's HTTP response."""
+    """Store a child's HTTP response."""
 
     status: int
     body: bytes
 
 
 class Child:
-    """Manage the successive processes that share one process number."""
+    """Manage one of the `--processes` child processes, and the processes that replace it after restarts."""
 
     def __init__(self, member: WorkerInfo, on_progress: Callable[[Progress], None]) -> None:
-        """Describe each process with `member`, whose link is replaced at every start."""
+        """
+        Prepare a child that `member` describes. Each start replaces `member.link` with a new socket to the parent.
+        """
         self.number = member.number
         self._member = member
         self._on_progress = on_progress
@@ -56,7 +58,7 @@ class Child:
 
     @property
     def silence(self) -> str:
-        """Return why the process does not respond, as a phrase that follows its name."""
+        """Return why the process does not respond, as a phrase such as "is starting"."""
         if self._process is None:
             return "is waiting to start"
         return "is starting" if self.is_starting else "is not responding"

@@ -130,7 +130,7 @@ class MergedStatus:
         return merging.failures(found.values())
 
     async def explain(self, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
-        """Return the decisions about one object. Raises `UnknownObject`."""
+        """Return one object's state and decision log from the process that reconciles it. Raises `UnknownObject`."""
         responses = await _request_all(self._children, _path("/api/v1/objects", resource, namespace or "-", name))
         if known := [json.loads(one.body) for one in responses.values() if one.status == 200]:
             return merging.explained(known)

@@ -19,7 +19,7 @@ class Progress(enum.Enum):
     CONNECTED = b"c"
     """The startup handlers have finished, and the API server has accepted the credentials."""
     AT_WORK = b"w"
-    """The caches are synced, and the child has joined the ring."""
+    """The caches are synced, and the child has joined the replicas that share the objects."""
 
 
 def connect(link: socket.socket) -> socket.socket:

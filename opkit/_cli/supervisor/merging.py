@@ -16,7 +16,7 @@ from opkit._endpoints.status.failures import MAX_GROUPS, NAMED
 Responses = Mapping[int, dict[str, Any]]
 
 Silent = Mapping[int, str]
-"""The reason why each process did not respond, as a phrase that follows its name."""
+"""The reason why each child process did not respond, by process number, as a phrase such as "is starting"."""
 
 # The merged phase is the first of these that any process is in.
 _PHASES = (Phase.STARTING, Phase.LISTING, Phase.STOPPING, Phase.CUT_OFF, Phase.STANDBY, Phase.READY)
@@ -41,7 +41,7 @@ def _named(parts: Iterable[tuple[int, Mapping[str, Any]]]) -> dict[str, Any]:
 
 
 def _polls(found: Iterable[Mapping[str, Any]]) -> dict[str, str]:
-    """Merge the poll states, keeping the first error of each poll."""
+    """Merge the states of the poll handlers in all processes, keeping the first error of each handler."""
     merged: dict[str, str] = {}
     for one in found:
         for name, state in one["polls"].items():
