@@ -35,7 +35,7 @@ _NAMED = 5
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Check:
-    """Hold the result of one liveness check."""
+    """Store the result of one liveness check."""
 
     name: str
     ok: bool
@@ -64,7 +64,7 @@ class Phase(enum.StrEnum):
     """Name the phases of an operator's lifecycle."""
 
     STARTING = "starting"
-    """Startup handlers or the login are running, or no replica leads yet."""
+    """Startup or login handlers are running, or no replica is the leader yet."""
     LISTING = "listing"
     """API discovery or the initial lists are incomplete."""
     READY = "ready"
@@ -77,7 +77,7 @@ class Phase(enum.StrEnum):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Readiness:
-    """Hold an operator's phase and the reason for it."""
+    """Store an operator's phase and the reason for it."""
 
     phase: Phase
     reason: str

@@ -39,7 +39,7 @@ _FORWARD_TIMEOUT = aiohttp.ClientTimeout(total=5)
 
 
 class TriggerResult(NamedTuple):
-    """Hold the outcome of a trigger request."""
+    """Store the outcome of a trigger request."""
 
     status: int
     """The HTTP status."""

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class Buckets(NamedTuple):
-    """Hold the value of a histogram."""
+    """Store the value of a histogram."""
 
     counts: tuple[int, ...]
     """The cumulative count for each bucket; the last is the total."""
@@ -38,7 +38,7 @@ class Buckets(NamedTuple):
 
 
 class Sample(NamedTuple):
-    """Hold one series: its label values, in the family's order, and its value."""
+    """Store one series: its label values, in the family's order, and its value."""
 
     labels: tuple[str, ...]
     value: float | Buckets
@@ -100,7 +100,7 @@ def _labeled(stats: ControllerCounters) -> Iterator[_Reading]:
 
 
 def _gauges(operator: Operator) -> Iterator[_Reading]:
-    """Yield the controllers' gauges, which are zero while a resource is not served."""
+    """Yield the controllers' gauges. Most are zero while a controller's resource is not watched, as without its CRD."""
     served = {one.name: one for one in snapshots(operator)}
     limit = operator.settings.parallel.limit
     for name in operator._internals.counters.controllers:

@@ -30,7 +30,7 @@ def is_loopback(host: str) -> bool:
 
 
 class Address(NamedTuple):
-    """Hold a host and a port. Port 0 means any free port."""
+    """Store a host and a port. Port 0 means any free port."""
 
     host: str
     port: int

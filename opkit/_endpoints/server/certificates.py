@@ -94,7 +94,7 @@ class Certificates:
 
 
 def _context(certificate: Path, key: Path) -> ssl.SSLContext:
-    """Return a server context for a pair of PEM files in any encoding that `user_files` reads."""
+    """Return a TLS server context for a PEM certificate and key, which may be encoded as UTF-8 or UTF-16."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:

@@ -29,7 +29,7 @@ _SHUTDOWN_TIMEOUT = 1.0
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Listener:
-    """Hold an address and the endpoints that share it."""
+    """Store an address and the endpoints that share it."""
 
     address: Address
     endpoints: tuple[HttpEndpoint, ...]
@@ -86,7 +86,8 @@ async def opened(listeners: Sequence[Listener]) -> AsyncIterator[list[Address]]:
     """
     Keep the listeners open for the duration of the block, and yield their bound addresses.
 
-    Raises `Unavailable` if a port is in use, or `ValueError` if it is used by another of these listeners.
+    Raises `ValueError` if two of these listeners need the same port, and `Unavailable` if a listener cannot be opened
+    for another reason.
     """
     async with contextlib.AsyncExitStack() as stack:
         await stack.enter_async_context(meter.running())
@@ -123,7 +124,7 @@ async def _open(listener: Listener) -> AsyncIterator[Address]:
 
 
 def _site(runner: aiohttp.web.AppRunner, address: Address, context: ssl.SSLContext | None) -> aiohttp.web.BaseSite:
-    """Return the site for an address. For all interfaces, one socket serves both families, so they share port 0 too."""
+    """Return the aiohttp site for an address. For `*`, one dual-stack socket gives IPv4 and IPv6 the same port."""
     if address.host != ALL_INTERFACES:
         return aiohttp.web.TCPSite(runner, *address, ssl_context=context)
     if socket.has_dualstack_ipv6():

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RouteGroup:
-    """Hold related routes, independently of the address that serves them."""
+    """Store related routes, independently of the address that serves them."""
 
     name: str
     """The name in messages, as in "Serving probes at 127.0.0.1:8080"."""

@@ -32,7 +32,7 @@ class ObjectState(enum.StrEnum):
 
     RUNNING = "running"
     DUE = "due"
-    """Waiting for a free worker or for the object's lock."""
+    """Ready to run, but waiting for the concurrency limit or for the object's lock."""
     SCHEDULED = "scheduled"
     """Waiting for a retry, a requeue or a resync."""
     FAILING = "failing"
@@ -65,7 +65,7 @@ class ControllerSnapshot:
         return due, waiting - due
 
     def depth(self) -> int:
-        """Return the number of due requests, including those behind a run of the same object."""
+        """Return the number of due requests, including those that wait for a running reconcile of the same object."""
         waiting = (work.queue.get(key) for work in self._queues for key in self.running)
         return self.counts()[0] + sum(one is not None and one.due <= self.now for one in waiting)
 
@@ -83,7 +83,7 @@ class ControllerSnapshot:
         return found
 
     def _due(self, work: ControllerQueue) -> list[Request]:
-        """Return a queue's due requests, excluding those behind a run of the same object."""
+        """Return a queue's due requests, excluding those that wait for a running reconcile of the same object."""
         queue, now = work.queue, self.now
         if not isinstance(queue, InMemoryQueue):
             return [one for one in queue.waiting() if one.due <= now and one.key not in self.running]
@@ -101,7 +101,9 @@ class ControllerSnapshot:
         return ObjectState.DUE if request.due <= self.now else ObjectState.SCHEDULED
 
     def uids(self, state: ObjectState | None) -> list[str]:
-        """Return the UIDs of the objects that may be in a state, in the order in which they entered it."""
+        """
+        Return the UIDs of the candidate objects for a state filter, oldest first. The caller must check each object.
+        """
         if state is ObjectState.RUNNING:
             return list(self.running)
         if state is ObjectState.FAILING:
@@ -124,7 +126,7 @@ class ControllerSnapshot:
 
 
 def snapshots(operator: Operator) -> list[ControllerSnapshot]:
-    """Return a snapshot of every served controller, sorted by name."""
+    """Return a snapshot of every controller whose resource has been discovered, sorted by name."""
     found = [one for served in operator._internals.resources() for one in snapshots_of(served, operator.clock.now())]
     return sorted(found, key=lambda one: one.name)
 

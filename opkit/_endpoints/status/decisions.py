@@ -1,8 +1,8 @@
 """
-Format an object's decision log as sentences, for `opkit explain` and the web UI.
+Format an object's decision log (its recent events, reconciles and writes) for `opkit explain` and the web UI.
 
 Repeated entries, such as retries of the same failure, are collapsed into one line with the latest time. An external
-change to the object resets this, so its consequences are always shown.
+change to the object ends the collapsing, so that its consequences are always shown.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _ROUNDING = 0.001
 
 
 class Line(NamedTuple):
-    """Hold one sentence. Times are ISO 8601, because the reader may be in another time zone."""
+    """Represent one line of `opkit explain`. Times are ISO 8601, because the client may be in another time zone."""
 
     at: str
     tone: str
@@ -35,7 +35,7 @@ class Line(NamedTuple):
 
 
 def describe_decisions(decisions: Iterable[Decision]) -> list[Line]:
-    """Return a line for each relevant decision, oldest first."""
+    """Return a line of text for each relevant entry in an object's decision log, oldest first."""
     story = _Collapsed()
     for decision in _relevant(decisions):
         story.add(decision)
@@ -44,9 +44,9 @@ def describe_decisions(decisions: Iterable[Decision]) -> list[Line]:
 
 class _Collapsed:
     """
-    Collect decisions, dropping superseded `next` entries.
+    Collect the entries of an object's decision log, dropping outdated "next reconcile" entries.
 
-    Repetitions become one entry with a `repeats` count and the time of the latest.
+    Repetitions become one entry with a `repeats` count and the time of the latest repetition.
     """
 
     def __init__(self) -> None:
@@ -55,7 +55,7 @@ class _Collapsed:
         self._last: dict[Hashable, tuple[Hashable, Decision | None]] = {}
 
     def add(self, one: Decision) -> None:
-        """Append a decision."""
+        """Append a decision log entry, merging it with an earlier entry that it repeats."""
         if one["what"] in ("next", "run", "dropped") or one.get("type") == "DELETED":
             self._drop(self._plans.pop(one["controller"], None))
         if one["what"] == "next":
@@ -88,7 +88,7 @@ class _Collapsed:
 
 
 def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
-    """Yield the relevant decisions, attributing runs to the secondary objects or the deletion that caused them."""
+    """Yield the decision log entries worth showing, adding to each run the secondary objects or deletion behind it."""
     deleted: dict[str, float] = {}
     requests: list[Decision] = []
     for one in decisions:
@@ -112,7 +112,7 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
 
 
 def _sameness(one: Decision) -> Hashable:
-    """Return the key under which decisions count as repetitions."""
+    """Return a key that is equal for decision log entries that repeat each other."""
     names = ("what", "controller", "type", "outcome", "message", "verb", "resource", "subresource", "sent", "why")
     return tuple(one.get(name) for name in (*names, "sources"))
 

@@ -1,4 +1,4 @@
-"""Look up one object's state and recent decisions, or explain why the object is unknown."""
+"""Look up one object's state and its recent events, reconciles and writes, or explain why the object is unknown."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class UnknownObject(Exception):
 
 async def explained(operator: Operator, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
     """
-    Return an object's state in each controller and its recent decisions, also after its deletion.
+    Return an object's state in each controller and its recent events, reconciles and writes, even after deletion.
 
     Without a namespace, the name must be unique. Raises `UnknownObject`.
     """
@@ -70,14 +70,14 @@ async def explained(operator: Operator, resource: str, namespace: str | None, na
 
 
 def _elsewhere(operator: Operator, served: ServedResource, raw: Raw | None) -> str | None:
-    """Return the replica that an object is assigned to: `None` for this one, and an empty string for none."""
+    """Return the other replica that reconciles an object: `None` if this replica does, and `""` if no replica does."""
     if raw is None or (operator.leads and any(controller.is_ours(raw) for controller in served.controllers)):
         return None
     return operator.owner(served.resource.kind_name, metadata(raw)["name"], metadata(raw).get("namespace")) or ""
 
 
 def _shown(decision: dict[str, Any], served: ServedResource) -> dict[str, Any]:
-    """Return a decision with the controller's metrics name in place of its internal name."""
+    """Return a decision log entry with the controller's metrics name in place of its internal name."""
     names = {one.name: one.stats.name for one in served.controllers}
     return {key: names.get(value, value) if key == "controller" else value for key, value in decision.items()}
 

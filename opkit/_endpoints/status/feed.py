@@ -1,8 +1,8 @@
 """
-Stream the overview, or one object's decisions, as server-sent events.
+Stream the operator's overview, or one object's decision log, as server-sent events.
 
-Changes are checked once per second. Nothing is computed for a client that is not reading, and it is eventually
-disconnected.
+Changes are checked once per second. Nothing is computed for a client that is not reading, and such a client is
+eventually disconnected.
 """
 
 from __future__ import annotations

@@ -41,7 +41,7 @@ _ROWS = 50
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Query:
-    """Hold the parameters of an object query."""
+    """Store the parameters of an object query."""
 
     controller: str | None = None
     state: ObjectState | None = None

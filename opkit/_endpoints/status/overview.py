@@ -1,4 +1,4 @@
-"""Summarize an operator's controllers, watches and polls for `/api/v1/overview`."""
+"""Summarize an operator's controllers, watches and poll handlers for `/api/v1/overview`."""
 
 from __future__ import annotations
 

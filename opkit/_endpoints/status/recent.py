@@ -32,7 +32,7 @@ class _Snapshot:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RecentRates:
-    """Hold a controller's recent rates and durations. Durations are in seconds, or `None` if nothing ran."""
+    """Store a controller's recent rates and durations. Durations are in seconds, or `None` if nothing ran."""
 
     runs_per_minute: float
     failures_per_minute: float

@@ -35,7 +35,7 @@ class StatusSource(Protocol):
         """Return a context manager that samples the controllers' counters during its block."""
 
     async def overview(self) -> dict[str, Any]:
-        """Return a summary of the controllers, watches and polls."""
+        """Return a summary of the controllers, watches and poll handlers."""
 
     async def objects(self, query: Query) -> dict[str, Any]:
         """Return a page of objects."""
@@ -44,10 +44,10 @@ class StatusSource(Protocol):
         """Return the failing objects, grouped by error."""
 
     async def explain(self, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
-        """Return one object's state and decisions. Raises `UnknownObject`."""
+        """Return one object's state and its recent events, reconciles and writes. Raises `UnknownObject`."""
 
     async def plan(self) -> dict[str, Any]:
-        """Return the plan, as `opkit check` prints it."""
+        """Return the operator's controllers and handlers, as `opkit check` prints them."""
 
 
 class _Shared:
@@ -75,7 +75,7 @@ class OperatorStatus:
         self._recent = recent or Recent(operator._internals.counters)
         self.running = self._recent.running
         self.overview = _Shared(self._overview)
-        """The cached summary of the controllers, watches and polls."""
+        """The cached summary of the controllers, watches and poll handlers."""
         self.failures = _Shared(self._failures)
         """The cached groups of failing objects."""
 
@@ -94,7 +94,7 @@ class OperatorStatus:
         return {**found, "objects": self._all_with_texts(found)}
 
     async def explain(self, resource: str, namespace: str | None, name: str) -> dict[str, Any]:
-        """Return one object's state and decisions. Raises `UnknownObject`."""
+        """Return one object's state and its recent events, reconciles and writes. Raises `UnknownObject`."""
         found = await explained(self._operator, resource, namespace, name)
         for part in ("controllers", "decisions"):
             found[part] = [self._with_texts(one) for one in found[part]]
@@ -102,7 +102,7 @@ class OperatorStatus:
         return found
 
     async def plan(self) -> dict[str, Any]:
-        """Return the plan, as `opkit check` prints it."""
+        """Return the operator's controllers and handlers, as `opkit check` prints them."""
         return self._operator.plan.as_dict()
 
     def _all_with_texts(self, data: dict[str, Any]) -> list[dict[str, Any]]:

@@ -61,7 +61,7 @@ class Reviewer:
         self._last_error: str | None = None
 
     async def __call__(self, token: str) -> Rejection | None:
-        """Return the reason to reject a token, or `None`. Call this in the operator's event loop."""
+        """Return the reason to reject a token, or `None` if it is valid. Call this in the operator's event loop."""
         if not token or not token.isascii():
             return WRONG  # the API server would reject the review as malformed
         if (cluster := self._operator.cluster) is None:
@@ -107,7 +107,7 @@ async def _create_review(cluster: ClusterApi, kind: Resource, spec: dict[str, An
 
 @dataclasses.dataclass(slots=True, eq=False)
 class _Known:
-    """Hold the cached result for one token."""
+    """Store the cached result for one token."""
 
     refusal: Rejection | None = None
     until: float | None = None
@@ -123,7 +123,7 @@ class Reviews:
         self._known: collections.OrderedDict[bytes, _Known] = collections.OrderedDict()
 
     async def __call__(self, token: str, now: float) -> Rejection | None:
-        """Return the reason to reject a token, or `None`, from the cache if possible."""
+        """Return the reason to reject a token, or `None` if it is valid. A recent result is reused."""
         # Keep only digests, because the tokens also grant access to the cluster.
         key = hashlib.sha256(token.encode("utf-8", "replace")).digest()
         known = self._known.setdefault(key, _Known())
