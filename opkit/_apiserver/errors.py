@@ -127,7 +127,7 @@ class Unreadable(Exception):
 
 
 def unreadable(endpoint: Versioned, problem: str, patched: Raw | None = None) -> ApiError:
-    """Return 400 for an undecodable body, or 422 if it is `patched`, the result of a patch."""
+    """Return a 400 error for a body that can't be decoded, or a 422 if that body (`patched`) resulted from a patch."""
     if patched is None:
         name = endpoint.kind.kind
         return bad_request(f'{name} in version "{endpoint.version.name}" cannot be handled as a {name}: {problem}')

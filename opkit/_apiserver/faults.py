@@ -102,7 +102,7 @@ class RequestFailure:
 
 
 class Stream:
-    """Hold the fault state of one open watch. The callbacks are called synchronously."""
+    """Track the faults injected into one open watch. The callbacks are called synchronously."""
 
     def __init__(self, resource: str, end: Callable[[ApiError], None], wake: Callable[[], None] = lambda: None) -> None:
         self.resource = resource
@@ -174,7 +174,7 @@ class StreamFailure:
 
 
 class FaultPlan:
-    """Hold the pending faults, in the order in which they were scheduled."""
+    """Store the faults to inject into upcoming requests, in the order in which they were scheduled."""
 
     def __init__(self) -> None:
         self._rules: list[_Rule] = []

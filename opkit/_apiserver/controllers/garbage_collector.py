@@ -32,7 +32,9 @@ class OwnerIndex:
         self._places: dict[str, ObjectKey] = {}
 
     def put(self, place: ObjectKey, uid: str, owners: frozenset[str]) -> list[ObjectKey]:
-        """Record a stored object, and return its removed owners, which may have been waiting for it."""
+        """
+        Record an object's owners, and return the owners that it no longer has, whose deletion may have waited for it.
+        """
         before = self._link(place, owners)
         self._places[uid] = place
         return [self._places[owner] for owner in sorted(before - owners) if owner in self._places]
@@ -181,7 +183,11 @@ class Garbage:
             self._patch(endpoint, record, {"ownerReferences": left})
 
     def _can_look_up(self, dependent: Endpoint, owner: Raw) -> bool:
-        """Return whether a reference names a served kind, and no namespaced owner of a cluster-scoped object."""
+        """
+        Return whether an owner reference can be resolved.
+
+        Its kind must be known, and a cluster-scoped object can't have a namespaced owner.
+        """
         try:
             kind = self._backend.catalog.endpoint_of(owner).kind
         except NotFound:
@@ -189,7 +195,7 @@ class Garbage:
         return dependent.kind.namespaced or not kind.namespaced
 
     def _owner(self, dependent: Record, reference: Raw) -> Raw | None:
-        """Return the metadata of an owner. One in another namespace, or of another name or kind, counts as absent."""
+        """Return the metadata of a referenced owner, or `None` if it is gone or its namespace, name or kind differs."""
         place = self._ownership.place_of(str(reference.get("uid")))
         found = self._find(place) if place is not None and place[1] in ("", dependent.namespace) else None
         if found is None or (found[0].kind.kind, found[1].name) != (reference.get("kind"), reference.get("name")):

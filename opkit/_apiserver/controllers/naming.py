@@ -12,7 +12,7 @@ from opkit._core.api.body import Raw
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class NamingResult:
-    """Hold a CRD's accepted names and the last naming conflict, if any."""
+    """Store a CRD's accepted names and the last naming conflict, if any."""
 
     names: Raw
     reason: str = "NoConflicts"

@@ -42,7 +42,11 @@ def key_causes(schema: Raw, path: str) -> Iterator[Cause]:
 
 
 def compile_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
-    """Report rules that do not compile, or that use `oldSelf` below the uncorrelatable path `lost`."""
+    """
+    Report CEL rules that do not compile, or that use `oldSelf` where old and new values can't be matched.
+
+    `lost` is the path of the enclosing list or map that prevents the matching, or an empty string.
+    """
     for index, rule in enumerate(schema.get(cel_rules.KEYWORD) or ()):
         field = f"{path}.{cel_rules.KEYWORD}[{index}]"
         if lost and cel_rules.is_about_change(rule["rule"]):

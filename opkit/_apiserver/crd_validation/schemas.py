@@ -42,7 +42,7 @@ def causes(schema: Raw, path: str) -> list[Cause]:
 
 
 def _rule_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
-    """Check CEL rules recursively. `lost` is the outermost path below which old values can't be correlated."""
+    """Check CEL rules recursively. `lost` is the outermost path below which `oldSelf` is not available, if any."""
     yield from expressions.compile_causes(schema, path, lost)
     for step, below in _below(schema):
         is_mixed = schema.get("x-kubernetes-list-type") != "map" if step == ".items" else False
@@ -51,7 +51,7 @@ def _rule_causes(schema: Raw, path: str, lost: str = "") -> Iterator[Cause]:
 
 
 def _is_beyond(schema: Raw) -> bool:
-    """Return whether a schema uses keywords that structural schemas forbid, which skips the structural checks."""
+    """Return whether a schema uses keywords that structural schemas forbid. The structural checks are then skipped."""
     if any(schema.get(word) for word in (*_NOT_SUPPORTED, "$schema")) or isinstance(schema.get("items"), list):
         return True
     return schema.get("x-kubernetes-preserve-unknown-fields") is False or any(

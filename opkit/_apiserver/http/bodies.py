@@ -43,7 +43,7 @@ _SHOWN = 30
 
 
 class RequestBody(NamedTuple):
-    """Hold a decoded body and its decoding warnings, such as duplicate keys."""
+    """Store a decoded request body and its decoding warnings, such as duplicate keys."""
 
     value: Any
     warnings: tuple[str, ...] = ()
@@ -113,7 +113,7 @@ def _depth_limit() -> Iterator[None]:
 
 
 def _check_depth(body: Any) -> None:
-    """Check the nesting of an object. Its managed fields mirror it a few levels lower, and clients send them back."""
+    """Check an object's nesting depth. `managedFields` may be three levels deeper, because it mirrors the object."""
     meta = body.get("metadata") if isinstance(body, dict) else None
     if isinstance(meta, dict) and "managedFields" in meta:
         limits.check_depth(meta["managedFields"], below=-3)
@@ -122,7 +122,7 @@ def _check_depth(body: Any) -> None:
 
 
 def _check_json_patch_depth(patch: list[Any]) -> None:
-    """Check the nesting of each value at the path that it is written to."""
+    """Check the nesting depth of each value in a JSON patch, counting the depth of the path that it is written to."""
     for operation in patch:
         if isinstance(operation, dict) and isinstance(path := operation.get("path"), str):
             limits.check_depth({**operation, "value": None})

@@ -23,7 +23,7 @@ from opkit._core.timing.clock import time_of_day
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class EmbeddedServer:
-    """Hold a running server and the path of its kubeconfig."""
+    """Describe a running embedded API server and the path of its kubeconfig."""
 
     server: ApiServer
     kubeconfig: Path
@@ -31,7 +31,7 @@ class EmbeddedServer:
 
 @dataclasses.dataclass(frozen=True, slots=True, repr=False)
 class Reservation:
-    """Hold the port and credentials of a server that has not started yet."""
+    """Store the bound socket and the credentials of an embedded API server that has not started yet."""
 
     sock: socket.socket
     token: str
@@ -64,8 +64,9 @@ async def embedded_server(
     Run a server for the duration of the block, after applying `definitions` (CRDs) and the manifests.
 
     `objects` are manifests that are already loaded. `data` is a file that persists the state. Port 0 selects a free
-    port, and without `kubeconfig` a temporary file is used. A `reservation` replaces both. Raises `ManifestError` or
-    `ApiError` if a manifest can't be applied, `StateError` for the state file, and `OSError` if the port is in use.
+    port, and without `kubeconfig` a temporary file is used. A `reservation` overrides `port` and `kubeconfig`. Raises
+    `ManifestError` or `ApiError` if a manifest can't be applied, `StateError` for the state file, and `OSError` if the
+    port is in use.
     """
     # Read the manifests first, so that an invalid file leaves nothing behind.
     bodies = [*load(manifests), *objects]

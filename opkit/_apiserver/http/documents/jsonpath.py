@@ -84,7 +84,7 @@ def show(value: Any) -> str:
 
 
 def names(path: str) -> list[str]:
-    """Return the names in a path that consists only of names."""
+    """Split a simple JSONPath such as `.spec.replicas` into its field names."""
     return [part.replace("\0", ".") for part in path.replace("\\.", "\0").lstrip(".").split(".")]
 
 
