@@ -13,7 +13,11 @@ _REVIEWS = Resource(
 async def is_allowed(
     cluster: ClusterApi, verb: str, group: str, resource: str, *, namespace: str | None = None, name: str | None = None
 ) -> bool:
-    """Return whether the request is allowed. An omitted namespace or name means all. Raises `ApiError`."""
+    """
+    Return whether RBAC allows a verb on a resource. Raises `ApiError`.
+
+    Without `namespace`, the check covers all namespaces. Without `name`, it covers all objects.
+    """
     plural, _, subresource = resource.partition("/")
     attributes = {"group": group, "resource": plural, "verb": verb}
     given = {"subresource": subresource, "namespace": namespace, "name": name}

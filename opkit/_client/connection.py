@@ -61,7 +61,7 @@ class Connection:
 
     `kubeconfig` and `context` override the default credential lookup. `settings` is kopf's settings object, if the user
     accessed it. `on_attempt` is called after each attempt. `retries` are the default delays between attempts, in
-    seconds. `fence` is checked before each write.
+    seconds. `fence` is the leadership check that runs before each write.
     """
 
     def __init__(
@@ -154,7 +154,7 @@ class Connection:
         return await done
 
     def _is_stale(self) -> bool:
-        """Return whether the credentials need a refresh, or a retired session needs closing."""
+        """Return whether the credentials need a refresh, or an HTTP session with old credentials needs closing."""
         return self._cache.is_due() or self._cache.value is not self._used or bool(self._sessions.retired)
 
     async def _freshen(self) -> None:

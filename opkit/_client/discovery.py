@@ -324,7 +324,7 @@ class Discovery:
     async def topology(
         self, selectors: frozenset[ResourceSelector], patterns: frozenset[str], clusterwide: bool
     ) -> AsyncGenerator[Topology, None]:
-        """Yield the current topology, and a new one after each change."""
+        """Yield the resources and namespaces that are available to watch, initially and after each change."""
         changed = asyncio.Event()
         self._followers.add(changed)
         # Start with the previous namespaces, so that they stay watched until the new list arrives.
@@ -375,7 +375,7 @@ class Discovery:
         return unresolved(selectors, known, failed)
 
     def _is_unsettled(self, selectors: Iterable[ResourceSelector]) -> bool:
-        """Return whether one of the resources may appear or change without an event of the CRD watch."""
+        """Return whether discovery must poll, because a selected resource may appear or change without a CRD event."""
         if any(one not in self._claims for one in selectors):
             return True
         groups = self._groups_of(selectors)
@@ -384,7 +384,7 @@ class Discovery:
         return is_unwatched or not groups.isdisjoint(self._failed | self._incomplete())
 
     def _groups_of(self, selectors: Iterable[ResourceSelector]) -> set[str]:
-        """Return the API groups that the selectors name or are served from."""
+        """Return the API group of each selector: that of its resolved resource, or else the group that it names."""
         groups = (self._claims[one].group if one in self._claims else one.group for one in selectors)
         return {group for group in groups if group is not None}
 
@@ -402,7 +402,7 @@ class Discovery:
         return event.is_set()
 
     async def _served(self, selectors: Iterable[ResourceSelector]) -> dict[ResourceSelector, Resource]:
-        """Return the resource for each selector that has one."""
+        """Resolve each selector to the resource to watch, omitting the selectors that match no watchable resource."""
         served: dict[ResourceSelector, Resource] = {}
         for selector in sorted(selectors, key=str):
             if (resource := await self._choose(selector)) is not None:
@@ -429,7 +429,11 @@ class Discovery:
     async def _scan_groups(
         self, groups: set[str], earlier: Sequence[ApiError] = (), *, is_required: bool = False
     ) -> None:
-        """Scan groups, keeping the known resources of those that fail. If `is_required`, not all of them may fail."""
+        """
+        Discover the resources of API groups. A group whose discovery fails keeps its known resources.
+
+        With `is_required`, raises `ApiError` if discovery fails for every group. A 401 is always raised.
+        """
         named, errors = sorted(groups), list(earlier)
         for group, document in zip(
             named, await asyncio.gather(*map(self._scan, named), return_exceptions=True), strict=True

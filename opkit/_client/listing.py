@@ -90,7 +90,7 @@ class ListDecoder:
 
 
 def _with_stubs(decoder: Decode, text: bytes, depth: int) -> Any:
-    """Decode text, with stubs for the undecodable objects inside `depth` levels of brackets."""
+    """Decode JSON, replacing each undecodable object at nesting level `depth` with a metadata-only stub."""
     try:
         return decoder(text)
     except ValueError:
@@ -98,7 +98,9 @@ def _with_stubs(decoder: Decode, text: bytes, depth: int) -> Any:
 
 
 def _end_of_whole_objects(text: bytes) -> int:
-    """Return the end of the last object that another one follows, or 0 if there is none."""
+    """
+    Return the offset at which the last complete list item that has a successor ends, or 0 if there is no such item.
+    """
     found = 0
     for _, end in containers(text, 0):
         if text[end : end + 1] != b",":

@@ -65,7 +65,7 @@ class RemoteCluster(Connection):
         self._server_timeout = server_timeout
         self._discovery = Discovery(self)
         self._expired: set[WatchScope] = set()
-        """Scopes whose last list lost its continue token. Their next list is not paged."""
+        """The watch scopes whose continue token expired during their last list. Their next list is not paginated."""
 
     def _on_failure(self, error: ApiError, path: str) -> None:
         if isinstance(error, NotFound) and not error.is_about_an_object:

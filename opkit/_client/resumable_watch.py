@@ -24,7 +24,7 @@ class Watchable(Protocol):
 
 
 async def resumable_watch(cluster: Watchable, scope: WatchScope) -> AsyncGenerator[Batch, None]:
-    """List a scope and watch it across reconnections. Ends, or raises `ApiError`, when a new list is needed."""
+    """List objects and then watch them, reconnecting as needed. Ends or raises `ApiError` when a relist is needed."""
     now = asyncio.get_running_loop().time
     version: str | None = None
     while True:

@@ -57,7 +57,7 @@ def containers(text: bytes, depth: int) -> Iterator[tuple[int, int]]:
 
 
 def _problem(text: bytes) -> str | None:
-    """Return why valid JSON can't be decoded. A syntax error is a fault of the response, not of one object."""
+    """Return why Python can't decode an object's JSON, or `None` if it can or if the JSON has a syntax error."""
     try:
         json.loads("[" * _MARGIN + text.decode() + "]" * _MARGIN)
     except RecursionError:

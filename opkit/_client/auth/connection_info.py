@@ -24,7 +24,7 @@ _PEM_BLOCK = re.compile(rb"-----BEGIN [A-Z0-9 ]+-----[A-Za-z0-9+/=\s]+-----END [
 
 @dataclasses.dataclass(frozen=True, kw_only=True, repr=False)
 class ConnectionInfo:
-    """Hold a server URL and its credentials. Certificates and keys are paths, PEM data or base64-encoded PEM."""
+    """Store a server URL and its credentials. Certificates and keys are paths, PEM data or base64-encoded PEM."""
 
     server: str
     ca_path: str | None = None
@@ -43,7 +43,7 @@ class ConnectionInfo:
     trust_env: bool = False
     priority: int = 0
     expiration: datetime.datetime | None = None
-    # kopf's class lacks these two: read them with the functions below.
+    # `kopf.ConnectionInfo` lacks these two fields, so read them with `tls_server_name` and `impersonation_headers`.
     tls_server_name: str | None = None
     impersonation: tuple[tuple[str, str], ...] = ()
 
@@ -106,7 +106,11 @@ def identity_headers(info: ConnectionInfo) -> list[tuple[str, str]]:
 
 
 def load_authorities(context: ssl.SSLContext, path: str | None, data: str | bytes | None) -> None:
-    """Trust the certificates of a PEM bundle, skipping everything else as Go does. Raises `OSError` if it has none."""
+    """
+    Make a TLS context trust the certificates in a PEM bundle, skipping other content as Go does.
+
+    Raises `OSError` if the bundle has no usable certificate.
+    """
     blocks = _pem_blocks(data or read_bytes(path or ""))
     for block in blocks:
         with contextlib.suppress(ssl.SSLError):

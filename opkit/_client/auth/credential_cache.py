@@ -39,7 +39,7 @@ _Signature = tuple[tuple[int, int, int] | None, ...]
 @dataclasses.dataclass(frozen=True, slots=True, repr=False)
 class Reading(Generic[T]):
     """
-    Hold loaded credentials, their source files, their expiry, and whether reloading them is cheap.
+    Store loaded credentials, their source files, their expiry, and whether reloading them is cheap.
 
     `slow_files` are checked only once a minute, or after a connection failure.
     """
@@ -122,7 +122,7 @@ class CredentialCache(Generic[T]):
             return self.value
 
     def after_rejection(self, rejected: T) -> T | None:
-        """Return a replacement for rejected credentials, or `None` if there is none yet."""
+        """Return new credentials to replace those that the server rejected, or `None` if there are no new ones yet."""
         with self._lock:
             if self.value is rejected and (self.is_due() or self._now() >= self._not_before):
                 # Increase the backoff first; `mark_accepted` resets it if the new credentials work.

@@ -178,7 +178,7 @@ _FILES = ("certificate-authority", "client-certificate", "client-key", "tokenFil
 
 @dataclasses.dataclass(frozen=True, repr=False, slots=True)
 class Credentials:
-    """Hold the server and credentials of a kubeconfig context. The repr shows only the server."""
+    """Store the server and credentials of a kubeconfig context. The repr shows only the server."""
 
     server: str
     namespace: str | None = None
@@ -272,7 +272,7 @@ def _overrides(merged: _Merged) -> dict[str, Any]:
 
 
 def _impersonation(user: Mapping[str, Any], origin: str) -> tuple[tuple[str, str], ...]:
-    """Return the headers for a user's `as` fields."""
+    """Return the `Impersonate-*` headers for the `as` fields of a kubeconfig's user entry."""
     headers = [("Impersonate-Uid", user["as-uid"])] if user.get("as-uid") else []
     headers += [("Impersonate-Group", group) for group in user.get("as-groups", ())]
     for key, values in user.get("as-user-extra", {}).items():
@@ -373,7 +373,7 @@ def _reject_encrypted(path: str | None, data: str | None, origin: str, *, in_bas
 def _file_or_data(
     values: Mapping[str, Any], field: str, origin: str, *, is_checked: bool = True
 ) -> tuple[str | None, str | None]:
-    """Return the path and inline data of a PEM field, one of which is `None`. Inline data takes precedence."""
+    """Return a kubeconfig's PEM field as (path, inline data), with at most one set. Inline data takes precedence."""
     if data := values.get(f"{field}-data"):
         if is_checked:
             _check_data(data, f"{origin}: {field}-data")

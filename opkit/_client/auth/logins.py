@@ -29,7 +29,7 @@ _SERVICE = "https://kubernetes.default.svc"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Login:
-    """Hold a source of credentials. `is_blocking` means that `read` does not need the event loop."""
+    """Describe a source of credentials. If `is_blocking` is true, `read` works without the event loop."""
 
     read: Callable[[], Reading[Infos]]
     is_blocking: bool = True
@@ -66,7 +66,7 @@ def login(
 
 
 def _with_overrides(reading: Reading[Infos]) -> Reading[Infos]:
-    """Add the kubeconfig's server name and impersonation to what kopf has read from it."""
+    """Add the kubeconfig's TLS server name and impersonation settings to the credentials that kopf has loaded."""
     overrides = kubeconfigs.overrides()
     if not any(overrides.values()):
         return reading

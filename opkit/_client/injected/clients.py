@@ -45,8 +45,8 @@ def make_client(
     """
     Return a client of the library (`kubernetes` or `pykube`) for these credentials.
 
-    It calls `fence` before each write, and `on_write` after each one that the server did not reject, in the caller's
-    thread. Raises `CredentialsError` if the library is not installed.
+    In the caller's thread, the client runs the leadership check `fence` before each write, and calls `on_write` after
+    each write that the server did not reject. Raises `CredentialsError` if the library is not installed.
     """
     makers: dict[str, Callable[[_Followed, OnWrite], Any]] = {"kubernetes": _kubernetes, "pykube": _pykube}
     followed = _Followed(source, fence, warnings or ServerWarnings())
@@ -91,7 +91,7 @@ class _Followed:
         """
         Send a request, and resend it once after a 401 if there are new credentials.
 
-        Raises `ApiError` if the fence rejects a write.
+        Raises `ApiError` for a write if this replica may no longer be the leader.
         """
 
         def checked(info: ConnectionInfo) -> Any:
@@ -115,7 +115,7 @@ def _reported(
     status_of: Callable[[Any], int],
     content_of: Callable[[Any], str | bytes],
 ) -> Any:
-    """Send a request and return its response. Report a write, unless the server rejects it."""
+    """Send a request and return its response. If it is a write that the server does not reject, call `on_write`."""
     if write is None:
         return send()
     status = 0
@@ -228,7 +228,7 @@ def _kubernetes_content(response: Any) -> str | bytes:
 
 
 def _redact_kubernetes(response: Any, payload: Any) -> None:
-    """Redact a failure, which is an exception in older versions of the library and an unread response in newer ones."""
+    """Remove Secret data from a `kubernetes` client error: an exception, or in newer versions an unread response."""
     if hasattr(response, "body"):
         text = redacted_response(response.body or "", payload)
         response.body = text.encode() if isinstance(response.body, bytes) else text
@@ -270,7 +270,7 @@ def _pykube(followed: _Followed, on_write: OnWrite) -> Any:
             return self.get_connection(request.url)
 
         def cert_verify(self, *arguments: Any) -> None:
-            """Leave the pool as it is: its TLS context has the certificates."""
+            """Skip the certificate setup of `requests`, because the pool's TLS context already has the certificates."""
 
         def send(self, request: Any, **options: Any) -> Any:
             def send(info: ConnectionInfo) -> Any:

@@ -1,4 +1,4 @@
-"""Create the urllib3 pools of injected clients, with the TLS, proxy and keepalive settings of the operator's own."""
+"""Create the urllib3 pools of handlers' clients, with the operator's own TLS, proxy and keepalive settings."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def proxy_headers(info: ConnectionInfo) -> dict[str, str]:
 
 
 def request_headers(headers: Mapping[str, Any], info: ConnectionInfo) -> Any:
-    """Return a request's headers with the operator's identity in place of any other. Names can repeat."""
+    """Return a request's headers with the operator's authentication and impersonation headers replacing any others."""
     # urllib3 1 does not export this class.
     found = type(urllib3.HTTPResponse().headers)(headers)
     if basic := basic_auth(info.server):

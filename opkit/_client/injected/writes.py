@@ -1,4 +1,4 @@
-"""Recognize the writes of injected clients in their HTTP requests and responses, so that `secondary()` sees them."""
+"""Recognize writes in the HTTP traffic of handlers' `kubernetes` and pykube clients, so `secondary()` sees them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _CONNECTIONS = frozenset({"attach", "exec", "portforward", "proxy"})
 
 @dataclasses.dataclass(eq=False, slots=True)
 class ClientWrite:
-    """Describe one write of an injected client."""
+    """Describe one API write that a handler made through its `kubernetes` or pykube client."""
 
     verb: str
     resource: Resource
@@ -53,7 +53,7 @@ class ClientWrite:
 def parse_write(
     server: str, method: str, url: str, body: Any, query: Iterable[tuple[str, Any]] = ()
 ) -> ClientWrite | None:
-    """Return the write that a request makes, or `None` if it changes no object. `query` adds to that of the URL."""
+    """Return the write that a request makes, or `None` if it changes no object. `query` has extra URL parameters."""
     if (verb := _VERBS.get(method.upper())) is None:
         return None
     parts = urllib.parse.urlsplit(url)

@@ -52,7 +52,10 @@ class Transport:
     def __init__(
         self, info: ConnectionInfo, tls: ssl.SSLContext | None, *, connect_timeout: float | None, fence: Fence | None
     ) -> None:
-        """Use the session of a login handler, or create one. Raises `ValueError` for an invalid URL or token."""
+        """
+        Use the aiohttp session that a login handler returned, or create one. Raises `ValueError` for a bad URL or
+        token.
+        """
         provided: aiohttp.ClientSession | None = getattr(info, "aiohttp_session", None)
         # Sent with each request, because aiohttp also sends a session's default headers to the proxy.
         self._headers = _headers(info) if provided is None else []
@@ -93,7 +96,7 @@ class Transport:
         Send a request and return the response once its headers have arrived.
 
         `total` limits the whole exchange and `read_timeout` each wait for data, in seconds. Raises `OSError` if there
-        is no response, and `ApiError` if the fence rejects a write.
+        is no response, and `ApiError` if the leadership check rejects a write.
         """
         if self.session.closed:
             raise ConnectionError("the session is closed")
@@ -185,7 +188,7 @@ class Response:
         return chunk
 
     def close(self) -> None:
-        """Drop the connection, unless the whole body has arrived and it is back in the pool."""
+        """Release the response. Its connection is closed, unless the whole body has arrived and it can be reused."""
         self._on_close(self)
         if (connection := self._raw.connection) is not None:
             _abort(connection.transport)
@@ -194,9 +197,9 @@ class Response:
 
 class _Body(aiohttp.Payload):
     """
-    Write a request body, checking the fence immediately before.
+    Write a request body, running the leadership check (the fence) immediately before.
 
-    aiohttp holds back the request headers until the body is written, so nothing of a rejected write is sent. Its other
+    aiohttp delays the request headers until the body is written, so no part of a rejected write is sent. Its other
     hooks run too early: leadership can expire while it connects, or while another task blocks the event loop.
     """
 

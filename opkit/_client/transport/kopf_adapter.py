@@ -200,7 +200,9 @@ class _Response(contextlib.nullcontext[None]):
             raise Unreachable(f"the watch was interrupted: {error_message(error)}") from error
 
     def replace_undecodable(self) -> bool:
-        """Put a stub into the line on which kopf failed. Return whether that line had an undecodable object."""
+        """
+        Replace the undecodable object in the watch line that kopf failed on with a stub. Return whether it had one.
+        """
         with contextlib.suppress(ValueError):
             if self.undecoded and (line := with_stubs(self.undecoded[0], 1)) != self.undecoded[0]:
                 self.undecoded[0] = line

@@ -60,7 +60,7 @@ def ignored_settings(settings: Any) -> Iterator[str]:
 
 
 def _fields(settings: Any) -> dict[str, Any]:
-    """Return all values by their dotted names."""
+    """Return all values of a `kopf.OperatorSettings` by dotted name, such as `watching.server_timeout`."""
     fields: dict[str, Any] = {}
     for name, group in vars(settings).items():
         if hasattr(group, "__dict__"):

@@ -28,7 +28,11 @@ def is_version_on_create(error: ApiError) -> bool:
 
 
 def own_conflict(error: ApiError, payload: Any) -> ApiError | None:
-    """Return the failure of an earlier attempt, if that attempt may have changed the version that `payload` names."""
+    """
+    Return the error of an earlier attempt at this write, if that attempt may have caused the current conflict.
+
+    An attempt with an unknown outcome may have succeeded, which would make the resourceVersion in `payload` outdated.
+    """
     if isinstance(payload, dict):
         is_outdated = error.status == 409 and bool(metadata(payload).get("resourceVersion"))
     else:

@@ -25,7 +25,7 @@ logger = logging.getLogger("opkit.cluster")
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Session:
-    """Hold the connection pool for one set of credentials."""
+    """Store the connection pool for one set of credentials."""
 
     host: str
     info: ConnectionInfo
@@ -33,7 +33,7 @@ class Session:
 
 
 class Sessions:
-    """Track the current sessions, in order of priority, and the retired ones that are still open."""
+    """Track the current HTTP sessions, in order of priority, and the replaced sessions that are still open."""
 
     def __init__(self, fence: Fence | None = None, connect: float | None = None) -> None:
         """Start without sessions. `connect` is the connection timeout in seconds."""
@@ -57,7 +57,7 @@ class Sessions:
             self.retired += before
 
     async def sweep(self) -> None:
-        """Close the retired sessions that are idle."""
+        """Close the replaced HTTP sessions that have no request in progress."""
         over = [session for session in self.retired if session.transport.is_idle]
         self.retired = [session for session in self.retired if session not in over]
         for session in over:
@@ -141,7 +141,7 @@ class LiveCredentials:
         return _of_use(self._cache.renewed() if self._may_wait() and self._cache.is_due() else self._cache.value)
 
     def after_rejection(self, rejected: ConnectionInfo) -> ConnectionInfo | None:
-        """Return a replacement for rejected credentials, or `None` if there is none."""
+        """Return new credentials to replace those that the server rejected, or `None` if there are no new ones."""
         value = self._cache.value
         if _of_use(value) is not rejected:
             return _of_use(value)
