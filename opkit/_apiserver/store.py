@@ -41,7 +41,7 @@ _FIRST_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
 
 class Store:
     """
-    Hold the objects of a simulated cluster.
+    Store the objects of a simulated cluster.
 
     `clock` returns timezone-aware timestamps, and `rng` generates UIDs and names. `collect_garbage` enables cascading
     deletion of dependents and namespace contents. `history_limit` is the number of changes kept per kind, and
@@ -102,7 +102,9 @@ class Store:
         return self._catalog.endpoint_of(body)
 
     def respell(self, key: Key, name: str, *, rename: bool) -> None:
-        """Accept another name for a kind whose CRD was guessed. With `rename`, objects show that name."""
+        """
+        Accept another spelling of a kind whose CRD a test fixture guessed. With `rename`, objects show the new name.
+        """
         kind = self._catalog[key]
         aliases = kind.aliases | {kind.kind, name}
         self._catalog.install(dataclasses.replace(kind, kind=name if rename else kind.kind, aliases=aliases))

@@ -43,7 +43,9 @@ def of(
     clusterwide: bool,
     before: Topology | None = None,
 ) -> Topology:
-    """Return the current topology, given the previous one. No patterns means all namespaces."""
+    """
+    Return the resources and namespaces to watch. `before` is the previous result; no patterns means all namespaces.
+    """
     served = resources(store)
     claims = {}
     for selector in selectors:

@@ -60,7 +60,7 @@ def load(data: bytes, *, is_typed: bool = False) -> tuple[Any, tuple[str, ...]]:
 
 
 class _Pairs(list[tuple[str, Any]]):
-    """Hold a JSON object as pairs, including duplicate keys."""
+    """Store a JSON object as pairs, including duplicate keys."""
 
 
 def _decode(text: str, hook: Any) -> Any:

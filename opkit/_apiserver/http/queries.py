@@ -29,7 +29,7 @@ _WRITES = {"POST": "Create", "PUT": "Update", "PATCH": "Patch"}
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ListQuery:
-    """Hold the options of a list or watch request."""
+    """Store the options of a list or watch request."""
 
     selection: Selection
     version: int | None

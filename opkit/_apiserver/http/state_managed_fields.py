@@ -35,7 +35,11 @@ def migrate_managed_fields(body: Raw, endpoints: Iterable[Endpoint]) -> None:
 
 
 def _translate(done: Path, rest: Path, value: Any, rules: MergeRules, unowned: Fields) -> Iterator[Path]:
-    """Yield the current paths for a stored one. `value` and `rules` belong to `done`, its translated beginning."""
+    """
+    Translate the stored field path `done + rest` into current paths.
+
+    `done` is the prefix that is already translated. `value` and `rules` are the value and the merge rules at `done`.
+    """
     is_builtin = isinstance(rules, TypeRules)
     if not rest:
         was_atomic = is_builtin and (isinstance(value, list) or done[-1] in _FORMERLY_ATOMIC)

@@ -86,7 +86,7 @@ class Kind:
     storage: tuple[str, str] = ("", "")
     revised: int = 0
     aliases: frozenset[str] = frozenset()
-    """Other spellings of `kind` that requests may use, if its CRD was guessed."""
+    """Other spellings of `kind` that requests may use, if a test fixture guessed the CRD from a resource name."""
 
     @property
     def key(self) -> tuple[str, str]:

@@ -21,7 +21,7 @@ UPDATE, APPLY = "Update", "Apply"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ManagerEntry:
-    """Hold one manager's fields."""
+    """Store one manager's fields."""
 
     manager: str
     operation: str

@@ -19,7 +19,7 @@ _METADATA = ("f:metadata",)
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Applied:
-    """Hold the object and its managed fields after an apply."""
+    """Store the object and its managed fields after an apply."""
 
     body: Raw
     entries: list[ManagerEntry]
@@ -61,7 +61,7 @@ def merge(
 
 
 def _contested(live: Raw, merged: Raw, rules: MergeRules) -> Fields:
-    """Return the fields that get another value, including scalars and lists that become maps."""
+    """Return the fields whose values an apply changes, including scalars and lists that become maps."""
     changed, gone = fieldsets.changed(live, merged, rules)
     return changed | {
         path for path in gone if _at(live, path) not in (None, {}, []) and isinstance(_at(merged, path), dict)

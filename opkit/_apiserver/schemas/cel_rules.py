@@ -48,7 +48,7 @@ _SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0
 
 
 def blocked(found: list[Cause]) -> list[Cause]:
-    """Return the error that replaces rule evaluation if other validation errors prevent it."""
+    """Return the "rules were not checked" error if the errors in `found` prevent evaluating the CEL rules."""
     if any(cause.reason in _BLOCKING for cause in found):
         return [Cause("FieldValueInvalid", "<nil>", f"Invalid value: null: {_NOT_CHECKED}")]
     return []

@@ -66,7 +66,9 @@ class Checks:
         """The Python type that is valid without further checks, if the schema has only a type."""
 
     def validate(self, value: Any, path: str, old: Any = NOTHING) -> ValidationResult:
-        """Return a value's validation errors and its score."""
+        """
+        Return a value's validation errors, and the number of passed checks, which ranks `anyOf` and `oneOf` branches.
+        """
         if value is None:
             return self._validate_null(path)
         word, width = _TYPES[type(value)]

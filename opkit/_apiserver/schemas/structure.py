@@ -125,7 +125,7 @@ def stored(value: Any) -> Any:
 
 
 class SchemaValue(NamedTuple):
-    """Hold a value with its path and schema node."""
+    """Store a value with its path and schema node."""
 
     path: str
     value: Any

@@ -21,7 +21,7 @@ from opkit.errors import ApiError
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ListPage:
-    """Hold one page of a list: its objects, the list's version and the continue token, if any."""
+    """Store one page of a list: its objects, the list's version and the continue token, if any."""
 
     records: list[Record]
     version: int

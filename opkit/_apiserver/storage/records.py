@@ -35,7 +35,7 @@ def decode(data: bytes) -> Any:
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Record:
-    """Hold one version of an object. `data` is its JSON, starting with the metadata."""
+    """Store one version of an object. `data` is its JSON, starting with the metadata."""
 
     namespace: str
     name: str
@@ -60,7 +60,9 @@ class Record:
 
     @classmethod
     def preview(cls, body: Raw, version: str = "") -> Record:
-        """Create a record that is not stored, such as a dry-run result, with an optional existing version."""
+        """
+        Create a record that is not stored, such as a dry-run result. `version` is the resourceVersion to show, if any.
+        """
         meta = body["metadata"]
         if version:
             meta["resourceVersion"] = version

@@ -29,7 +29,7 @@ _RANGE = re.compile(r"shardRange\(object\.metadata\.(uid|namespace), *'0x([0-9a-
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ShardSelector:
-    """Hold the half-open hash ranges of a shard selector."""
+    """Store the half-open hash ranges of a shard selector."""
 
     text: str
     is_reported: bool

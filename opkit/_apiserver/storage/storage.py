@@ -34,7 +34,7 @@ Subscriber = Callable[[Commit], None]
 
 
 class Storage:
-    """Hold all collections. Each keeps `history_limit` changes, and each watcher buffers `buffer_limit` events."""
+    """Store all collections. Each keeps `history_limit` changes, and each watcher buffers `buffer_limit` events."""
 
     def __init__(self, history_limit: int, buffer_limit: int) -> None:
         self.version = FIRST_VERSION

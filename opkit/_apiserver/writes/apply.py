@@ -68,7 +68,7 @@ def _check_target(endpoint: Endpoint, name: str, meta: Raw, record: Record | Non
 
 
 def _config(endpoint: Endpoint, body: Raw, meta: Raw, options: Options) -> Raw:
-    """Return the part of a body that applies: only the status for that subresource, and the rest otherwise."""
+    """Return the part of a body to apply: the status for the status subresource, and otherwise everything else."""
     if endpoint.version.schema is not None:
         body = structure.plain(body)  # normalize numbers before comparing them
     if options.subresource:

@@ -1,4 +1,4 @@
-"""Bundle the dependencies of a write: storage, the catalog of kinds and the stamp generator."""
+"""Bundle the dependencies of a write: storage, the catalog of kinds, and the generator of timestamps and UIDs."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ _LASTING_NAMESPACES = frozenset({"default", "kube-public", "kube-system"})
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Deleted:
-    """Hold the result of a delete request. Unless `is_gone`, the object is waiting for finalizers."""
+    """Store the result of a delete request. Unless `is_gone`, the object is waiting for finalizers."""
 
     record: Record
     is_gone: bool

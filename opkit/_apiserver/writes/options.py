@@ -1,4 +1,4 @@
-"""Parse and hold the options of write and delete requests."""
+"""Parse and represent the options of write and delete requests."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def _ignore_warning(warning: str) -> None:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Options:
-    """Hold the options of a write request."""
+    """Store the options of a write request."""
 
     manager: str = "unknown"
     subresource: str = ""
@@ -64,7 +64,7 @@ class Options:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class DeleteOptions:
-    """Hold the options of a delete request."""
+    """Store the options of a delete request."""
 
     uid: str | None = None
     version: str | None = None
