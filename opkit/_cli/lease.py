@@ -55,10 +55,10 @@ def _ring(where: str, found: dict[str, Any]) -> Iterator[str]:
     if found["problem"] is not None:
         yield f"The shard map of {where} is invalid: {found['problem']}. The replicas will write a new one."
     elif found["epoch"] is None:
-        yield f"The ring {where} has no shard map yet."
+        yield f"The Lease {where} has no shard map yet."
     else:
         yield (
-            f"The ring {where} has {found['slots']} shards, assigned by {found['by']} (shard map epoch "
+            f"The Lease {where} has {found['slots']} shards, assigned by {found['by']} (shard map epoch "
             f"{found['epoch']})."
         )
     if found["members"]:

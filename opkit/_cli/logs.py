@@ -186,7 +186,7 @@ class _Handler(logging.StreamHandler[Any]):
 
 
 def use_log_lock(lock: contextlib.AbstractContextManager[object]) -> None:
-    """Hold this lock while writing each log record."""
+    """Make the log handler acquire this lock while it writes each record."""
     for handler in logging.getLogger().handlers:
         if isinstance(handler, _Handler):
             handler.process_lock = lock
