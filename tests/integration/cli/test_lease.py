@@ -102,7 +102,7 @@ def test_lease_namespace_is_resolved_as_in_the_operator(apply, ask, monkeypatch,
 
 def test_ring_lists_shard_counts_and_joining_members(ring, ask):
     lines = ask("ring").stdout.splitlines()
-    assert lines[0] == "The ring default/ring has 128 shards, assigned by uid (shard map epoch 1)."
+    assert lines[0] == "The Lease default/ring has 128 shards, assigned by uid (shard map epoch 1)."
     assert [line.split()[:2] for line in lines[2:]] == [["web-1", "64"], ["web-2", "64"], ["web-3", "0"]]
     assert lines[4].endswith("joining")
 

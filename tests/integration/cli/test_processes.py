@@ -73,7 +73,7 @@ class Group:
 
     def working(self):
         """Wait until both processes have joined the shard ring, and return their PIDs."""
-        eventually(lambda: len(self.said("Joined the shard ring")) >= 2 or self.process.poll() is not None, 60)
+        eventually(lambda: len(self.said("Joined the sharded replicas")) >= 2 or self.process.poll() is not None, 60)
         pids = self.children()
         assert len(pids) == 2, self.output.read_text()
         return pids

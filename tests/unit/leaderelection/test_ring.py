@@ -195,7 +195,7 @@ def test_single_leader_replaces_a_killed_ring_once_its_leases_are_deleted(replic
         process.kill()
     replica_group.run(60)
     assert not single.work()
-    assert single.status().holder == "a ring of replicas"
+    assert single.status().holder == "a group of sharded replicas"
     for name in sorted(replica_group.server.bodies):
         replica_group.delete(name)
     replica_group.run(TIMES.duration + 1)
