@@ -97,7 +97,7 @@ def _now(one: dict[str, Any], is_shared: bool) -> str:
         case "running":
             now = f"{one['controller']} is running, attempt {one['attempt']}"
         case "due":
-            now = f"{one['controller']} is queued, waiting for a free worker"
+            now = f"{one['controller']} is queued, waiting for other runs to finish"
         case "scheduled":
             why = because(one["triggers"])
             now = f"{one['controller']} is scheduled: next run in {duration(one['due_in'])}, because {why}"
@@ -105,4 +105,6 @@ def _now(one: dict[str, Any], is_shared: bool) -> str:
             now = f"{one['controller']} uses a shared queue; run `opkit backlog` to see its next run"
         case _:
             now = f"{one['controller']} is idle until the object changes"
-    return f"Now: {now}." + (f" The last run failed: {one_line(one['message'])}" if one["failing"] else "")
+    return f"Now: the controller {now}." + (
+        f" The last run failed: {one_line(one['message'])}" if one["failing"] else ""
+    )

@@ -193,7 +193,7 @@ class _Run(click.Command):
     "namespaces",
     multiple=True,
     callback=namespace_list,
-    help="Namespaces or patterns to watch, separated by commas. May be repeated.",
+    help="Namespaces or patterns to watch, separated by commas. May be repeated. The default is all namespaces.",
 )
 @click.option("-A", "--all-namespaces", "clusterwide", is_flag=True, help="Watch all namespaces.")
 @click.option("--kubeconfig", metavar="FILE", help="The kubeconfig to use instead of KUBECONFIG.")
@@ -220,7 +220,11 @@ class _Run(click.Command):
     help="Time limit for --until-idle, in seconds.",
 )
 @click.option("--strategy", type=click.Choice(_STRATEGIES), help="Which updates trigger a reconcile.")
-@click.option("--parallel", type=click.IntRange(min=1), help="Maximum number of concurrent reconciles per resource.")
+@click.option(
+    "--parallel",
+    type=click.IntRange(min=1),
+    help="Maximum number of concurrent reconciles per resource. The default is twice the number of CPUs.",
+)
 @click.option(
     "--processes",
     type=click.IntRange(min=1),

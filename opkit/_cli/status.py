@@ -31,7 +31,7 @@ def status(running: StatusClient, output: str) -> None:
 
     Without --url, the operator running on this machine is queried. The exit status is 1 if it is unreachable.
 
-    Example: kubectl exec deploy/shop-operator -- opkit status
+    Example: kubectl exec -n shop-operator-system deploy/shop-operator -- opkit status
     """
     found = running.get("overview")
     for state in ("running", "failing"):

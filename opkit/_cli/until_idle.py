@@ -59,7 +59,9 @@ class IdleWatch:
             now = clock.now()
             waiting = self._waiting_for(now)
             if self._timeout is not None and now - began >= self._timeout:
-                self.problems.append(f"not idle within {self._timeout:g} s: {_few(waiting) or 'events keep coming in'}")
+                self.problems.append(
+                    f"not idle within {self._timeout:g} s: {_few(waiting) or 'runs or events kept occurring'}"
+                )
                 break
             if waiting:
                 # Restart the quiet period, since new work may cause more events.

@@ -134,7 +134,7 @@ def reconcile(
     Each reconcile handler defines one controller. Options that you omit come from the settings.
 
     - `controller`: the controller's name, unique within the resource (default: the function's name).
-    - `label_selector`, `field_selector`: the objects to reconcile, in Kubernetes syntax. The two can't be combined.
+    - `label_selector`, `field_selector`: the objects to reconcile, in Kubernetes syntax. Use only one selector.
     - `on_add`: a filter for additions, `(body)`. This and the next three apply in addition to the filters declared for
       the resource.
     - `on_update`: a filter for updates, `(new, old)`.

@@ -167,7 +167,7 @@ class Reloader:
         """
         while True:
             changed = await self._change(watched)
-            self._log(f"Changed: {', '.join(short_path(str(path)) for path in changed)}")
+            self._log(f"Changed: {', '.join(sorted({short_path(str(path)) for path in changed}))}")
             if self._definitions is None or not set(self._others()).issuperset(changed):
                 return
             await self._can_install(self._definitions)

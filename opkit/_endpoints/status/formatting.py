@@ -18,7 +18,7 @@ _REASONS = {
     "POLL": "a polled value changed",
     "RETRY": "the previous run failed",
     "REQUEUE": "the handler requested a requeue",
-    "RESYNC": "the periodic resync was due",
+    "RESYNC": "of the periodic resync",
 }
 
 # The number of secondary objects that are named as the cause of one run.

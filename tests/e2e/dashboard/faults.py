@@ -27,4 +27,4 @@ def create_dns(host: str, target: str) -> None:
 
 handlers.create_dns = create_dns
 # The sample's five seconds are too short to observe a scheduled object.
-handlers.LOOK_AGAIN = 15 * MINUTE
+handlers.REQUEUE_DELAY = 15 * MINUTE

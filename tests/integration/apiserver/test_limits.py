@@ -114,7 +114,9 @@ def test_a_file_at_a_limit_is_applied_reconciled_saved_and_reloaded(tmp_path, ca
     for done in (first, second):
         assert done.returncode == 0 and "Traceback" not in done.stderr, done.stderr[-2000:]
     assert first.stdout.count("reconciled") >= count == second.stdout.count("reconciled")
-    assert set(first.stdout.splitlines()) == set(second.stdout.splitlines())
+    # The closing hint repeats each command's own arguments.
+    before, after = (set(done.stdout.partition("To keep the operator")[0].splitlines()) for done in (first, second))
+    assert before == after
 
 
 @pytest.fixture(scope="module")

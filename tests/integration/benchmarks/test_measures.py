@@ -22,7 +22,7 @@ def test_spread_is_the_median_minimum_and_maximum() -> None:
 
 
 def test_spread_of_no_values_is_an_error() -> None:
-    with pytest.raises(ValueError, match="nothing"):
+    with pytest.raises(ValueError, match="no values"):
         Spread.of([])
 
 
@@ -82,7 +82,7 @@ def test_percentile_uses_the_nearest_rank(percent: float, value: float) -> None:
 
 
 def test_percentile_of_no_values_is_an_error() -> None:
-    with pytest.raises(ValueError, match="nothing"):
+    with pytest.raises(ValueError, match="no values"):
         percentile([], 50)
 
 

@@ -99,6 +99,10 @@ def connect(request, tmp_path):
                 connected = await server.cluster(kubeconfig=kubeconfig(tmp_path / "config", entry, user))
                 for _ in range(times):
                     await list_pods(connected, request.param)
+            # A TLS shutdown through a proxy thread can outlast the server. One socket is the loop's own.
+            async with asyncio.timeout(10):
+                while len(asyncio.get_running_loop()._selector.get_map()) > 1:  # noqa: ASYNC110
+                    await asyncio.sleep(0.01)
 
         asyncio.run(main())
         return received[-1]

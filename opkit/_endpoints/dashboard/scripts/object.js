@@ -54,7 +54,7 @@ function standing(found) {
 function now(row, isShared) {
   const because = row.because && `, because ${row.because}`, attempt = row.attempt > 1 && ` (attempt ${row.attempt})`;
   if (row.state === "running") return ["Running for ", timed(row.since, duration(since(row.since))), attempt, because, "."];
-  if (row.state === "due") return ["Queued, waiting for a free worker", attempt, because, "."];
+  if (row.state === "due") return ["Queued, waiting for other runs to finish", attempt, because, "."];
   if (row.state === "scheduled") return ["Next run ", h("b", null, until(row)), attempt, because, "."];
   if (isShared) return "This controller uses a shared queue; run opkit backlog to see its next run.";
   return "Idle until the object changes.";
