@@ -26,7 +26,7 @@ def chosen_cluster(kubeconfig: str | None, context: str | None) -> Iterator[None
         return
     if context == "" or kubeconfig == "":
         raise click.UsageError(
-            f"{'--context' if context == '' else '--kubeconfig'} is empty: give a name, or leave it out"
+            f"{'--context' if context == '' else '--kubeconfig'} is empty: specify a name, or omit the option"
         )
     if kubeconfig is not None and not Path(kubeconfig).expanduser().exists():
         raise click.UsageError(f"no such file: {kubeconfig} (given by --kubeconfig)")

@@ -26,5 +26,5 @@ def namespace_names(context: click.Context, option: click.Parameter, values: tup
 def one_namespace(_context: click.Context, _option: click.Parameter, value: str | None) -> str | None:
     """Reject a comma-separated list of namespaces in a command that looks up a single object."""
     if value is not None and "," in value:
-        raise click.BadParameter(f"{value!r} is a list; give only the namespace of the object")
+        raise click.BadParameter(f"{value!r} is a list; specify only the namespace of the object")
     return value

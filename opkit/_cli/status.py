@@ -145,7 +145,7 @@ def _streams(streams: Sequence[dict[str, Any]]) -> Iterator[str]:
         if one["problem"]:
             yield f"Cannot watch {one['stream']}: {one_line(one['problem'])}"
         elif not one["listed"]:
-            yield f"{one['stream']} has not been listed yet ({one['failures']} failures in a row)."
+            yield f"The first list of {one['stream']} has not succeeded yet ({one['failures']} failures in a row)."
         elif one["silent"]:
             yield (
                 f"{one['stream']} has had no event or bookmark for {duration(one['silent_for'])}; the cache "

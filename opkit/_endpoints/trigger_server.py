@@ -62,7 +62,7 @@ async def trigger(operator: Operator, resource: str, namespace: str | None, name
         return BUSY
     if operator.settings.queue.role is Role.WORK:
         return TriggerResult(
-            404, "this process has the role `work` and no cache; send triggers to a process that watches"
+            404, "this process runs with --role work and has no cache; send triggers to a process that watches"
         )
     try:
         ResourceSelector.parse(resource)

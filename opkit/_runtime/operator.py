@@ -120,7 +120,7 @@ class Connections:
         """Return a third-party client. Raises `TypeError` if there is no API server to connect it to."""
         if library not in self._clients:
             raise TypeError(
-                f"a {library} client needs an API server, and virtual time has none: give the injector "
+                f"a {library} client needs an API server, and virtual time has none: pass the injector "
                 f"clients={{{library!r}: ...}}, or test against an embedded server"
             )
         return self._clients[library]
@@ -260,7 +260,7 @@ class Operator:
         any are left when another replica may take over. Without it, `run` raises `LeadershipLost`.
         """
         if namespaces and clusterwide:
-            raise TypeError("give either namespaces or clusterwide, not both")
+            raise TypeError("pass either namespaces or clusterwide, not both")
         if isinstance(namespaces, str):
             raise TypeError(f"namespaces must be a collection of names, as in [{namespaces!r}]")
         self.settings = settings or Settings()

@@ -172,7 +172,7 @@ class End:
 
     hold: Hold
     again: Entry | None = None
-    """The entry to queue next, such as a retry. With `None`, only entries that were put during the run remain."""
+    """The entry to queue next, such as a retry. With `None`, the queue keeps only what was enqueued during the run."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -1,5 +1,5 @@
 """
-Guess the CRDs of the resources that handlers name and no file or class defines.
+Create placeholder CRDs for the resources that handlers name and no file or class defines.
 
 A plural such as `servicemonitors` does not give the spelling of the kind, and a decorator may omit the group and the
 version. A guess is therefore corrected when a handler or a test first uses more exact names.
@@ -21,13 +21,13 @@ _GROUP = "example.com"
 
 
 class Guesses:
-    """Create and correct the guessed CRDs of one store."""
+    """Create and correct the placeholder CRDs of one simulated API server."""
 
     def __init__(self, store: Store, plan: Plan) -> None:
         self._store = store
         self._plan = plan
         self._made: dict[Key, ResourceSelector] = {}
-        """For each guessed CRD: the resource name in the handlers' decorators that it was guessed from."""
+        """For each placeholder CRD, the resource name in the decorator that caused it to be created."""
 
     def define_missing(self) -> None:
         """Create a permissive CRD for each resource that the handlers name but the simulated cluster lacks."""
@@ -36,7 +36,7 @@ class Guesses:
                 self._define(selector, selector.group or _GROUP, selector.version or "v1")
 
     def learn(self, wanted: ResourceSelector) -> None:
-        """Correct the kind, group or version of a guessed CRD, if that makes the simulated cluster serve `wanted`."""
+        """Correct the kind, group or version of a placeholder CRD, if that makes the simulated cluster serve `wanted`."""
         if not self._made or self._is_served(wanted):
             return
         for key, selector in list(self._made.items()):
@@ -67,7 +67,7 @@ class Guesses:
         return bool(selector.select(topology.resources(self._store)))
 
     def _define(self, selector: ResourceSelector, group: str, version: str) -> None:
-        """Create a CRD, or add a version to one that was guessed."""
+        """Create a placeholder CRD for a resource that the test did not define, or add a version to such a CRD."""
         plural, kind = _names(selector.name)
         body, crds = permissive(plural, kind, group, version), crds_of(self._store)
         name = body["metadata"]["name"]

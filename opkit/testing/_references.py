@@ -92,8 +92,8 @@ class NameResolver:
             names = ", ".join(sorted(map(str, found)))
             raise UnknownResource(f"{selector} is ambiguous ({names}); add its group and version")
         raise UnknownResource(
-            f"the simulated cluster does not serve {selector}: the handlers don't mention it, and it is not built in; "
-            "give its CustomResourceDefinition by `apply(...)`"
+            f"the simulated cluster does not serve {selector}: no handler uses it, and it is not built in; "
+            "install its CRD with `apply(...)`"
         )
 
     def endpoint_for(self, body: Raw) -> Endpoint:

@@ -157,10 +157,10 @@ def _imported(wanted: Path | str | ModuleType) -> str | None:
             return name
     if names and not isinstance(wanted, Path):  # a path is loaded again instead
         raise ValueError(
-            f"the module {names[0]} has declared nothing in the default registry; give its registry, or its path"
+            f"the module {names[0]} has declared nothing in the default registry; pass its registry or its path"
         )
     if isinstance(wanted, ModuleType):
-        raise ValueError(f"the module {wanted.__name__} is not in sys.modules; import it again, or give its path")
+        raise ValueError(f"the module {wanted.__name__} is not in sys.modules; import it again, or pass its path")
     return None
 
 

@@ -173,7 +173,7 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
     for one in item.stash.get(_MADE, []) if report.failed else ():
-        report.sections.append((f"opkit timeline (repeat with --opkit-seed={one.seed})", one.timeline(_LAST)))
+        report.sections.append((f"opkit timeline (reproduce with --opkit-seed={one.seed})", one.timeline(_LAST)))
     return report
 
 

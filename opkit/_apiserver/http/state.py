@@ -62,7 +62,7 @@ def load(path: Path, store: Store) -> bool:
     except (ValueError, KeyError, IndexError, TypeError, AttributeError) as error:
         raise StateError(
             f"the file {path} is not a state of the embedded API server, or is damaged: {error}; "
-            "restore it from a backup, or give --data another path"
+            "restore it from a backup, or pass another path to --data"
         ) from None
     if migration.changed:
         backup = _back_up(path, text)
@@ -80,7 +80,7 @@ def _parse(path: Path, text: bytes) -> tuple[Raw, list[Raw]]:
     if number > _FORMAT:
         raise StateError(
             f"the state file {path} was written by a newer opkit (format {number}; this one reads up to {_FORMAT}) "
-            "and is left unchanged; upgrade opkit, or give --data another path"
+            "and is left unchanged; upgrade opkit, or pass another path to --data"
         )
     if header["objects"] != len(lines):
         raise ValueError(f"it has {len(lines)} objects instead of {header['objects']}")

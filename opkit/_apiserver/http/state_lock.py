@@ -22,7 +22,7 @@ def locked(path: Path) -> Iterator[None]:
             pass
     except BlockingIOError:
         raise StateError(
-            f"the state file {path} is in use by another process; stop that process, or give --data another path"
+            f"the state file {path} is in use by another process; stop that process, or pass another path to --data"
         ) from None
     except OSError as error:
         raise StateError(f"the state file {path} can't be written: {error.strerror}") from None

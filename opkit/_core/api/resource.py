@@ -174,7 +174,7 @@ class ResourceSelector:
     @classmethod
     def _of_one(cls, text: str) -> ResourceSelector:
         if "/" in text and any(map(_VERSION.fullmatch, text.split("/"))):
-            raise TypeError(f"give group/version and name as two arguments, not {text!r}")
+            raise TypeError(f"pass group/version and name as two arguments, not {text!r}")
         name, *rest = text.split(".")
         if not rest:
             return cls(name=name)

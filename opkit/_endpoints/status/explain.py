@@ -134,7 +134,9 @@ async def _why_unknown(operator: Operator, served: ServedResource, namespace: st
 
 def _reasons(operator: Operator, served: ServedResource, namespace: str | None, elsewhere: list[str]) -> Iterator[str]:
     if operator.settings.queue.role is Role.WORK:
-        yield ("this process has the role `work` and no cache; query a process that watches, or run `opkit backlog`")
+        yield (
+            "this process runs with --role work and has no cache; query a process that watches, or run `opkit backlog`"
+        )
         return
     streams = [stream for stream in operator.streams() if stream.scope.resource == served.resource]
     if any(not stream.listed for stream in streams):

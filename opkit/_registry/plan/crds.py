@@ -160,7 +160,7 @@ def _compare(plural: str, classes: Sequence[ClassDeclaration], problems: Problem
             )
         for option in ("kind", "singular", "namespaced", "short_names", "categories"):
             if _shared(one, option) != _shared(first, option):
-                problems.add(one.place, f"versions of {plural} differ in {option}: give {option}= as at {first.place}")
+                problems.add(one.place, f"versions of {plural} differ in {option}: set {option}= as at {first.place}")
     if len([one for one in classes if one.storage]) != 1:
         problems.add(
             classes[-1].place,

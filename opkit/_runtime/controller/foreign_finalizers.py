@@ -24,8 +24,9 @@ def attached_by(managers: Collection[str], names: Iterable[str], raw: Raw, resou
             attached.append(name)
         elif is_deleting(raw):
             logger.warning(
-                "The deletion of %s %s waits for the finalizer %s, which this installation leaves alone: it does not "
-                "select the object, and has no record of attaching the finalizer. If no other installation handles the "
+                "The deletion of %s %s waits for the finalizer %s, which this operator leaves alone: it does not "
+                "select the object, and has no record of attaching the finalizer. "
+                "If no other deployment of the operator handles the "
                 "object, make it match a selector, or skip the cleanup and remove the finalizer with: %s",
                 resource.kind,
                 reference(raw),

@@ -31,7 +31,7 @@ class KindVersion(Protocol):
 
 class Kind:
     """
-    Store the state that the API versions of one kind share: coordinator, decision log, memos and finalizer results.
+    Store what all API versions of one kind share: object locks, reconcile history, `memo`s and finalizer results.
     """
 
     def __init__(self, runtime: Runtime) -> None:

@@ -129,7 +129,7 @@ class Reconciler:
         if raw["metadata"].get("deletionTimestamp"):
             try:
                 if not self._view.selects(raw) and not await self._controller.may_finalize(raw):
-                    return skipped("its finalizers were not attached by this installation")
+                    return skipped("its finalizers were not added by this deployment of the operator")
             except ApiError as error:
                 refused = _refused("reading the object", error)
                 refused.finalizing = True

@@ -122,7 +122,7 @@ def test_readiness_lag_watch_and_poll_problems_are_shown():
     for said in (
         "is NOT READY, listing: not listed yet: pods.v1.",
         "lags by 3 s",
-        "pods.v1 has not been listed yet (3 failures in a row)",
+        "pods.v1 has not succeeded yet (3 failures in a row)",
         "webapps has had no event or bookmark for 3 min",
         "Cannot watch jobs.v1: refused",
         "gone.example.com is not watched",

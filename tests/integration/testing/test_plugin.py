@@ -76,7 +76,9 @@ def test_each_test_gets_a_fresh_handler_module(session):
 def test_a_failing_test_shows_the_timeline_and_its_seed(session):
     result = session(TEST.replace("== 1", "== 7"), "--opkit-seed=3")
     result.assert_outcomes(failed=1)
-    result.stdout.fnmatch_lines(["*opkit timeline (repeat with --opkit-seed=3)*", "*call reconcile for default/shop*"])
+    result.stdout.fnmatch_lines(
+        ["*opkit timeline (reproduce with --opkit-seed=3)*", "*call reconcile for default/shop*"]
+    )
 
 
 def test_interleavings_run_a_test_with_many_seeds(session):
@@ -165,7 +167,7 @@ def test_replicas_fixture_supports_paths_seeds_and_timelines(session):
         "--opkit-interleavings=3",
     )
     result.assert_outcomes(failed=3)
-    result.stdout.fnmatch_lines(["*opkit timeline (repeat with --opkit-seed=2)*", "*pod-0  call reconcile for*"])
+    result.stdout.fnmatch_lines(["*opkit timeline (reproduce with --opkit-seed=2)*", "*pod-0  call reconcile for*"])
 
 
 def test_leaked_task_fails_the_test_at_teardown(session):

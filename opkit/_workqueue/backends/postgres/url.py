@@ -209,7 +209,9 @@ def _addresses(values: dict[str, str]) -> list[tuple[str | None, int]]:
     hosts, numeric = (names * count if names == [""] else names for names in (hosts, numeric))
     ports = ports * count if len(ports) == 1 else ports
     if not len(hosts) == len(numeric) == len(ports):
-        raise BacklogError("the queue's URL has different numbers of hosts and ports; give one port, or one per host")
+        raise BacklogError(
+            "the queue's URL has different numbers of hosts and ports; specify one port, or one per host"
+        )
     addresses = []
     for host, address, port in zip(hosts, numeric, ports, strict=True):
         if port and not (re.fullmatch("[0-9]{1,5}", port) and 0 < int(port) < 2**16):

@@ -260,7 +260,7 @@ def test_schema_warnings_are_in_the_plan(registry):
         (lambda: [declared(), declared("example.com", "v2", "webapps")], "exactly one version of webapps"),
         (
             lambda: [declared(), declared("example.com", "v2", "webapps", storage=False, kind="App")],
-            "versions of webapps differ in kind: give kind= as at",
+            "versions of webapps differ in kind: set kind= as at",
         ),
         (lambda: opkit.resource(*V1)(Spec), "@opkit.resource must decorate a subclass of opkit.Object"),
         (lambda: opkit.reconcile(opkit.Object)(lambda: None), "Object is not a resource class: subclass opkit.Object"),
