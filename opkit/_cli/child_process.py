@@ -1,7 +1,7 @@
 """
 Start and stop the child processes of `opkit dev` and `opkit run --processes`.
 
-Parent and child share a socket pair, over which the parent gives the child its go-ahead. The system closes a socket
+Parent and child share a socket pair, over which the parent sends a start message. The system closes a socket
 when its process exits, however that happens, so each side notices the other's exit.
 """
 
@@ -85,7 +85,7 @@ def keep_private(descriptor: int) -> None:
 
 
 def wait_for_go_ahead(link: socket.socket, report: bytes = b"") -> None:
-    """Send `report` to the parent, and block until its go-ahead. Exit if the parent is gone."""
+    """Send `report` to the parent, and block until its start message. Exit if the parent is gone."""
     with contextlib.suppress(ConnectionError):
         if report:
             link.sendall(report)

@@ -36,7 +36,7 @@ class Guesses:
                 self._define(selector, selector.group or _GROUP, selector.version or "v1")
 
     def learn(self, wanted: ResourceSelector) -> None:
-        """Correct the kind, group or version of a placeholder CRD, if that makes the simulated cluster serve `wanted`."""
+        """Correct the kind, group or version of a placeholder CRD, if the server then serves `wanted`."""
         if not self._made or self._is_served(wanted):
             return
         for key, selector in list(self._made.items()):

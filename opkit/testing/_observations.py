@@ -18,7 +18,7 @@ from opkit.testing._references import Reference
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Scheduled:
-    """Describe a queued request. `due_in` is in seconds, and is negative if it is overdue, as behind an active run."""
+    """Describe a queued reconcile. `due_in` is in seconds, and is negative if the reconcile is overdue."""
 
     uid: str
     due_in: float

@@ -65,7 +65,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _check_file(file: Path) -> None:
-    """Reject an existing file that is not a usage file, such as a test path taken as the option's value."""
+    """Stop `--opkit-rbac` from overwriting an unrelated file, such as a test path taken as the option's value."""
     from opkit._cli.manifests.usage import UnusableUsage, Usage
 
     if not file.parent.is_dir():

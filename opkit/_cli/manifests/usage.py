@@ -25,7 +25,7 @@ class Usage:
 
     @classmethod
     def read(cls, file: str) -> Usage:
-        """Read a usage file. Raises `UnusableUsage`."""
+        """Read the requests that `pytest --opkit-rbac` recorded. Raises `UnusableUsage`."""
         try:
             (document,) = reader.read_documents(file)
             rules = document["rules"]
@@ -51,7 +51,7 @@ class Usage:
 
 
 def as_file(used: Iterable[tuple[str, str, str]]) -> str:
-    """Serialize (group, resource, verb) triples as a usage file."""
+    """Serialize (group, resource, verb) triples in the format that `pytest --opkit-rbac` writes."""
     verbs: dict[tuple[str, str], set[str]] = {}
     for group, resource, verb in used:
         verbs.setdefault((group, resource), set()).add(verb)

@@ -45,7 +45,7 @@ class Version:
 
     @classmethod
     async def start(cls, command: Sequence[str]) -> Version:
-        """Start a process that loads the handlers and then waits for the go-ahead."""
+        """Start a process that loads the handlers and then waits for the start message."""
         return cls(await ChildProcess.start(command, lambda link: {VARIABLE: str(link)}))
 
     async def report(self) -> dict[str, Any] | None:

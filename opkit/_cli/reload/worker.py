@@ -2,7 +2,7 @@
 Implement the child's side of `opkit dev`.
 
 The child loads its handlers while the previous version is still running, reports its files and CRDs, and waits for the
-parent's go-ahead. It stops when the parent exits.
+parent's start message. It stops when the parent exits.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class DevChild:
         self._link = link
 
     def await_turn(self, operator: Operator) -> None:
-        """Report the operator's files and CRDs, and wait for the go-ahead. Exit if the parent is gone."""
+        """Report the operator's files and CRDs, and wait for the start message. Exit if the parent is gone."""
         # Do the slowest import while the previous version is still running.
         import_library("opkit._client.remote")
         message = {"files": loaded_files(), "definitions": operator.plan.definitions}

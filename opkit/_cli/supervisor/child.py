@@ -88,7 +88,7 @@ class Child:
                 await asyncio.wait({progress})
 
     async def _follow(self, process: ChildProcess, may_load: asyncio.Event) -> None:
-        """Give the process the go-ahead, and forward its progress reports."""
+        """Send the start message to the process, and forward its progress reports."""
         await may_load.wait()
         self._since = time.monotonic()
         process.go_ahead()

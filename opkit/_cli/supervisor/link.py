@@ -1,7 +1,7 @@
 """
 Define the protocol on the socket between the supervisor and a child.
 
-The parent sends a go-ahead, and then passes connections on which the child serves HTTP. This needs no writable
+The parent sends a start message, then passes connections on which the child serves HTTP. This needs no writable
 directory, and no other process can connect. The child sends its startup progress.
 """
 

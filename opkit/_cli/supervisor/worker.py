@@ -59,7 +59,7 @@ class WorkerInfo:
         return settings
 
     def open_link(self) -> socket.socket:
-        """Wait for the parent's go-ahead, and return the socket to it. Exit if the parent is gone."""
+        """Wait for the parent's start message, and return the socket to it. Exit if the parent is gone."""
         # Do the slowest import before waiting. If the others start late, the first child takes all shards and must hand
         # most of them over.
         importlib.import_module("opkit._client.remote")

@@ -31,7 +31,7 @@ _SLICE = 500
 
 async def failures(operator: Operator) -> list[dict[str, Any]]:
     """
-    Return the failure groups, largest first.
+    Return the failing objects grouped by error message, largest group first.
 
     `id` selects a group's objects in a query. `count` is a lower bound if a controller has over 5,000 failing objects.
     """

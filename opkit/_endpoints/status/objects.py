@@ -1,5 +1,5 @@
 """
-List the controllers' objects in pages, filtered by state, name or failure group.
+List the controllers' objects in pages, filtered by state, name or error message.
 
 Rows are ordered by controller, then by when the object was first seen or entered the requested state. The scan stops
 when the page is full, and regularly yields to the event loop.
@@ -51,7 +51,7 @@ class Query:
     after: str = ""
     """The `next` cursor of the previous page."""
     way: str = ""
-    """The ID of a failure group to filter by."""
+    """The ID of an error message, to list only the objects that fail with it."""
     is_ours: bool = False
     """Whether to list only the objects assigned to this replica."""
 
@@ -136,7 +136,7 @@ async def _matching(
 
 @functools.lru_cache(maxsize=10_000)  # the same messages recur in every query
 def group_id(message: str) -> str:
-    """Return the failure group ID of a message. Equivalent messages have the same ID."""
+    """Return the ID by which failing objects are grouped. Equivalent messages have the same ID."""
     return hashlib.blake2s(alike(message).encode("utf-8", "replace"), digest_size=6).hexdigest()
 
 

@@ -95,7 +95,7 @@ class Filter(abc.ABC):
     def _decide(self, args: tuple[Any, ...]) -> FilterDecision: ...
 
     def decide(self, *args: Any) -> FilterDecision:
-        """Evaluate the filter like `accepts`, but return the deciding part and capture any exception."""
+        """Evaluate the filter without raising, and return the result with the subexpression that decided it."""
         try:
             return self._decide(args)
         except _PartRaised as raised:

@@ -139,7 +139,7 @@ class Secondaries:
                 self.forget(uid)
 
     def bind(self, handler: Handler, primary: Raw) -> Callable[[str], list[Body]]:
-        """Return the `secondary` function for one call of a handler."""
+        """Return the `secondary` argument of one handler call: a function that lists the object's related objects."""
 
         def secondary(resource: str | type[Object]) -> list[Any]:
             self._callers.add(handler)

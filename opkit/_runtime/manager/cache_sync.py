@@ -19,7 +19,7 @@ from opkit._runtime.handlers.runtime import Runtime
 _SYNC_TIMEOUT = 30.0
 
 _Part = tuple[Naming, str | None]
-"""A resource in one namespace, or in all."""
+"""The unit that is synced: a resource and a namespace, or `None` for all namespaces."""
 
 
 class CacheSync:

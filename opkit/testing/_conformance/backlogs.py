@@ -30,12 +30,12 @@ MERGED: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "a later due time is ignored": ({"due": LONG}, {"due": HOUR, "triggers": {Trigger.REQUEUE}}),
     "a new generation resets the attempts": ({**_RETRY, "due": HOUR}, {"generation": 2}),
     "a deletion resets the attempts": ({**_RETRY, "due": HOUR, "conflicts": 2}, {"generation": 1, "afresh": True}),
-    "a change overtakes a backoff": ({**_RETRY, "due": HOUR}, {"generation": 1}),
-    "a backoff is overtaken only once": (
+    "a change starts a run before its retry is due": ({**_RETRY, "due": HOUR}, {"generation": 1}),
+    "only one change starts a run before the retry": (
         {**_RETRY, "due": LONG, "retry_due": HOUR, "overtaken": True},
         {"generation": 1, "triggers": {Trigger.SECONDARY}},
     ),
-    "a manual trigger always overtakes a backoff": (
+    "a manual trigger always starts a run before the retry": (
         {**_RETRY, "due": HOUR, "overtaken": True},
         {"triggers": {Trigger.MANUAL}},
     ),

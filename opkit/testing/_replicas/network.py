@@ -346,7 +346,7 @@ class NetworkConnection(Connection):
                 sent.closed = self._server.now
 
     def _reported(self, verb: str, request: Callable[[Endpoint], _T]) -> Callable[[Endpoint], _T]:
-        """Wrap a write so that it is reported when the server executes it."""
+        """Wrap a write so that the test's checks see it at the moment when the server executes it."""
         run = current_run.get()
         sent_for = identity(run.raw) if run is not None else None
 
