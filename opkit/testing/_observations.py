@@ -82,7 +82,7 @@ class Records(ClusterEdits):
 
 
 class Observations(Records):
-    """Query the queues, decision log and metrics of a single operator."""
+    """Query the queues, per-object reconcile history and metrics of a single operator."""
 
     _process: Process | None = None
 

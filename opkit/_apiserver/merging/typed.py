@@ -16,7 +16,7 @@ _NULL_IN_SET = "without keys has an element that's an explicit null"
 
 
 def check(endpoint: Endpoint, config: Raw, name: str) -> None:
-    """Check a configuration. Like kube-apiserver, this raises 500 for the first invalid field."""
+    """Check an applied body against its kind's schema. As in kube-apiserver, an invalid field causes HTTP 500."""
     rules = rules_of(endpoint)
     for key, value in config.items():
         if key == "metadata":  # its types were checked during decoding

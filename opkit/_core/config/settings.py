@@ -592,7 +592,7 @@ class Settings(Group):
             )
         if self.leader_election.mode is LeaderElectionMode.SCOPED:
             raise ValueError(
-                "leader_election.mode scoped shares the objects among replicas, and queue.strategy shares them among "
+                "leader_election.mode scoped shards the objects among replicas, and a shared queue spreads them among "
                 "workers: use one of the two"
             )
 

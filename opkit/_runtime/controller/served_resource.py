@@ -82,7 +82,7 @@ class ServedResource:
         self._listed: dict[str | None, float] = {}
         """The time when the last list ended, for each scope that is watched without a selector."""
         self.progress = WatchProgress()
-        """The progress of the watches without a selector."""
+        """Which lists and events the watches without a selector have delivered so far."""
         planned = [controller for plan in plans for controller in plan.controllers]
         for plan in planned:
             self._add_controller(plan, alone=len(planned) == 1)

@@ -58,7 +58,7 @@ class Runtime:
     )
 
     def record(self, write: ClientWrite) -> None:
-        """Report a write that a handler made through a third-party client to the writer. This is thread-safe."""
+        """Record a write of an injected `kubernetes` or pykube client, for `secondary()`. This is thread-safe."""
         if not self.writer.listeners:
             return  # no handler can call `secondary()`
         run = current_run.get()

@@ -38,7 +38,7 @@ end
 
 local written = {}
 
--- Lua's own way to write such numbers leaves out their last digits. Many entries of a call have the same times.
+-- Lua's default number format drops digits. Many entries of one call have the same times.
 local function digits(number)
   if not written[number] then
     written[number] = string.format('%.0f', number)
@@ -46,7 +46,7 @@ local function digits(number)
   return written[number]
 end
 
--- By resource and controller, all that this call has to do with.
+-- The queues that this call uses, by resource and controller.
 local queues = {}
 
 local function queue(resource, controller)
@@ -84,7 +84,7 @@ local function priority_and_due(entry)
   return tonumber(priority), tonumber(due)
 end
 
--- An entry that is in the line `before` already moves to where it belongs now.
+-- An entry that is already in the sorted set `before` is moved to the right one.
 local function line_up(q, uid, priority, due, before)
   local line = q[priority]
   if call('HEXISTS', q.held, uid) == 1 then
@@ -98,7 +98,7 @@ local function line_up(q, uid, priority, due, before)
   end
 end
 
--- Gives what waits there instead, if it is not what the client has seen.
+-- Returns the stored entry instead, if it differs from the one that the client has seen.
 local function store(q, uid, seen, entry)
   if seen == '' then
     if call('HSETNX', q.entries, uid, entry) == 0 then
@@ -144,8 +144,8 @@ local commands = {}
 function commands.check()
 end
 
--- Each change lets go of an object, or stores an entry, or both. It is refused if the hold is lost, or if another entry
--- waits there than the client has merged its own with.
+-- Each change releases a claim, stores an entry, or both. It is rejected if the claim is lost, or if the stored entry
+-- differs from the one that the client merged with.
 function commands.change(changes)
   local lost, outdated = {}, {}
   for index, change in ipairs(changes) do
@@ -195,7 +195,7 @@ end
 function commands.take(resource, controller, limit, holder, hold)
   local q, holds = queue(resource, controller), {}
   local till = '\n' .. digits(now + hold) .. '\n' .. cjson.encode({controller, holder}) .. '\n'
-  -- Also above those that were given before the data were lost.
+  -- Greater than all earlier tokens, even if the data was lost.
   local token = math.max(call('GET', name .. ':token') or 0, now)
   local priority = 0
   while priority <= 2 and #holds < limit do
@@ -242,7 +242,7 @@ function commands.extend(holds, time)
   return lost
 end
 
--- What is held, of one resource or of all, and of one object or of all; at most so many.
+-- Lists the claims, optionally of one resource and one object, up to a limit.
 local function all_held(wanted, uid, limit, latest)
   local found, seen = {}, {}
   for _, q in ipairs(all_queues()) do
