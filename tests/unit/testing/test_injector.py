@@ -90,7 +90,7 @@ def test_invalid_reference_raises_type_error(op, ref):
 
 
 def test_unknown_resource_raises_and_suggests_a_crd(op):
-    with pytest.raises(UnknownResource, match="CustomResourceDefinition"):
+    with pytest.raises(UnknownResource, match="install its CRD"):
         op.add("gizmos", "x")
 
 
@@ -441,9 +441,9 @@ def test_timeline_does_not_depend_on_the_hash_seed(seed):
     """A failing seed must be reproducible in another process."""
     code = textwrap.dedent(f"""
         import importlib.util, sys
-        spec = importlib.util.spec_from_file_location("tests_of_promises", {__file__.replace("injector", "promises")!r})
+        spec = importlib.util.spec_from_file_location("invariants", {__file__.replace("injector", "invariants")!r})
         module = importlib.util.module_from_spec(spec)
-        sys.modules["tests_of_promises"] = module
+        sys.modules["invariants"] = module
         spec.loader.exec_module(module)
         import logging, random
         logging.disable()
