@@ -106,6 +106,7 @@ def from_url(url: str, *, name: str = "opkit") -> Backlog:
     ```python
     import os
 
+
     @opkit.startup()
     def configure(settings: opkit.Settings):
         settings.queue.strategy = opkit.backlog.from_url(os.environ["QUEUE_URL"])

@@ -33,6 +33,7 @@ class Elector(Protocol):
     ```python
     import asyncio
 
+
     class MyElector:
         async def run(self, lead):
             while True:

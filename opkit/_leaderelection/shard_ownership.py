@@ -67,6 +67,7 @@ class Scope(Protocol):
     import asyncio
     import os
 
+
     class ByRegion:
         async def run(self, changed):
             await asyncio.Event().wait()  # the assignment never changes

@@ -225,6 +225,7 @@ class Operator:
     def reconcile(name, logger):
         logger.info("Reconciling %s", name)
 
+
     async def main():
         await opkit.Operator(namespaces=["shop"]).run()
     ```

@@ -20,6 +20,7 @@ class Added(enum.StrEnum):
     ```python
     from opkit.queue import Added
 
+
     def try_add(queue, request) -> bool:
         return queue.add(request) is not Added.REFUSED
     ```
@@ -72,10 +73,12 @@ class Queue(Protocol):
     ```python
     from opkit.queue import InMemoryQueue
 
+
     class LoggingQueue(InMemoryQueue):
         def add(self, request):
             print("queued", request.key)
             return super().add(request)
+
 
     @opkit.startup()
     def configure(settings: opkit.Settings):

@@ -30,6 +30,7 @@ class EmbeddedCluster:
 
     from opkit.testing import EmbeddedCluster
 
+
     def test_with_kubectl():
         with EmbeddedCluster() as cluster:
             subprocess.run(["kubectl", "--kubeconfig", cluster.kubeconfig, "get", "namespaces"], check=True)

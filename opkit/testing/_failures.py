@@ -16,6 +16,7 @@ class NotSettled(OpkitError):
 
     from opkit.testing import NotSettled
 
+
     def test_keeps_retrying(event_injector):
         op = event_injector("handlers.py")
         op.fail("patch").times(100, status=500)

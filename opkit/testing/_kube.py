@@ -58,6 +58,7 @@ class KubeServer:
 
     from opkit.testing import KubeServer
 
+
     def test_with_a_real_server():
         with KubeServer() as server:
             subprocess.run(["kubectl", "--kubeconfig", server.kubeconfig, "get", "namespaces"], check=True)

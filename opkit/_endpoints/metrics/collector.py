@@ -27,6 +27,7 @@ class Collector(_Collector):
 
     from opkit.metrics import Collector
 
+
     def serve_metrics(operator: opkit.Operator) -> None:
         prometheus_client.REGISTRY.register(Collector(operator))
         prometheus_client.start_http_server(8080, addr="127.0.0.1")

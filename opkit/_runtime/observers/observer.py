@@ -24,6 +24,7 @@ class Refusal:
     ```python
     from opkit.observer import Observer, Refusal
 
+
     class FilterLog(Observer):
         def on_refusal(self, refusal: Refusal) -> None:
             print(refusal.type, refusal.uid, "was filtered out by", refusal.by)
@@ -45,6 +46,7 @@ class Write:
 
     ```python
     from opkit.observer import Observer, Write
+
 
     class WriteLog(Observer):
         def on_write(self, write: Write) -> None:
@@ -70,9 +72,11 @@ class Observer:
     ```python
     from opkit.observer import Observer
 
+
     class RunLog(Observer):
         def on_run(self, uid, controller, attempt, triggers, report):
             print(controller, uid, report.outcome)
+
 
     def make_operator():
         return opkit.Operator(observers=[RunLog()])

@@ -434,6 +434,7 @@ class BacklogConformance(HoldConformance, HistoryConformance):
     from opkit.backlog import from_url
     from opkit.testing import BacklogConformance
 
+
     class TestRedisBacklog(BacklogConformance):
         def make_backlog(self, name):
             return from_url("redis://localhost", name=name)

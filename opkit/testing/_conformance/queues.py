@@ -28,6 +28,7 @@ class QueueConformance:
     from opkit.queue import InMemoryQueue
     from opkit.testing import QueueConformance
 
+
     class TestInMemoryQueue(QueueConformance):
         def make_queue(self):
             return InMemoryQueue()

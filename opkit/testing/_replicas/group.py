@@ -55,6 +55,7 @@ class Overlap(OpkitError):
 
     from opkit.testing import Overlap
 
+
     def test_needs_leader_election(replicas):
         group = replicas("handlers.py", n=2, settings=opkit.Settings())  # no leader election
         group.add("webapps", "shop", spec={"replicas": 2})

@@ -46,6 +46,7 @@ def disturb(
 
     from opkit.testing import disturb
 
+
     @pytest.mark.opkit_interleavings(100)
     def test_survives_faults(replicas):
         group = replicas("handlers.py")
