@@ -33,6 +33,7 @@ _LAST = 100
 
 _SEED = "_opkit_seed"
 _MADE = pytest.StashKey[list[Any]]()
+_NOT_WRITTEN = pytest.StashKey[bool]()
 _MAKERS = frozenset({"event_injector", "replicas"})
 
 
@@ -77,7 +78,7 @@ def _check_file(file: Path) -> None:
             raise pytest.UsageError(f"--opkit-rbac will not overwrite this file: {error}") from None
 
 
-def pytest_sessionfinish(session: pytest.Session) -> None:
+def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
     file = session.config.getoption("--opkit-rbac")
     if not file:
         return
@@ -88,8 +89,20 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     output = getattr(session.config, "workeroutput", None)
     if output is not None:
         output["opkit_rbac"] = sorted(REQUESTS.seen)
-    else:
+    elif exitstatus == pytest.ExitCode.OK and REQUESTS.seen:
         (session.config.invocation_params.dir / file).write_text(as_file(REQUESTS.seen), encoding="utf-8")
+    else:
+        # An incomplete record would make `opkit generate --observed` drop permissions that the operator needs.
+        session.config.stash[_NOT_WRITTEN] = True
+
+
+def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> None:
+    if _NOT_WRITTEN in config.stash:
+        terminalreporter.write_line(
+            f"--opkit-rbac: {config.getoption('--opkit-rbac')} was not written, because the tests did not all pass "
+            "or ran no operator, so the record would be incomplete",
+            yellow=True,
+        )
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -155,6 +155,24 @@ def test_rbac_option_rejects_an_unrelated_file_or_missing_folder(session, pytest
     assert "def test_it" in (pytester.path / "test_it.py").read_text()
 
 
+@pytest.mark.parametrize(
+    ("test", "options"),
+    [
+        pytest.param(TEST.replace("== 1", "== 2"), [], id="failed"),
+        pytest.param(TEST.replace("== 1", "== 2"), ["-n", "1"], id="failed-in-a-worker"),
+        pytest.param(TEST + "    raise KeyboardInterrupt", [], id="interrupted"),
+        pytest.param(TEST, ["-k", "nothing"], id="deselected"),
+        pytest.param(TEST, ["--collect-only"], id="collected"),
+    ],
+)
+def test_rbac_option_keeps_the_previous_file_after_an_incomplete_run(session, pytester, test, options):
+    previous = '{"rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["create"]}]}'
+    (file := pytester.path / "used.json").write_text(previous)
+    result = session(test, "--opkit-rbac=used.json", *options, apart=True)
+    result.stdout.re_match_lines(["--opkit-rbac: used.json was not written, because"])
+    assert file.read_text() == previous
+
+
 def test_replicas_fixture_supports_paths_seeds_and_timelines(session):
     result = session(
         """
