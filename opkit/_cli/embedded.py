@@ -8,7 +8,9 @@ import heapq
 import os
 import shlex
 import shutil
+import socket
 import sys
+import urllib.parse
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -39,8 +41,13 @@ def written_kubeconfig(source: Path, target: Path | None) -> Iterator[Path]:
         return
     content = source.read_bytes()
     try:
-        if _is_embedded_kubeconfig(target):  # left by a killed process
-            target.unlink()
+        if (port := _embedded_port(target)) is not None:
+            if port != _embedded_port(source) and _is_listening(port):
+                raise Failure(
+                    f"{target} belongs to an embedded API server that is still running on port {port}; "
+                    "stop that process, or pass another file to --write-kubeconfig"
+                )
+            target.unlink()  # left by a killed process
         with open(os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             file.write(content)
     except FileExistsError:
@@ -55,14 +62,23 @@ def written_kubeconfig(source: Path, target: Path | None) -> Iterator[Path]:
                 target.unlink()
 
 
-def _is_embedded_kubeconfig(file: Path) -> bool:
-    """Return whether a file is a kubeconfig with only the embedded server's entries, and so is safe to replace."""
+def _embedded_port(file: Path) -> int | None:
+    """Return the server's port if a file is a kubeconfig with only an embedded server's entries, otherwise `None`."""
     try:
         config = yaml.safe_load(file.read_bytes()) if file.is_file() else {}
         names = [[one["name"] for one in config[part]] for part in ("clusters", "contexts", "users")]
-        return names == [["opkit"]] * 3 and config["clusters"][0]["cluster"]["server"].startswith("http://127.0.0.1:")
-    except (OSError, yaml.YAMLError, LookupError, TypeError, AttributeError):
+        url = urllib.parse.urlsplit(config["clusters"][0]["cluster"]["server"])
+        return url.port if names == [["opkit"]] * 3 and (url.scheme, url.hostname) == ("http", "127.0.0.1") else None
+    except (OSError, yaml.YAMLError, LookupError, TypeError, AttributeError, ValueError):
+        return None
+
+
+def _is_listening(port: int) -> bool:
+    try:
+        socket.create_connection(("127.0.0.1", port), timeout=1).close()
+    except OSError:
         return False
+    return True
 
 
 class CreatedObjects:

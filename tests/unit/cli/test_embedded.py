@@ -1,6 +1,7 @@
 """Test the list of created objects, the closing hint and `--write-kubeconfig`."""
 
 import shlex
+import socket
 import stat
 
 import pytest
@@ -73,10 +74,22 @@ def test_the_hint_repeats_the_command_without_the_idle_options(cluster, given, e
 
 def test_the_kubeconfig_is_private_replaces_a_stale_one_and_is_removed(tmp_path):
     source = write_kubeconfig(tmp_path / "source", "http://127.0.0.1:1", "new")
-    target = write_kubeconfig(tmp_path / "target", "http://127.0.0.1:2", "old")
-    with written_kubeconfig(source, target):
-        assert target.read_text() == source.read_text() and stat.S_IMODE(target.stat().st_mode) == 0o600
+    with socket.socket() as stopped:
+        stopped.bind(("127.0.0.1", 0))
+        target = write_kubeconfig(tmp_path / "target", f"http://127.0.0.1:{stopped.getsockname()[1]}", "old")
+        with written_kubeconfig(source, target):
+            assert target.read_text() == source.read_text() and stat.S_IMODE(target.stat().st_mode) == 0o600
     assert not target.exists()
+
+
+def test_the_kubeconfig_of_a_running_server_is_not_replaced(tmp_path):
+    source = write_kubeconfig(tmp_path / "source", "http://127.0.0.1:1", "new")
+    with socket.create_server(("127.0.0.1", 0)) as running:
+        target = write_kubeconfig(tmp_path / "target", f"http://127.0.0.1:{running.getsockname()[1]}", "old")
+        content = target.read_text()
+        with pytest.raises(Failure, match="still running"), written_kubeconfig(source, target):
+            pass
+    assert target.read_text() == content
 
 
 @pytest.mark.parametrize("content", ["", "{", "clusters: [{name: prod}]\ncontexts: []\nusers: []"])
