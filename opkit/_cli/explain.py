@@ -46,16 +46,17 @@ def explain(running: StatusClient, resource: str, name: str, namespace: str | No
     echo_lines(json.dumps(found, indent=2).splitlines() if output == "json" else _shown(found))
     if follow:
         with contextlib.suppress(KeyboardInterrupt):  # Ctrl-C is the normal way to stop following
-            for one in _new_decisions(running, found):
-                echo_lines([json.dumps(one)] if output == "json" else _decision_lines([one]))
+            for batch in _new_decisions(running, found):
+                echo_lines(map(json.dumps, batch) if output == "json" else _decision_lines(batch))
 
 
-def _new_decisions(running: StatusClient, found: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield the object's new decision log entries (events, reconciles and writes) as the operator records them."""
+def _new_decisions(running: StatusClient, found: dict[str, Any]) -> Iterator[list[dict[str, Any]]]:
+    """Yield the object's new events, reconciles and writes in batches, as the operator reports them."""
     place = "/".join((found["resource"], found["namespace"] or "-", found["name"]))
     last = max((one["at"] for one in found["decisions"]), default=0.0)
     for event in running.follow("stream", object=place):
-        yield from (one for one in event["decisions"] if one["at"] > last)
+        if batch := [one for one in event["decisions"] if one["at"] > last]:
+            yield batch
 
 
 def _shown(found: dict[str, Any]) -> Iterator[str]:

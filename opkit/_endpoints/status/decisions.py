@@ -8,6 +8,7 @@ change to the object ends the collapsing, so that its consequences are always sh
 from __future__ import annotations
 
 import datetime
+import itertools
 import math
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import Any, NamedTuple
@@ -90,8 +91,12 @@ class _Collapsed:
 def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
     """Yield the decision log entries worth showing, adding to each run the secondary objects or deletion behind it."""
     deleted: dict[str, float] = {}
+    subjects: dict[str, str] = {}  # the kind of handler that each controller called last
     requests: list[Decision] = []
-    for one in decisions:
+    for one, following in itertools.pairwise([*decisions, {}]):
+        is_next_rejected = following.get("added") in ("refused", "discarded")
+        if one["what"] == "event" and is_next_rejected and following["controller"] == one["controller"]:
+            one = {**one, "queued": False}
         if "source" in one:
             requests.append(one)
         elif one["what"] == "run" and "SECONDARY" in one["trigger"]:
@@ -104,10 +109,16 @@ def _relevant(decisions: Iterable[Decision]) -> Iterator[Decision]:
             continue  # the run itself is shown instead
         if one["what"] == "event":
             deleted[one["controller"]] = one["at"] if one["type"] == "DELETED" else math.inf
-        elif one["what"] == "run" and one["trigger"] == ["MODIFIED"]:
-            began = one["at"] - one["duration"] + _ROUNDING
-            if began >= deleted.get(one["controller"], math.inf):
-                one = {**one, "trigger": ["DELETED"]}
+        elif one["what"] == "run":
+            subject = "finalizer" if one.get("finalizing") else "reconcile"
+            if one["at"] - one["duration"] + _ROUNDING >= deleted.get(one["controller"], math.inf):
+                subject = "finalizer" if one.get("finalizing") else "delete handler"
+                one = {**one, "trigger": ["DELETED"]} if one["trigger"] == ["MODIFIED"] else one
+            one = {**one, "subject": subject}
+            subjects[one["controller"]] = subject
+        elif one["what"] == "next":
+            subject = subjects.get(one["controller"], "reconcile")
+            one = {**one, "subject": subject if subject == "reconcile" else f"{subject} call"}
         yield one
 
 
@@ -148,8 +159,8 @@ def _event(one: Decision) -> str:
     old, new = one.get("generations") or (None, None)
     if None not in (old, new) and old != new:
         what = f"generation {old} -> {new}"
-    if one["accepted"] and one["type"] == "DELETED":
-        return what  # a delete handler's run has its own line
+    if one["accepted"] and (one["type"] == "DELETED" or not one.get("queued", True)):
+        return what  # the delete handler's run, or the reason why nothing was queued, has its own line
     if one["accepted"]:
         return f"{what}: reconcile queued"
     if one["by"] == "write-echo":
@@ -178,15 +189,16 @@ def _request(one: Decision) -> str:
 def _run(one: Decision) -> str:
     failed, why = one["outcome"] == "failure", because(one["trigger"], one.get("sources", ()))
     how = f"failed: {one_line(one['message'])}" if failed else one["outcome"]
+    subject = one["subject"]
     if (repeats := one.get("repeats")) is None:
         attempt = f" (attempt {one['attempt']})" if one["attempt"] > 1 else ""
-        ran = f"reconcile ran for {duration(one['duration'])}{attempt} because {why}"
+        ran = f"{subject} ran for {duration(one['duration'])}{attempt} because {why}"
         return f"{ran}, and {how}" if failed else f"{ran}: {how}"
     if failed:
         attempts = "1 more attempt" if repeats == 1 else f"{repeats} more attempts"
         return f"{attempts} failed with the same error; the last was attempt {one['attempt']}"
     runs = "once more" if repeats == 1 else f"{repeats} more times, most recently"
-    return f"reconcile ran {runs} because {why}: {how}"
+    return f"{subject} ran {runs} because {why}: {how}"
 
 
 def _write(one: Decision) -> str:
@@ -196,7 +208,7 @@ def _write(one: Decision) -> str:
 
 def _next(one: Decision) -> str:
     attempt = f" (attempt {one['attempt']})" if one["attempt"] > 1 else ""
-    return f"next reconcile{attempt}, because {because(one['trigger'])}, at"
+    return f"next {one['subject']}{attempt}, because {because(one['trigger'])}, at"
 
 
 def _dropped(one: Decision) -> str:

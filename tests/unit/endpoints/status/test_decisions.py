@@ -69,8 +69,36 @@ def test_delete_handler_run_names_the_deletion_as_its_cause(seen, registry):
     look.op.delete(WIDGET)
     assert decision_lines(look)[-2:] == [
         "Object deleted",
-        "Reconcile ran because the object was deleted: success",
+        "Delete handler ran because the object was deleted: success",
     ]
+
+
+def test_finalizer_runs_and_retries_are_not_called_reconciles(seen, registry):
+    errors = [ValueError("busy")]
+
+    @opkit.finalizer(*WIDGETS, name="example.com/cleanup", registry=registry)
+    async def cleanup():
+        if errors:
+            raise errors.pop()
+
+    look = seen()
+    look.op.add("widgets", "a")
+    look.op.drain()
+    look.op.delete(WIDGET)
+    failed, planned = decision_lines(look)[-2:]
+    assert failed.startswith("Finalizer ran because the object is being deleted")
+    assert planned.startswith("Next finalizer call (attempt 2)")
+    look.op.advance(60)
+    assert "Finalizer ran (attempt 2) because the previous run failed: success" in decision_lines(look)
+
+
+@pytest.mark.parametrize("added", ["refused", "discarded"])
+def test_event_is_not_called_queued_if_the_queue_did_not_take_it(added):
+    common = {"at": 0, "at_wall": "2030-01-01T00:00:00+00:00", "controller": "widgets"}
+    event = {**common, "what": "event", "type": "ADDED", "accepted": True, "by": ""}
+    request = {**common, "what": "request", "trigger": ["ADDED"], "added": added, "due_in": 0, "attempt": 1}
+    first, second = lines_of([event, request])
+    assert first.text == "Object first seen" and second.text.startswith(("Request rejected", "Request dropped"))
 
 
 @pytest.mark.rule("15.1")
