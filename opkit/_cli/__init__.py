@@ -7,6 +7,7 @@ version` does not have to load the API client.
 
 from __future__ import annotations
 
+import difflib
 import functools
 import gc
 import importlib
@@ -60,6 +61,16 @@ class _Commands(click.Group):
         name = cmd_name.replace("-", "_")
         command: click.Command = getattr(importlib.import_module(f"opkit._cli.{name}"), name)
         return command
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        # click suggests only commands that are already loaded.
+        if args[0] not in _COMMANDS and not args[0].startswith("-") and not ctx.resilient_parsing:
+            similar = difflib.get_close_matches(args[0], _COMMANDS, n=1)
+            hint = f"Did you mean {similar[0]!r}?" if similar else "Run `opkit --help` to list the commands."
+            ctx.fail(f"No such command {args[0]!r}. {hint}")
+        return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         with formatter.section("Commands"):
