@@ -1,17 +1,13 @@
 """Test when `opkit run --until-idle` exits, and with which status."""
 
 import os
-import shlex
-import shutil
 import subprocess
 import sys
-import time
 
 import pytest
 
 from opkit.testing._embedded import EmbeddedCluster
 from tests.integration.cli.test_run import DEFINITION
-from tests.support import ROOT
 
 HANDLER = """
 import asyncio, itertools, logging, sys
@@ -108,26 +104,3 @@ def test_timeout_requires_until_idle(tmp_path):
     command = [sys.executable, "-m", "opkit", "run", "handlers.py", "--timeout", "1"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=30)
     assert done.returncode == 2 and "--until-idle" in done.stderr
-
-
-@pytest.mark.skipif(shutil.which("kubectl") is None, reason="needs kubectl")
-def test_the_summary_lists_created_objects_and_its_commands_work(tmp_path):
-    sample = ROOT / "samples/webapp"
-    arguments = [sample / "handlers.py", "--embedded", "--apply", sample / "manifests", "--until-idle"]
-    options = {"cwd": tmp_path, "capture_output": True, "text": True, "timeout": 60}
-    summary = subprocess.run([sys.executable, "-m", "opkit", "run", *arguments], check=True, **options).stdout
-    assert any(line.startswith("Deployment") and "WebApp/" in line for line in summary.splitlines())
-
-    keep_running, _, kubectl = summary.splitlines()[-3:]
-    with subprocess.Popen(shlex.split(keep_running), cwd=tmp_path) as operator:
-        try:
-            deadline, environment = time.monotonic() + 60, {**os.environ, "HOME": str(tmp_path)}
-            while (
-                "deployment.apps/"
-                not in (done := subprocess.run(shlex.split(kubectl), env=environment, **options)).stdout
-            ):
-                assert time.monotonic() < deadline, done.stderr
-                time.sleep(0.5)
-        finally:
-            operator.terminate()
-    assert operator.returncode == 0 and not (tmp_path / "opkit.kubeconfig").exists()

@@ -22,8 +22,9 @@ def refusing(monkeypatch, *numbers):
 
 def test_free_port_skips_ports_in_use(monkeypatch):
     refusing(monkeypatch, errno.EADDRINUSE, errno.EADDRINUSE)
-    with socket.create_server(("127.0.0.1", free_port())):
-        pass
+    port = free_port()
+    with socket.create_server(("127.0.0.1", port)) as server:
+        assert server.getsockname()[1] == port
 
 
 def test_free_port_raises_if_loopback_is_unavailable(monkeypatch):

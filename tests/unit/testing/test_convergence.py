@@ -87,7 +87,10 @@ def test_paths_can_be_ignored(event_injector, registry):
 
     op = event_injector(registry)
     op.add("webapps", "shop")
+    op.drain()
     op.check_converges(ignore=["status.runs"])
+    with pytest.raises(AssertionError, match=r"status\.runs"):
+        op.check_converges(ignore=["status.other"])
 
 
 def test_uids_and_timestamps_are_ignored(event_injector, registry):
@@ -106,6 +109,8 @@ def test_uids_and_timestamps_are_ignored(event_injector, registry):
     op.drain()
     op.add("webapps", "shop", spec={"n": 2})
     op.check_converges()
+    stored = op.get("webapps", "shop")
+    assert stored.status["owner"] == stored["metadata"]["uid"] and stored.status["since"].startswith("2030")
 
 
 def test_replays_do_not_add_calls_to_the_original_injector(event_injector, registry):

@@ -403,6 +403,7 @@ def test_check_idempotent_allows_a_repeated_event_but_not_a_new_one(event_inject
 
 def test_check_idempotent_passes_without_writes(op):
     op.check_idempotent(op.add("webapps", "shop"))
+    assert len(op.calls()) == 2 and not op.writes()
 
 
 # Seeds.

@@ -48,8 +48,10 @@ def test_forked_child_exits_like_a_normal_program(ending, status, stderr):
     assert stderr in done.stderr and bool(done.stderr) == bool(stderr)
 
 
-def test_end_child_of_is_a_no_op_in_the_parent():
+def test_end_child_of_is_a_no_op_in_the_parent(mocker):
+    exit_process = mocker.patch("os._exit")
     end_child_of(os.getpid())
+    exit_process.assert_not_called()
 
 
 def test_operator_keeps_working_in_a_child_forked_outside_a_handler(webapps):
