@@ -1,4 +1,4 @@
-"""Run a user's own elector, which is an object with `async def run(self, lead)`."""
+"""Run a user-supplied leader elector (`settings.leader_election.elector`) in place of the Lease-based one."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ logger = logging.getLogger("opkit.lease")
 # Seconds before a failed elector is restarted.
 _PAUSE = 2.0
 
-# Seconds after losing leadership by which all runs must have ended.
+# Seconds after losing leadership by which all reconciles must have ended.
 _MARGIN = 1.0
 
 # Seconds for an elector to release its lock.
@@ -75,15 +75,17 @@ class CustomLead:
         self._timer: asyncio.TimerHandle | None = None
 
     def now(self) -> float:
-        """Return the time in seconds on the clock that `gain` uses. It advances while the machine is suspended."""
+        """
+        Return the current time in seconds, for computing the `until` of `gain`. The clock includes system suspend.
+        """
         return self._clock.now()
 
     def gain(self, until: float | None = None) -> None:
         """
         Become or stay the leader until the time `until` (see `now`), or until `lose` is called.
 
-        Call it again before `until` to extend leadership. After that time no run starts and no write is sent, even if
-        the elector is stuck.
+        Call it again before `until` to extend leadership. After that time no reconcile starts and no write is sent,
+        even if the elector is stuck.
         """
         if not self._is_held:
             self._epoch, self._is_held = self._epoch + 1, True
@@ -107,7 +109,9 @@ class CustomLead:
 
 
 class ScopeElector:
-    """Adapt a user's `Scope` to the elector protocol."""
+    """
+    Run a user's `opkit.Scope` as a custom elector that reports leadership whenever the scope's assignment changes.
+    """
 
     def __init__(self, scope: Scope) -> None:
         self._scope = scope
@@ -121,7 +125,7 @@ class ScopeElector:
 
 
 class CustomElection:
-    """Run a custom elector, and restart it if it ends."""
+    """Run a user-supplied leader elector in a task, and restart the elector if it returns or raises."""
 
     def __init__(
         self, elector: Elector, clock: Clock, announce: Callable[[ElectionStatus], None], last_call: Callable[[], None]
@@ -162,10 +166,10 @@ class CustomElection:
             await self._clock.sleep(_PAUSE)
 
     def serve(self, kinds: Collection[str]) -> None:
-        """Do nothing, because a custom election has no shards."""
+        """Ignore the cache sync, which only an election with shards waits for."""
 
     def gave_up(self, map: str | None, keeps: Collection[int]) -> None:
-        """Do nothing, because a custom election has no shards."""
+        """Ignore the acknowledgement of a shard map, because a custom election has no shards."""
 
     def leave(self) -> None:
         self._is_leaving = True

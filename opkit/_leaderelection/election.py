@@ -37,15 +37,15 @@ logger = logging.getLogger("opkit.lease")
 _RELEASE = 4.0
 
 Action = Callable[[LeaseElector, float], None]
-"""A call to make on the elector, with the current time."""
+"""A function that calls a method of the elector. It receives the elector and the current time."""
 
 Connect = Callable[[], contextlib.AbstractAsyncContextManager[tuple[ClusterApi, str | None]]]
-"""A function that opens the connection for Leases, and also yields the default namespace of its credentials."""
+"""A function that opens the election's API connection, and yields the client and its default namespace."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Candidate:
-    """Group the settings and callbacks with which this replica takes part in an election."""
+    """Bundle the settings and callbacks that this replica needs to take part in a leader election."""
 
     settings: LeaderElectionSettings
     lease: str
@@ -59,25 +59,27 @@ class Candidate:
 
 
 class Election(Protocol):
-    """Define an operator's interface to an election."""
+    """Define how the operator controls its leader election, whether Lease-based or user-supplied."""
 
     @property
     def running(self) -> asyncio.Future[None]:
         """Return a future that ends with the election. It raises `StartupError` if the operator can't take part."""
 
     def serve(self, kinds: Collection[str]) -> None:
-        """Report that the caches of these kinds are synced."""
+        """Report that the caches of these kinds are synced, so that this replica can be assigned shards."""
 
     def gave_up(self, map: str | None, keeps: Collection[int]) -> None:
         """
-        Acknowledge a shard map. `keeps` are the shards that moved to another replica but still have active runs here.
+        Acknowledge version `map` of the shard map, which assigns shards to replicas.
+
+        `keeps` are the shards that moved to another replica but whose objects are still being reconciled here.
         """
 
     def leave(self) -> None:
         """Begin shutdown: keep renewing the Lease if this replica has it, but don't acquire it."""
 
     async def end(self, *, is_at_rest: bool) -> None:
-        """End the election. Release the Lease if `is_at_rest` (no run is active); otherwise let it expire."""
+        """End the election. Release the Lease if no reconcile is running (`is_at_rest`); otherwise let it expire."""
 
 
 class LeaseElection:
@@ -92,7 +94,7 @@ class LeaseElection:
         self._make_clock = make_clock
         self._election_loop: ElectionLoop | None = None
         self._actions: list[Action] = []
-        """The actions that arrived before the elector existed."""
+        """The calls to the elector that were submitted before it was created, and are replayed afterwards."""
         self.running = place.submit(self._run())
 
     # These methods run in the election's event loop.

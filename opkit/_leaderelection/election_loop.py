@@ -1,7 +1,8 @@
 """
-Do the I/O for an elector: send its requests, feed it the watched Leases, and announce each change of its status.
+Do the I/O for a leader election state machine (the elector).
 
-The loop makes no election decisions. It may run in another event loop than the operator's.
+The loop sends the elector's Lease requests, passes it the watched Leases, and reports each change of its status. It
+makes no election decisions, and may run in another event loop than the operator's.
 """
 
 from __future__ import annotations
@@ -29,7 +30,8 @@ LEASES = Resource("coordination.k8s.io", "v1", "leases", kind="Lease")
 # The server is asked to end each watch sooner, so a watch that is silent for this long is dead.
 _WATCH_TIMEOUT = 90.0
 
-# All runs must end this many seconds before the Lease expires, or fewer if the renew deadline is close to the expiry.
+# All reconciles must end this many seconds before the Lease expires, or fewer if the renew deadline is close to the
+# expiry.
 _MARGIN = 1.0
 
 # Seconds between checks whether the operator's stalled event loop has recovered.
@@ -47,7 +49,7 @@ Announce = Callable[[ElectionStatus], None]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LeaseClient:
-    """Locate the Leases of an election, and send requests for them."""
+    """Send an election's Lease requests to the API server, and select the Leases to watch."""
 
     cluster: ClusterApi
     namespace: str
@@ -59,7 +61,7 @@ class LeaseClient:
         return WatchScope(LEASES, self.namespace, self.label_selector, self.field_selector)
 
     async def send(self, request: Request) -> Raw:
-        """Send a request and return the response. Raises `ApiError`."""
+        """Send a Lease request to the API server and return the response. Raises `ApiError`."""
         match request.verb:
             case "get":
                 return await self.cluster.get(LEASES, request.name, self.namespace)
@@ -72,7 +74,11 @@ class LeaseClient:
 
 
 class ElectionLoop:
-    """Run the I/O loop of one elector state machine. Create this object in the event loop that it will run in."""
+    """
+    Send the Lease requests of a leader election state machine, and pass it the responses and watch events.
+
+    Create this object in the event loop that it will run in.
+    """
 
     def __init__(
         self,
@@ -88,10 +94,11 @@ class ElectionLoop:
         is_alive: Callable[[], bool] = lambda: True,
     ) -> None:
         """
-        Create the loop. `count` receives each finished request and its duration in seconds.
+        Create the election loop. `count` receives each finished Lease request and its duration in seconds.
 
-        `last_call` is called after leadership is lost, a second before another replica may take over. While `is_alive`
-        returns false, the operator is stalled and the Lease is not renewed.
+        `last_call` is called after leadership is lost, a second before another replica may take over, to deal with
+        handlers that are still running. While `is_alive` returns false, the operator's event loop is stalled and the
+        Lease is not renewed.
         """
         self.elector = elector
         self._client = client
@@ -106,12 +113,14 @@ class ElectionLoop:
         self._ends_at = math.inf
         self._wake = asyncio.Event()
         self._answered = asyncio.Event()
-        """Set when the API server responds to a request."""
+        """An event that is set when the API server responds to a Lease request."""
         self._is_reached = self._may_watch = True
         self._sending: set[asyncio.Task[None]] = set()
         self._trouble: str | None = None
         self._rejections: dict[str, tuple[str, float]] = {}
-        """By Lease name: why the server rejected the last write, and until when that is reported."""
+        """
+        The reason why the API server rejected the last write of each Lease, and the time until which to report it.
+        """
 
     def act(self, action: Callable[[LeaseElector, float], None]) -> None:
         """
@@ -121,7 +130,7 @@ class ElectionLoop:
         self._wake.set()
 
     async def run(self) -> None:
-        """Run until the elector has stopped."""
+        """Send Lease requests and watch the Leases until the election state is `STOPPED`."""
         watching = asyncio.create_task(self._watch(), name="watch of the Lease")
         try:
             while self._step().state is not ElectionState.STOPPED:
@@ -135,7 +144,7 @@ class ElectionLoop:
             raise error
 
     def _step(self) -> ElectionStatus:
-        """Send the requests that are due, and announce the status if it has changed."""
+        """Send the Lease requests that are due, and pass the election status to the callback if it has changed."""
         self._wake.clear()
         now = self._clock.now()
         if self._is_alive():
@@ -166,7 +175,7 @@ class ElectionLoop:
             logger.info("Leader election is unblocked.")
 
     def _set_end(self, status: ElectionStatus, now: float) -> None:
-        """When leadership ends, set the deadline by which all runs must have stopped."""
+        """When leadership ends, set the deadline by which all running reconciles must have stopped."""
         if status.state is ElectionState.LEADING:
             self._ends_at = math.inf
         elif self._announced is not None and self._announced.state is ElectionState.LEADING:
@@ -175,7 +184,7 @@ class ElectionLoop:
             self._ends_at = end if now < end else now + _MARGIN
 
     async def _wait(self) -> None:
-        """Wait until the next deadline, response or watch event."""
+        """Wait until the election's next deadline, an API response or a Lease watch event."""
         assert self._announced is not None
         due, now = self.elector.due(), self._clock.now()
         if not self._is_alive():
@@ -220,7 +229,7 @@ class ElectionLoop:
         self._wake.set()
 
     def _note_rejection(self, request: Request, response: Raw | ApiError) -> bool:
-        """Record whether the server rejected a write for a reason that a retry does not fix."""
+        """Record and return whether the API server rejected a Lease write for a reason that a retry does not fix."""
         if request.verb not in ("create", "update"):
             return False
         if not isinstance(response, ApiError):
@@ -239,17 +248,17 @@ class ElectionLoop:
 
     def _lose_sight(self) -> None:
         """
-        Make a standby read the Lease before acquiring it, because the API server is unavailable.
+        Handle an unavailable API server by making a standby re-read the Lease before it tries to acquire it.
 
         An outage also keeps the leader from renewing, so the leader gets time to renew afterwards. Otherwise every
-        outage would change the leader, and the new one would reconcile every object again.
+        outage would change the leader, and the new leader would reconcile every object again.
         """
         if self._is_reached and not self._holds_one():
             self._is_reached = False
             self.elector.request_read(self._clock.now())
 
     def _note(self, error: ApiError | None) -> None:
-        """Log the start and the end of an outage."""
+        """Log when Lease requests start to fail, and when they succeed again."""
         if error is not None and self._trouble is None:
             logger.warning(
                 "Failed to access the Leases in %s; retrying every %g s: %s",
@@ -279,7 +288,11 @@ class ElectionLoop:
                 await self._rest(error)
 
     async def _follow(self, since: str | None) -> str | None:
-        """Run one watch, and return the resource version to resume from. Raises `ApiError`."""
+        """
+        Watch the Leases until the server ends the watch, and return the resourceVersion to resume from.
+
+        Raises `ApiError`.
+        """
         listed: list[Raw] = []
         watch = self._client.cluster.watch(self._client.scope, since=since, patience=_WATCH_TIMEOUT)
         async with contextlib.aclosing(watch) as batches:
@@ -293,7 +306,7 @@ class ElectionLoop:
         return since
 
     def _show(self, batch: Sequence[tuple[EventType | str, Raw]], listed: list[Raw]) -> str | None:
-        """Process a batch of events, and return the last resource version that a watch can resume from."""
+        """Pass Lease watch events to the elector, and return the last resourceVersion that a watch can resume from."""
         version = None
         for type_, body in batch:
             if type_ == EventType.LISTED:
@@ -306,7 +319,7 @@ class ElectionLoop:
 
     async def _rest(self, error: ApiError | None) -> None:
         """
-        Wait before the next watch.
+        Wait before restarting the watch of the Leases.
 
         After an error, a leader waits until a renewal gets a response, to avoid loading a struggling server.
         """
@@ -331,5 +344,5 @@ class ElectionLoop:
 
 
 def _is_unavailable(error: ApiError) -> bool:
-    """Return whether an error comes from the server or the network, as opposed to the request."""
+    """Return whether an error means that the API server is unreachable, overloaded or failing (429 or 5xx)."""
     return error.status in (0, 429) or error.status >= 500

@@ -1,8 +1,8 @@
 """
 Define the elector protocol, which decides from observed Leases whether this process may reconcile and write.
 
-An elector does no I/O. It receives the time and API responses, and returns requests and a status. `lease_lock` and
-`ring` implement it, and `election_loop` drives it.
+An elector does no I/O. It receives the time and API responses, and returns Lease requests and the election status.
+`lease_lock` (single leader) and `ring` (sharded replicas) implement it, and `election_loop` drives it.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from opkit.errors import ApiError
 NEVER = -math.inf
 
 Shares = Mapping[str, frozenset[int]]
-"""A replica's shards, by resource."""
+"""The shard numbers that one replica owns, by resource name."""
 
 # The jitter between attempts, as a fraction of the retry period.
 _JITTER = 0.2
@@ -41,44 +41,44 @@ class Times:
 
     @property
     def timeout(self) -> float:
-        """Return the timeout of a renewal request."""
+        """Return the timeout in seconds of a request that renews the Lease."""
         return self.deadline / 2
 
     def next_try(self, rng: random.Random) -> float:
-        """Return the seconds until the next attempt, with jitter."""
+        """Return the seconds until the next attempt to acquire or renew the Lease, with jitter."""
         return self.period * (1 + _JITTER * rng.random())
 
     @property
     def longest_renewal(self) -> float:
-        """Return the longest time that a live leader needs to renew after the server becomes reachable."""
+        """Return the most seconds that a healthy leader needs to renew its Lease after an API server outage."""
         return self.timeout + self.period * (1 + _JITTER)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ElectionStatus:
-    """Describe this process's current election status. Times are on the elector's clock."""
+    """Describe this process's status in the leader election. Times are monotonic seconds."""
 
     state: ElectionState = ElectionState.STANDBY
     valid_until: float = NEVER
-    """The time until which this process may start runs and send writes, even if its connection fails."""
+    """The time until which this process may start reconciles and send writes, even if it can't renew its Lease."""
     lease_end: float = NEVER
-    """The time by which all runs of this process must have ended, because another replica may take over."""
+    """The time by which all reconciles in this process must have ended, because another replica may take over."""
     epoch: int = 0
-    """The local number of the leadership epoch. Another replica may have been the leader between two epochs."""
+    """The number of times that this process has become the leader. Another replica may have led in between."""
     term: int | None = None
-    """The fencing token: the resource version of the write that began this epoch, greater than all earlier ones."""
+    """The fencing token: the Lease's resourceVersion when this process acquired it, greater than all earlier ones."""
     identity: str = ""
-    """This process's holder identity."""
+    """The `holderIdentity` that this process writes to its Lease."""
     holder: str = ""
     """The last known holder of the Lease."""
     shares: Shares | None = None
     """The shards that this process owns, by resource; `None` without sharding."""
     map: str | None = None
-    """The version of the shard map that `shares` comes from, to pass to `LeaseElector.gave_up`."""
+    """The resourceVersion of the Lease that stores the shard map, with which this replica acknowledges that map."""
     ring: ShardMap | None = None
-    """The shard map."""
+    """The current assignment of shards to replicas; `None` without sharding or without a valid shard map."""
     problem: str | None = None
-    """The reason why this process can't take part until an administrator acts, with the fix."""
+    """The reason why this process can't take part in the election until an administrator acts, with the fix."""
 
     @property
     def awaited(self) -> frozenset[int]:
@@ -91,7 +91,7 @@ class ElectionStatus:
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
 class Request:
-    """Describe a Lease request, which must be sent immediately and never retried."""
+    """Describe an API request for a Lease. It must be sent immediately and never retried."""
 
     verb: Literal["get", "create", "update", "delete"]
     name: str
@@ -101,25 +101,27 @@ class Request:
 
 
 class LeaseElector(Protocol):
-    """Decide an election without doing I/O. All times are in seconds on one monotonic clock."""
+    """Define a leader election state machine, which does no I/O. All times are seconds on one monotonic clock."""
 
     def tick(self, now: float, wall: datetime.datetime) -> Sequence[Request]:
-        """Return the requests to send now. `wall` is used only for the timestamps in the Leases."""
+        """
+        Return the Lease requests to send now. `wall` is the wall-clock time, used only for the Leases' timestamps.
+        """
 
     def due(self) -> float:
-        """Return when `tick` next has work if no input arrives, or `math.inf` for never."""
+        """Return the time at which `tick` must be called next, or `math.inf` if only a response or event needs it."""
 
     def on_response(self, request: Request, response: Raw | ApiError, now: float) -> None:
-        """Process the result of a request. An error with status 0 means that there was no response."""
+        """Process the response to a Lease request. An error with status 0 means that there was no response."""
 
     def listed(self, bodies: Sequence[Raw], now: float) -> None:
         """Process a complete list of the watched Leases."""
 
     def saw(self, type: str, body: Raw, now: float) -> None:
-        """Process a watch event: `ADDED`, `MODIFIED` or `DELETED`."""
+        """Process a watch event for a Lease: `ADDED`, `MODIFIED` or `DELETED`."""
 
     def on_watch_error(self, now: float) -> None:
-        """Record a watch failure. Until the next list, holders may renew their Leases unobserved."""
+        """Record that the Lease watch failed. Until the next list, other replicas may renew their Leases unobserved."""
 
     def request_read(self, now: float) -> None:
         """Schedule a read of the Lease, because there is no working watch."""
@@ -132,11 +134,13 @@ class LeaseElector(Protocol):
 
     def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
         """
-        Acknowledge a shard map. `keeps` are the shards that moved to another replica but still have active runs here.
+        Acknowledge version `map` of the shard map, which assigns shards to replicas.
+
+        `keeps` are the shards that moved to another replica but whose objects are still being reconciled here.
         """
 
     def leave(self) -> None:
         """Begin shutdown: keep renewing the Lease if this replica has it, but don't acquire it."""
 
     def release(self) -> None:
-        """Release the Lease after all runs have ended. The state becomes `STOPPED` when that is done."""
+        """Start releasing the Lease, once all reconciles have ended. The state then becomes `STOPPED`."""

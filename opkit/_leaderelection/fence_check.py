@@ -26,7 +26,7 @@ _PAUSE = 0.5
 
 async def refusal(cluster: ClusterApi, lease: str, namespace: str, *, timeout: float = 3.0) -> ApiError | None:
     """
-    Return the error with which the policy rejects this process, or `None` if it accepts its writes.
+    Return the error with which the fencing admission policy rejects this process's writes, or `None`.
 
     API servers learn of a new holder within milliseconds, so only a rejection that persists until the timeout counts.
     The result is also `None` if there is no policy, the server is unreachable, or the permission to create Leases is

@@ -32,7 +32,9 @@ _HOLDS = 'variables.holder.startsWith(variables.pod) && variables.holder.lastInd
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Fence:
-    """Describe which service account's writes require which Lease."""
+    """
+    Describe an admission policy that lets the operator's service account write only from a pod that holds a Lease.
+    """
 
     lease: str
     namespace: str
@@ -45,14 +47,14 @@ class Fence:
     @property
     def name(self) -> str:
         """
-        Return the name of the policy and its binding.
+        Return the name of the ValidatingAdmissionPolicy and its binding.
 
         The name is the same with and without sharding, so that a change of mode replaces the old policy.
         """
         return f"{_NAME}.{self.namespace}.{self.lease}"
 
     def bodies(self) -> list[Raw]:
-        """Return the manifests of the policy and its binding."""
+        """Return the manifests of the ValidatingAdmissionPolicy and its binding."""
         return [
             _object("ValidatingAdmissionPolicy", self.name, self._policy()),
             _object("ValidatingAdmissionPolicyBinding", self.name, self._binding()),
@@ -78,7 +80,11 @@ class Fence:
             ],
             "variables": [{"name": "pod", "expression": _POD}, {"name": "holder", "expression": _HOLDER}],
             "validations": [
-                _validation('variables.pod != ""', "the token is not bound to a pod, so its holder is not known"),
+                _validation(
+                    'variables.pod != ""',
+                    "the service account token is not bound to a pod, so the request can't be matched to a "
+                    "Lease holder",
+                ),
                 self._validation(),
             ],
         }
@@ -86,10 +92,11 @@ class Fence:
     def _validation(self) -> dict[str, str]:
         if not self.is_ring:
             return _validation(_HOLDS, f"this pod does not hold the Lease {self.namespace}/{self.lease}")
-        # The expression is evaluated for each Lease of the ring, and must be true for all.
+        # The expression is evaluated for each Lease of the sharded replicas, and must be true for all.
         other = f"params.metadata.name != {json.dumps(f'{self.lease}-')} + variables.pod"
         return _validation(
-            f'{other} || variables.holder != ""', f"this pod is not a member of the ring {self.namespace}/{self.lease}"
+            f'{other} || variables.holder != ""',
+            f"this pod is a sharded replica of {self.namespace}/{self.lease}, but does not hold its own Lease",
         )
 
     def _binding(self) -> dict[str, Any]:
@@ -105,7 +112,7 @@ class Fence:
 
 
 def is_refused(error: ApiError) -> bool:
-    """Return whether the fencing policy rejected a write, because the server saw another holder of the Lease."""
+    """Return whether the fencing admission policy rejected a write because the pod does not hold its Lease."""
     return isinstance(error, Forbidden) and f"ValidatingAdmissionPolicy '{_NAME}." in error.message
 
 

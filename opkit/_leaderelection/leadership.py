@@ -39,9 +39,9 @@ class Leadership:
     since: float | None = None
     """The seconds since the last change of `state`."""
     members: tuple[str, ...] = ()
-    """The identities of all replicas in the shard map, if sharding is enabled."""
+    """The identities of all replicas that share the objects, if sharding is enabled."""
     epoch: int | None = None
-    """The number of times that the shards have been assigned."""
+    """The sequence number of the current assignment of shards to replicas, which grows with each rebalance."""
     divided: int | None = None
     """The total number of shards."""
     slots: int | None = None
@@ -53,7 +53,7 @@ class Leadership:
 
     @classmethod
     def of(cls, mode: LeaderElectionMode, standing: ElectionStatus | None, now: float, since: float) -> Leadership:
-        """Build a snapshot from an election status at the time `now`."""
+        """Build a `Leadership` snapshot from the election status at the monotonic time `now`."""
         if standing is None:
             return cls(mode, ElectionState.STANDBY if mode is not LeaderElectionMode.NONE else ElectionState.LEADING)
         state, left = standing.state, standing.valid_until - now
@@ -73,7 +73,7 @@ class Leadership:
 
 
 def _ring(standing: ElectionStatus) -> dict[str, Any]:
-    """Return the fields that apply only to sharding."""
+    """Return the `Leadership` fields that apply only to sharded replicas, or nothing without a shard map."""
     map, shares = standing.ring, standing.shares
     if map is None or shares is None:
         return {}

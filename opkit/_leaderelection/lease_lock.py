@@ -1,7 +1,8 @@
 """
 Acquire and renew one Lease, and detect its loss.
 
-The only proof of ownership is finding our last written record unchanged. Our name in the Lease is not enough.
+A record is the holder and timestamps in the Lease's spec. The only proof of ownership is finding the record that we
+last wrote unchanged. Our name in the Lease is not enough.
 
     standby     The record is another holder's. We acquire the Lease when it is released, or when it has not
                 changed for its own duration, measured on our clock.
@@ -35,21 +36,21 @@ _UNANSWERED = 32
 
 
 class LeaseClaim:
-    """Track this process's writes to one Lease, and how long they allow it to work."""
+    """Track this process's writes to one Lease, and until when they make it the leader."""
 
     def __init__(self, times: Times) -> None:
         self.record: LeaseRecord | None = None
-        """Our last confirmed write, or `None` if we don't hold the Lease."""
+        """The Lease spec that this process last wrote successfully, or `None` if it does not hold the Lease."""
         self.valid_until = NEVER
-        """The time until which we may work."""
+        """The monotonic time until which this process may reconcile and write without another Lease renewal."""
         self.lease_end = NEVER
-        """The time from which another replica may work."""
+        """The monotonic time at which our Lease expires, so that another replica may become the leader."""
         self.vouched_until = NEVER
         """The time until which we may recreate our Lease if it was deleted. No other replica creates it earlier."""
         self.epoch = 0
         self._times = times
         self._unanswered: dict[LeaseRecord, float] = {}
-        """The unconfirmed writes that may still take effect, with their send times."""
+        """The Lease writes without a response, which may still take effect, with their send times."""
 
     def send(self, record: LeaseRecord, now: float) -> None:
         self._unanswered[record] = now
@@ -57,16 +58,16 @@ class LeaseClaim:
             del self._unanswered[next(iter(self._unanswered))]
 
     def sent(self, record: LeaseRecord) -> float | None:
-        """Return when we sent a record, or `None` if it is not one of our unconfirmed writes."""
+        """Return when this process sent a Lease write, or `None` if `record` is not one of its unconfirmed writes."""
         return self._unanswered.get(record)
 
     def stamps(self) -> set[str | None]:
-        """Return the renew times of our unconfirmed writes, which a new write must not reuse."""
+        """Return the `renewTime` values of our unconfirmed Lease writes, which a new write must not reuse."""
         return {record.renewed for record in self._unanswered}
 
     def confirm(self, record: LeaseRecord) -> None:
         """
-        Record that one of our Lease writes took effect, and drop the earlier unconfirmed writes, which no longer can.
+        Record that a Lease write of ours took effect. Older unconfirmed writes are dropped: they would now conflict.
         """
         sent = self._unanswered[record]
         self._unanswered = {other: when for other, when in self._unanswered.items() if when > sent}
@@ -105,7 +106,7 @@ Notes = Callable[[], Mapping[str, str | None]]
 
 
 class LeaseLock:
-    """Compete for one Lease on behalf of one process."""
+    """Acquire, renew and release one Lease for this process, as a state machine without I/O."""
 
     def __init__(
         self,
@@ -139,9 +140,9 @@ class LeaseLock:
         self._claim = LeaseClaim(times)
         self._term: int | None = None
         self._sending: tuple[Request, float, int | None] | None = None
-        """The request in flight, its send time, and the resource version that was known then."""
+        """The Lease request in flight, its send time, and the Lease's last known resourceVersion at that time."""
         self._next = NEVER
-        """The earliest time for the next request."""
+        """The earliest monotonic time at which to send the next request for the Lease."""
         self._must_read = self._must_renew = False
         self._refusals = 0
         self._is_releasing = self._is_over = False
@@ -262,20 +263,20 @@ class LeaseLock:
         return self._write(self._freed(wall) if self._is_releasing else self._renewed(wall, now), now)
 
     def request_read(self, now: float) -> None:
-        """Read the Lease on the next tick."""
+        """Schedule a GET request for the Lease, which the next call of `tick` returns."""
         self._must_read, self._next = True, min(self._next, now)
 
     def trust_absence(self, now: float) -> None:
-        """Allow a missing Lease to be created without the usual wait, because it is known to have had no holder."""
+        """Allow a missing Lease to be created at once, without waiting a lease duration, because it had no holder."""
         if self._claim.record is None and self._seen.body is None:
             self._seen.trust_absence(now)
 
     def renew_soon(self) -> None:
-        """Renew as soon as possible, to publish changed annotations."""
+        """Renew the Lease as soon as possible, to publish changed annotations."""
         self._must_renew, self._next = True, NEVER
 
     def _renewed(self, wall: datetime.datetime, now: float) -> LeaseRecord:
-        """Return our Lease record with a new renew time, or a new record if we are acquiring the Lease."""
+        """Return the holder record to write to the Lease: ours with a new `renewTime`, or a new one to acquire it."""
         before = self._claim.record or LeaseRecord(
             self.identity, acquired=stamp(wall), transitions=self._seen.record.transitions + 1
         )
@@ -288,7 +289,7 @@ class LeaseLock:
         return LeaseRecord("", self._stamp(wall), self._stamp(wall), self._seen.record.transitions, duration=1.0)
 
     def _stamp(self, wall: datetime.datetime) -> str:
-        """Return a timestamp, advanced by microseconds if needed to make this write unique."""
+        """Return a `renewTime` for a Lease write, advanced by microseconds if needed to make the write unique."""
         taken = self._claim.stamps() | {self._seen.record.renewed}
         while stamp(wall) in taken:
             wall += datetime.timedelta(microseconds=1)
@@ -308,10 +309,10 @@ class LeaseLock:
         return (request,)
 
     def serve(self, resources: Collection[str], now: float) -> None:
-        """Do nothing, because a single leader does not wait for its caches."""
+        """Ignore the cache sync, because a single leader acquires its Lease without waiting for its caches."""
 
     def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
-        """Do nothing, because a single leader has no shards."""
+        """Ignore the acknowledgement of a shard map, because a single leader has no shards."""
 
     def leave(self) -> None:
         self.may_take = False

@@ -1,4 +1,4 @@
-"""Read and write the Lease labels and annotations through which sharded replicas (a *ring*) communicate."""
+"""Read and write the Lease labels and annotations through which sharded replicas communicate."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from opkit._core.sharding import ShardLayout, parse_ranges, ranges
 from opkit._leaderelection.record import note_of
 
 RING = "opkit/ring"
-"""The label on all Leases of one group of sharded replicas."""
+"""The key of the label that is on all Leases of one sharded operator, with the election's Lease name as value."""
 
-# A member publishes its shard layout, its resources, the shard map that it has acknowledged, the lost shards that still
-# have active runs, its trigger address, and whether it is shutting down.
+# A replica publishes its shard layout, its resources, the shard map that it has acknowledged, the lost shards that it
+# is still reconciling, its trigger address, and whether it is shutting down.
 _LAYOUT, _SERVES, _SEEN, _KEEPS = "opkit/layout", "opkit/serves", "opkit/seen-map", "opkit/keeps"
 _ADDRESS, _LEAVING = "opkit/address", "opkit/leaving"
 
@@ -21,14 +21,14 @@ _LONGEST_LABEL = 63
 
 
 def labels(ring: str) -> dict[str, str]:
-    """Return the labels for the Leases of the sharded replicas in the group named `ring`."""
+    """Return the labels that mark the Leases of one operator's sharded replicas, given the election's Lease name."""
     if len(ring) > _LONGEST_LABEL:
         ring = f"{ring[:50]}-{hashlib.sha256(ring.encode()).hexdigest()[:12]}"
     return {RING: ring}
 
 
 def selector(ring: str) -> str:
-    """Return the label selector for the Leases of the sharded replicas in the group named `ring`."""
+    """Return the label selector for the Leases of one operator's sharded replicas, given the election's Lease name."""
     return ",".join(f"{key}={value}" for key, value in labels(ring).items())
 
 
@@ -77,7 +77,7 @@ def seen_map_of(body: Raw | None) -> str | None:
 
 
 def keeps_of(body: Raw | None) -> frozenset[int]:
-    """Return the shards that a replica has had to give up but in which it still has active runs, from its Lease."""
+    """Read from a replica's Lease the shards that were reassigned but whose objects it is still reconciling."""
     try:
         return parse_ranges(note_of(body, _KEEPS) or "")
     except ValueError:

@@ -21,7 +21,9 @@ _JOIN_TIMEOUT = 1.0
 
 
 class ElectionHost(Protocol):
-    """Give the operator's event loop access to the election's event loop."""
+    """
+    Let the operator schedule work in the event loop that runs the leader election, which may be in another thread.
+    """
 
     def submit(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
         """Run a coroutine in the election's loop. Call this in the operator's loop, which owns the returned future."""
@@ -35,7 +37,7 @@ class ElectionHost(Protocol):
         """
 
     def close(self) -> None:
-        """Stop the election's loop."""
+        """Stop the event loop that runs the leader election."""
 
 
 class SameLoop:
@@ -54,7 +56,7 @@ class SameLoop:
         return True
 
     def close(self) -> None:
-        """Do nothing, because the loop belongs to the operator."""
+        """Do nothing, because the election shares the operator's event loop, which must keep running."""
 
 
 class OwnThread:

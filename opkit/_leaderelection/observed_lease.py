@@ -21,7 +21,12 @@ class ObservedLease:
     """Track the last observed state of one Lease, and the time when it expires."""
 
     def __init__(self, times: Times, random: random.Random, place: str | None = None) -> None:
-        """Start observing. `place` is our pod UID and container name: a previous holder with the same value is dead."""
+        """
+        Start tracking a Lease.
+
+        `place` is our pod UID and container name. A holder with the same value is this container's previous process,
+        which has exited.
+        """
         self.body: Raw | None = None
         """The last observed Lease, or `None` if it does not exist."""
         self.record = LeaseRecord()
@@ -38,10 +43,14 @@ class ObservedLease:
         self._has_met = False
         """Whether the Lease was ever seen to exist."""
         self._is_spared = False
-        """Whether the holder has already been given extra time after an outage, since its last renewal."""
+        """
+        Whether the Lease's expiry was already postponed for an API server outage since the holder last renewed it.
+        """
 
     def is_older(self, body: Raw) -> bool:
-        """Return whether a body is stale. Responses and watch events can arrive out of order."""
+        """
+        Return whether a Lease is older than the last one observed. Responses and watch events can arrive out of order.
+        """
         version = version_of(body)
         return version is not None and self.version is not None and version < self.version
 
@@ -71,9 +80,10 @@ class ObservedLease:
 
     def _end_of_unseen(self, now: float) -> float:
         """
-        Return when a missing Lease may be created: after a full duration, because its holder may still be working.
+        Return when a missing Lease may be created: after a full lease duration, as its last holder may still be
+        working.
 
-        No resource version protects a create, so the Lease must be observed without gaps until then.
+        A create has no resourceVersion precondition, so the Lease must be observed without gaps until then.
         """
         return now + self._times.duration + _SPREAD * self._random.random()
 
@@ -82,7 +92,7 @@ class ObservedLease:
         self.is_seen, self.free_at = True, self._end_of_unseen(now)
 
     def trust_absence(self, now: float) -> None:
-        """Mark a missing Lease as free, because it is known to have had no holder."""
+        """Allow a missing Lease to be created immediately, because it is known to have had no holder."""
         self.free_at = now
 
     def lose_sight(self) -> None:
@@ -91,7 +101,7 @@ class ObservedLease:
 
     def regain_sight(self, now: float) -> None:
         """
-        Record that the API server responds again, and give the holder time for one renewal.
+        Record that the API server responds again, and postpone the Lease's expiry so that its holder can renew it.
 
         Otherwise every outage would change the leader. The extension is granted only once, or a flapping connection
         would keep a dead leader in place.

@@ -30,7 +30,7 @@ def _is_ring(lease: Raw, members: Sequence[Raw]) -> bool:
 
 
 def _holding(lease: Raw, now: datetime.datetime) -> dict[str, Any]:
-    """Describe the holder of one Lease. `silent` means that the Lease has expired."""
+    """Summarize the holder and age of one Lease. In the result, `silent` is true if the Lease has expired."""
     record = LeaseRecord.of(lease)
     age = _age(record.renewed, now)
     return {
@@ -95,7 +95,7 @@ def _members(
 
 
 def _handovers(lease: Raw, map: ShardMap, bodies: Mapping[str, Raw]) -> Iterator[dict[str, str]]:
-    """Describe the reassigned shards whose previous replica still has active runs in them."""
+    """Yield the shard handovers in progress: reassigned shards whose previous replica is still reconciling them."""
     for name, body in sorted(bodies.items()):
         for other, member in map.members.items():
             if other != name and (slots := member.slots & lease_metadata.keeps_of(body)):
@@ -108,7 +108,7 @@ def _pod(lease: Raw, member: str) -> str:
 
 def owner(lease: Raw, members: Sequence[Raw], resource: str, body: Raw) -> dict[str, Any]:
     """
-    Return an object's shard, the replica that owns it, and any previous replica that still has runs in that shard.
+    Return an object's shard, the replica that owns it, and any previous replica that is still reconciling that shard.
 
     `resource` is a name such as `webapps.example.com`. Raises `InvalidShardMap` if the map is invalid, or uses a custom
     shard key function.

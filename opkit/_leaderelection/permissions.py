@@ -16,14 +16,14 @@ NEEDED_TO_SHARE = (*NEEDED, "delete", "list", "watch")
 """The verbs that sharded replicas need on all Leases in the namespace."""
 
 WANTED = ("list", "watch")
-"""The recommended additional verbs. Without them, the Lease is polled."""
+"""The optional RBAC verbs that let a replica watch its Lease instead of polling it."""
 
 
 async def review(cluster: ClusterApi, name: str | None, namespace: str, needed: Sequence[str]) -> None:
     """
-    Check the permissions on one Lease, or without `name` on all Leases in the namespace.
+    Check the RBAC permissions on one Lease, or without `name` on all Leases in the namespace.
 
-    Raises `StartupError` with the rule to add if one is missing, or `ApiError` if the check itself fails.
+    Raises `StartupError` with the rule to add if a permission is missing, or `ApiError` if the check itself fails.
     """
     missing = [verb for verb in needed if not await _may(cluster, verb, name, namespace)]
     if missing:

@@ -14,20 +14,20 @@ _SUFFIX_BITS = 40
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class PodIdentity:
-    """Describe where a process runs."""
+    """Identify the pod and container in which this process runs, for leader election."""
 
     pod: str
     """The pod name, or the host name outside Kubernetes."""
     place: str | None = None
-    """The pod UID and container name. A Lease holder with the same value is this container's previous, dead process."""
+    """The pod UID and container name, by which a restarted container recognizes a Lease that it held before."""
     namespace: str | None = None
     address: str | None = None
-    """The address of this process's HTTP trigger endpoint, to which other replicas forward triggers."""
+    """The host and port of this process's HTTP endpoint for manual reconciles, to which other replicas forward them."""
 
     @classmethod
     def here(cls, environment: Mapping[str, str] = os.environ, port: int | None = None) -> PodIdentity:
         """
-        Return the identity of this process. `port` is its trigger port.
+        Return the identity of this process. `port` is that of its HTTP endpoint for manual reconciles.
 
         `POD_NAME`, `POD_NAMESPACE`, `POD_UID` and `POD_IP` come from the downward API. `CONTAINER_NAME` is a literal in
         the manifest.

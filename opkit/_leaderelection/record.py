@@ -15,7 +15,7 @@ PLACE = "opkit/holder"
 """The annotation with the holder's pod UID and container name."""
 
 MAP = "opkit/map"
-"""The annotation with the shard map. A Lease that has it is shared by all sharded replicas, and has no leader."""
+"""The annotation that stores the assignment of shards to replicas. No single leader acquires a Lease that has it."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class LeaseRecord:
 
     @classmethod
     def of(cls, body: Raw | None) -> LeaseRecord:
-        """Return the record of a Lease. A missing Lease has no holder."""
+        """Read the holder and timestamps from a Lease's spec. A missing Lease has no holder."""
         spec = (body or {}).get("spec") or {}
         return cls(
             holder=spec.get("holderIdentity") or "",
@@ -43,7 +43,7 @@ class LeaseRecord:
         )
 
     def put_into(self, body: Raw) -> Raw:
-        """Return a copy of a Lease with this record, keeping all other fields."""
+        """Return a copy of a Lease with this holder and these timestamps in its spec, keeping all other fields."""
         spec = {
             **(body.get("spec") or {}),
             "holderIdentity": self.holder,
@@ -56,7 +56,7 @@ class LeaseRecord:
 
 
 def stamp(moment: datetime.datetime) -> str:
-    """Format a timestamp as the API server does, so that it is returned unchanged."""
+    """Format a Lease timestamp exactly as the API server does, so that the server returns the same string."""
     return moment.astimezone(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 

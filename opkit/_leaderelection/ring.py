@@ -1,23 +1,24 @@
 """
-Divide shards among a *ring*: a group of replicas without a leader.
+Divide shards among an operator's replicas, without a leader. The code calls such a group of replicas a *ring*.
 
-Each member holds its own Lease, and one more Lease holds the shard map. Any member that finds the map outdated writes
-the next one, and the API server accepts one such write per version. All these Leases share a label and arrive in order
-through one watch, so a member that sees a map has seen everything that its writer saw.
+Each replica holds its own Lease, and one more Lease stores the shard map, which assigns shards to replicas. Any replica
+that finds the map outdated writes the next one, and the API server accepts one such write per resourceVersion. All
+these Leases share a label and arrive in order through one watch, so a replica that sees a map has also seen every Lease
+change that the map is based on.
 
 A shard changes owner in two steps:
 
-1. A new map reassigns it. The old owner starts no more runs in it, and publishes in its own Lease the map version that
-it has seen and the lost shards that still have active runs.
-2. The new owner waits until every member has acknowledged this exact map, and the shard has no active runs.
+1. A new map reassigns it. The old owner starts no more reconciles in it, and publishes in its own Lease the map version
+that it has seen and the lost shards that it is still reconciling.
+2. The new owner waits until every replica has acknowledged this exact map, and no reconcile is running in the shard.
 
-A member is removed from the map only after its Lease was cleared, by itself or, after expiry, by another member.
-Clearing the Lease makes the next renewal of a member that is still alive fail, so it learns that it has lost its
-shards. A missing Lease proves nothing. Old cleared Leases are deleted.
+A replica is removed from the map only after the holder of its Lease was cleared, by itself or, after expiry, by another
+replica. If the replica is still alive, its next renewal then fails, so it learns that it has lost its shards. A missing
+Lease does not prove that its replica is dead. Old cleared Leases are deleted.
 
-The last member to leave removes the map, which lets a single leader use the Lease of that name. If all members are
-killed at once, the map stays and a single leader waits, because it can't know that they are dead. Run `kubectl delete
-lease -l opkit/ring=NAME` in that case. A new ring recovers by itself.
+The last replica to stop removes the map, which lets a single leader use the Lease of that name. If all replicas are
+killed at once, the map stays and a single leader waits, because it can't know that they are dead. In that case, run
+`kubectl delete lease -l opkit/ring=NAME`. New sharded replicas recover without this step.
 """
 
 from __future__ import annotations
@@ -48,22 +49,24 @@ from opkit.errors import ApiError
 
 
 class Membership:
-    """Track the Leases of a group of sharded replicas (its members), in the order in which they were written."""
+    """Track the Leases of an operator's sharded replicas, and the Lease that assigns shards to those replicas."""
 
     def __init__(self, name: str, layout: ShardLayout, times: Times, random: random.Random) -> None:
         self.name = name
         self.members: dict[str, ObservedLease] = {}
-        """The members by Lease name, including those that appear only in the shard map."""
+        """The observed Lease of each replica by Lease name, including missing Leases that the shard map still lists."""
         self.lease = ObservedLease(times, random)
-        """The Lease that holds the shard map."""
+        """The Lease that stores the shard map, which assigns shards to replicas."""
         self.map: ShardMap | None = None
-        """The last valid shard map."""
+        """The last valid assignment of shards to replicas."""
         self.version: str | None = None
-        """The resource version of the map's Lease, which distinguishes maps with equal content."""
+        """
+        The resourceVersion of the Lease that stores the shard map. It distinguishes shard maps with equal content.
+        """
         self.is_usable = False
-        """Whether `map` is the current content of the shard map's Lease."""
+        """Whether the Lease that stores the shard map currently has a valid one, so that `map` is up to date."""
         self.unknown_format: str | None = None
-        """The reason why the map can't be read, if another version of opkit wrote it."""
+        """The reason why the shard map can't be read, if an incompatible version of opkit wrote it."""
         self._layout = layout
         self._times = times
         self._random = random
@@ -81,7 +84,7 @@ class Membership:
             observed.lose_sight()
 
     def see(self, name: str, body: Raw | None, now: float) -> bool:
-        """Record the current state of a Lease, and return whether the change may be more than a plain renewal."""
+        """Record the current state of a Lease, and return false if the change can't affect the assignment of shards."""
         if name == self.name:
             self._see_map(body, now)
             return True
@@ -121,13 +124,13 @@ class Membership:
             del self.members[name]
 
     def rank(self, name: str) -> int:
-        """Return a replica's position in name order. Writes that any replica could make are delayed by this rank."""
+        """
+        Return a replica's index among the live replicas sorted by name, which staggers their writes to shared Leases.
+        """
         return sum(other < name for other, seen in self.members.items() if seen.record.holder)
 
     def others(self, besides: str) -> list[ObservedLease]:
-        """
-        Return the Leases of the other replicas that may be alive: those with a holder, and those that are missing.
-        """
+        """Return the Leases of the other replicas that may be alive: Leases that have a holder or were deleted."""
         return [
             seen
             for other, seen in self.members.items()
@@ -135,12 +138,14 @@ class Membership:
         ]
 
     def has_acknowledged(self, name: str, member: ShardMember) -> bool:
-        """Return whether a replica has acknowledged the current shard map, and so starts no runs in shards it lost."""
+        """
+        Return whether a replica has acknowledged the current shard map, and so starts no reconciles in lost shards.
+        """
         seen = self.members[name]
         return seen.record.holder == member.process and lease_metadata.seen_map_of(seen.body) == self.version
 
     def kept(self, besides: str) -> frozenset[int]:
-        """Return the reassigned shards in which other replicas still have active runs."""
+        """Return the reassigned shards whose objects their previous replicas are still reconciling."""
         known = self.map.members if self.map is not None else {}
         return frozenset().union(
             *(lease_metadata.keeps_of(self.members[name].body) for name in known if name != besides)
@@ -167,7 +172,9 @@ class Membership:
         return members, leaving
 
     def is_for_others(self) -> bool:
-        """Return whether replicas with another shard count or shard key are active, so that this one must wait."""
+        """
+        Return whether live replicas use another shard count or shard key, so that this replica must wait for them.
+        """
         try:
             layout: str | None = str(read(note_of(self.lease.body, MAP) or "").layout)
         except UnknownFormat:
@@ -181,14 +188,15 @@ class Membership:
 
 
 RANK = 0.5
-"""The delay in seconds per position in name order. It usually lets one replica write before the next one tries."""
+"""Seconds between the replicas' turns to write a shared Lease, in name order, so that their writes rarely conflict."""
 
-# Batch joins for this many seconds after the last and after the first one, because each map costs every member a write.
+# Batch joins for this many seconds after the last and after the first one, because each map costs every replica a
+# write.
 _JOINS, _ALL_JOINS = 1.0, 5.0
 
 
 class ShardMapWriter:
-    """Write the next shard map when the current one no longer matches the live replicas."""
+    """Rewrite the assignment of shards to replicas (the shard map) when replicas join or leave."""
 
     def __init__(
         self,
@@ -200,7 +208,7 @@ class ShardMapWriter:
         random: random.Random,
     ) -> None:
         self.due = math.inf
-        """The time of the next request."""
+        """The monotonic time at which to next read or write the Lease that stores the shard map."""
         self._member = member
         self._namespace = namespace
         self._membership = membership
@@ -209,8 +217,7 @@ class ShardMapWriter:
         self._random = random
         self._misfit: object = None
         self._misfit_since = 0.0
-        # A Lease without a map lacks the ring's label, so the watch misses it. Read it, to wait only if it has a
-        # holder.
+        # A Lease without a shard map lacks the label that the watch selects. Read it, to wait only if it has a holder.
         self._must_read, self._is_foreign = True, False
 
     def evaluate(self, now: float) -> None:
@@ -244,7 +251,9 @@ class ShardMapWriter:
         return gone or any(name in before and before[name].slots for name in leaving)
 
     def write(self, now: float, *, may_write: bool) -> Request | None:
-        """Return the request that is due: a write of the next shard map, or a read of the Lease that stores it."""
+        """
+        Return the API request that writes the next shard map or reads its Lease, or `None` if this replica must wait.
+        """
         self.due = now + self._times.next_try(self._random)
         lease = self._membership.lease
         if (self._must_read and lease.body is None) or (self._is_foreign and now < lease.free_at):
@@ -263,7 +272,11 @@ class ShardMapWriter:
         return not self._membership.is_for_others()
 
     def erase(self) -> Request | None:
-        """Return a request that removes the shard map, if there is one, so that a single leader can use its Lease."""
+        """
+        Return the API request that removes the shard map from its Lease, so that a single leader can use the Lease.
+
+        Returns `None` if the Lease has no shard map.
+        """
         return self._put(None) if note_of(self._membership.lease.body, MAP) is not None else None
 
     def _put(self, text: str | None) -> Request:
@@ -307,14 +320,14 @@ class LeaseReaper:
         self, member: str, namespace: str, membership: Membership, times: Times, random: random.Random
     ) -> None:
         self.due = math.inf
-        """The time of the next check. Renewals only postpone the work, so this is never too late."""
+        """The earliest monotonic time at which another replica's Lease may have to be cleared or deleted."""
         self._member = member
         self._namespace = namespace
         self._membership = membership
         self._times = times
         self._random = random
         self._next: dict[str, float] = {}
-        """The earliest retry time for each Lease."""
+        """The earliest time at which to retry clearing or deleting each Lease, by Lease name."""
 
     def plan(self) -> None:
         """Recompute when the next Lease has to be cleared or deleted, after the set of replicas has changed."""
@@ -332,7 +345,7 @@ class LeaseReaper:
                 yield name, max(seen.free_at + _TOMBSTONE + stagger, self._next.get(name, NEVER))
 
     def hold(self, now: float, wall: datetime.datetime) -> list[Request]:
-        """Return the requests that clear expired Leases and delete long-cleared ones."""
+        """Return the API requests that clear the holder of expired Leases, and delete Leases cleared an hour ago."""
         found = [name for name, at in self._dues() if at <= now]
         for name in found:
             self._next[name] = math.inf
@@ -340,7 +353,7 @@ class LeaseReaper:
         return [self._reap(name, wall) for name in found]
 
     def on_response(self, name: str, now: float) -> None:
-        """Schedule a retry for a Lease after a request has ended, in case the watch shows that it had no effect."""
+        """Schedule another attempt to clear or delete a Lease, in case the request that just ended had no effect."""
         self._next[name] = now + self._times.next_try(self._random)
         self.plan()
 
@@ -378,7 +391,7 @@ class Ring:
         address: str | None = None,
     ) -> None:
         """
-        Create this replica's elector. `identify` must return a new holder identity on each call, one for each rejoin.
+        Set up one sharded replica. `identify` must return a new holder identity each time that the replica rejoins.
         """
         self.name = name
         self.member = f"{name}-{pod}"
@@ -401,24 +414,26 @@ class Ring:
         self._map_writer = ShardMapWriter(self.member, namespace, self._membership, layout, times, random)
         self._reaper = LeaseReaper(self.member, namespace, self._membership, times, random)
         self._version: str | None = None
-        """The version of the map that `_given` comes from."""
+        """The resourceVersion of the shard map that this replica last applied."""
         self._given: Shares = {}
-        """The shards that the map assigns to us."""
+        """The shards that the shard map assigns to this replica, by resource, including those not yet handed over."""
         self._held: Shares = {}
-        """The shards that we own: those assigned to us that their previous owners have released."""
+        """
+        The shards that this replica may reconcile, by resource: assigned to it and released by their previous owners.
+        """
         self._acted_on: str | None = None
-        """The version of the map that the operator has acknowledged."""
+        """The resourceVersion of the last shard map that this replica has acknowledged in its Lease."""
         self._keeps: frozenset[int] = frozenset()
         self._state = ElectionState.STANDBY
         self._known_as = self._lock.identity
         self._is_leaving = self._is_ready = self._is_sighted = False
         self._stops_at: float | None = None
-        """After releasing our Lease: the time until which we wait for other replicas that are also shutting down."""
+        """During shutdown, the time until which this replica waits for other replicas that are also shutting down."""
         self._is_over = False
         self._is_dirty = True
-        """Whether an input has arrived that requires a reevaluation."""
+        """Whether a watch event, response or acknowledgement has arrived that may change this replica's shards."""
         self._sending: set[Request] = set()
-        """The requests in flight for Leases other than our own."""
+        """The API requests in flight for the shard map's Lease and for the Leases of other replicas."""
 
     def listed(self, bodies: Sequence[Raw], now: float) -> None:
         self._lock.listed(bodies, now)
@@ -479,7 +494,7 @@ class Ring:
 
     def _may_take(self) -> bool:
         """
-        Return whether this replica may take its new shards, which needs every replica to have acknowledged the map.
+        Return whether this replica may start on its new shards: all replicas must have acknowledged the shard map.
         """
         map = self._membership.map
         if not self._membership.is_usable or map is None or self._acted_on != self._version:
@@ -501,7 +516,7 @@ class Ring:
 
     def _has_current_view(self) -> bool:
         """
-        Return whether our view of the other replicas is current, which requires a renewed Lease and a working watch.
+        Return whether this replica knows the current state of the others: its Lease is renewed and its watch works.
         """
         return self._state is ElectionState.LEADING and self._is_sighted
 
@@ -523,7 +538,7 @@ class Ring:
 
     def _end(self, now: float) -> Sequence[Request]:
         """
-        Remove the shard map if this is the last replica, because the map would block a single leader forever.
+        Remove the shard map from its Lease when the last replica stops, or a single leader could never use that Lease.
 
         If all replicas shut down at once, each still sees the others, so they wait briefly for each other.
         """
@@ -547,7 +562,7 @@ class Ring:
         self._lock.request_read(now)
 
     def serve(self, resources: Collection[str], now: float) -> None:
-        """Record which resources have synced caches, publish them in our Lease, and join the sharded replicas."""
+        """Publish in this replica's Lease which resources have synced caches, so that it can be assigned shards."""
         if self._serves != frozenset(resources):
             self._serves = frozenset(resources)
             self._lock.renew_soon()
@@ -566,7 +581,9 @@ class Ring:
 
     def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
         """
-        Acknowledge a shard map. `keeps` are the shards that moved to another replica but still have active runs here.
+        Acknowledge version `map` of the shard map in this replica's Lease.
+
+        `keeps` are the shards that moved to another replica but whose objects are still being reconciled here.
         """
         if map != self._version or (map == self._acted_on and self._keeps == frozenset(keeps)):
             return

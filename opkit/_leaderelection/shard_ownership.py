@@ -1,7 +1,7 @@
 """
 Determine whether this replica owns an object when sharding is enabled.
 
-Ownership is checked before the filters, and again when a run starts.
+Ownership is checked before an event is filtered, and again when a reconcile starts.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from opkit._leaderelection.elector import ElectionStatus
 from opkit._leaderelection.state import ElectionState
 
 Key = Callable[[str | None, str, str], str]
-"""A function from an object's namespace, name and UID to a shard key. Objects with equal keys stay together."""
+"""A function from an object's namespace, name and UID to a shard key. Objects with equal keys share a shard."""
 
 # The size of the shard lookup cache. Each event looks up its object several times.
 _REMEMBERED = 1 << 17
@@ -31,8 +31,8 @@ class Shards:
     Configure how objects are divided among replicas, in the leader election mode `SCOPED`.
 
     `by` is `"uid"`, `"namespace"`, or a function of namespace, name and UID that returns a string. Objects with the
-    same value stay on the same replica. `slots` is the number of shards, a power of two from 16 to 1024. Replicas with
-    different values never work at the same time: the new ones wait until the old ones have stopped.
+    same value stay on the same replica. `slots` is the number of shards, a power of two from 16 to 1024. Replicas that
+    differ in `by` or `slots` never work at the same time: the new ones wait until the old ones have stopped.
 
     ```python
     @opkit.startup()
@@ -81,10 +81,15 @@ class Scope(Protocol):
     """
 
     async def run(self, changed: Callable[[], None]) -> None:
-        """Maintain the assignment until cancelled. Call `changed` whenever the results of `owns` change."""
+        """
+        Keep track of which objects this replica owns, until cancelled. Call `changed` when the results of `owns`
+        change.
+        """
 
     def owns(self, body: Body) -> bool:
-        """Return whether this replica owns an object. It is called for every event and run, so it must be fast."""
+        """
+        Return whether this replica owns an object. It is called for every event and reconcile, so it must be fast.
+        """
 
     def until(self) -> float | None:
         """
@@ -96,12 +101,12 @@ class Scope(Protocol):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class OwnershipChange:
-    """Describe how the ownership of one kind's objects has changed."""
+    """Describe which objects of one kind this replica has gained or lost in a shard rebalance."""
 
     has_lost: bool
     """Whether some objects now belong to another replica."""
     is_new: Callable[[Raw], bool] | None
-    """A predicate for the newly owned objects, or `None` if there are none."""
+    """A function that returns whether this replica has just gained an object; `None` if it gained no objects."""
 
 
 class ShardOwnership(Protocol):
@@ -117,15 +122,17 @@ class ShardOwnership(Protocol):
         """Return the number of shards of a kind that this replica owns."""
 
     def follow(self, status: ElectionStatus) -> Callable[[str], OwnershipChange]:
-        """Apply an election status, and return a function that maps a kind to the change in its objects' ownership."""
+        """
+        Update the owned objects from an election status. Return a function that gives each kind's `OwnershipChange`.
+        """
 
 
 class Slots:
     """
-    Determine from the shard map which objects this replica owns.
+    Determine which objects this replica owns, by hashing them to shards and looking those up in the shard map.
 
-    A replica that caches only its own shards must list a new shard before working in it. `given` is the shards to list,
-    and `known` those that are synced.
+    A replica that caches only its own shards must list the objects of a new shard before it reconciles them. The
+    attribute `given` has the shards to list, and `known` the shards whose caches are synced.
     """
 
     def __init__(self, shards: Shards) -> None:
@@ -133,9 +140,11 @@ class Slots:
         self._held: Mapping[str, frozenset[int]] = {}
         self.slot = _slotting(shards)
         self.known: Mapping[str, frozenset[int]] | None = None
-        """The synced shards of each kind, or `None` if all objects are cached."""
+        """The shards of each kind whose objects are cached and synced, or `None` if all objects are cached."""
         self.given: Mapping[str, frozenset[int]] = {}
-        """The shards that this replica owns or is about to own. It is maintained only if `known` is set."""
+        """
+        The shards that this replica owns or is about to own. Updated only if the replica caches just its own shards.
+        """
 
     def has(self, kind: str, raw: Raw) -> bool:
         return self.slot(raw) in self._held.get(kind, _NOTHING)
@@ -160,9 +169,10 @@ class Slots:
 
 def _given(status: ElectionStatus) -> Mapping[str, frozenset[int]] | None:
     """
-    Return the shards that the map assigns to this replica, whether or not their previous owners have released them.
+    Return the shards that the shard map assigns to this replica, whether or not their previous owners have released
+    them.
 
-    Return `None` if this replica is not in the map. The replica is then joining or leaving, and keeps its caches.
+    Return `None` if this replica is not in the shard map. The replica is then joining or leaving, and keeps its caches.
     """
     ring = status.ring
     if ring is None:
@@ -174,17 +184,17 @@ def _given(status: ElectionStatus) -> Mapping[str, frozenset[int]] | None:
 
 
 class ScopeOwnership:
-    """Determine ownership from a user's `Scope`."""
+    """Determine which objects this replica owns by asking the user's `opkit.Scope`."""
 
     def __init__(self, scope: Scope) -> None:
         self._scope = scope
         self._is_held = False
         self._known: dict[str, bool] = {}
-        """The last result for each UID, to detect the objects that change owner."""
+        """The last result of `Scope.owns` for each UID, to detect the objects that change owner."""
 
     def has(self, kind: str, raw: Raw) -> bool:
         if len(self._known) >= _REMEMBERED:
-            self._known.clear()  # forgotten objects look new, which costs one extra run each
+            self._known.clear()  # forgotten objects look new, which costs one extra reconcile each
         self._known[identity(raw)] = found = self._is_held and bool(self._scope.owns(Body.of(raw)))
         return found
 

@@ -9,10 +9,10 @@ class ElectionState(enum.StrEnum):
     """Enumerate the states of a replica in an election."""
 
     STANDBY = "standby"
-    """Another replica is, or may become, the leader. No requests are queued."""
+    """Another replica is, or may become, the leader. This replica queues no reconciles."""
     LEADING = "leading"
-    """This replica starts runs and sends writes."""
+    """This replica is the leader: it reconciles objects and writes to the API server."""
     SUSPECT = "suspect"
-    """The renewal is overdue. Runs and writes are paused, but no other leader has been seen yet."""
+    """The Lease renewal is overdue. Reconciles and writes are paused, but no other leader has been seen yet."""
     STOPPED = "stopped"
     """This replica has released its Lease, and will not acquire it again."""
