@@ -51,9 +51,9 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 Seconds = float | datetime.timedelta
 ResourceWord = str | type[Object]
-"""One part of a resource name in a decorator, or a typed class."""
+"""A group, version or resource name passed to a decorator, or an `opkit.Object` subclass in place of all three."""
 ResourceName = ResourceWord | tuple[str, ...]
-"""A resource in an option: `"deployments"`, `("apps", "v1", "deployments")`, or a typed class."""
+"""A resource in a decorator option: `"deployments"`, `("apps", "v1", "deployments")`, or an `opkit.Object` subclass."""
 
 BodyFilter = Filter | Callable[[Body], object]
 UpdateFilter = Filter | Callable[[Body, Body], object]
@@ -63,8 +63,8 @@ DeleteFilter = Filter | Callable[[Body], object] | Callable[[Body, bool], object
 # Options of kopf's decorators, with their opkit equivalents.
 _KNOWN_ELSEWHERE = {
     "labels": "label_selector=",
-    "annotations": "generic= with a filter",
-    "field": "on_update= with a filter that compares the field",
+    "annotations": "the option generic=, with a filter function that checks the annotations",
+    "field": "the option on_update=, with a filter function that compares the field",
     "retries": "retry=opkit.Retry(attempts=...)",
     "backoff": "retry=opkit.Retry(initial=...)",
     "errors": "opkit.PermanentError for errors that should not be retried",
@@ -140,16 +140,16 @@ def reconcile(
     - `on_update`: a filter for updates, `(new, old)`.
     - `on_delete`: a filter for deletions, `(body)` or `(body, final_state_unknown)`.
     - `generic`: a filter for events of any kind, `(body)`.
-    - `when`: a condition on the object, checked before every run regardless of its trigger. While it is false, only
-      finalizers are called; a change that makes it true triggers a run.
+    - `when`: a condition on the object, checked before every reconcile regardless of its trigger. While it is false,
+      only finalizers are called; a change that makes it true triggers a reconcile.
     - `default_filters`: `False` disables the default filters, so that only your own filters apply to updates.
     - `strategy`: which updates the default filters accept.
     - `owns`: secondary resources with owner references to this one. Their events reconcile the owner.
-    - `retry`: the retry policy for failed runs.
-    - `timeout`: the time limit for one run, in seconds; `None` means no limit.
-    - `resync`: seconds after the last run until an unchanged object is reconciled again; `None` disables resync.
-    - `on_invalid`: a handler to call instead when the object fails validation against the function's types. It can
-      request `errors`.
+    - `retry`: the retry policy for failed reconciles.
+    - `timeout`: the time limit for one reconcile, in seconds; `None` means no limit.
+    - `resync`: seconds after the last reconcile until an unchanged object is reconciled again; `None` disables resync.
+    - `on_invalid`: a handler to call instead when the object fails validation against the function's types. It can take
+      the argument `errors`.
     - `registry`: the registry to use, for programs with more than one operator.
 
     ```python
@@ -277,7 +277,7 @@ def poll(
 @forgiving
 def startup(*, registry: Registry | None = None) -> Callable[[F], F]:
     """
-    Register a handler that is called once, before the first event.
+    Register a handler that is called once at startup, before any object is reconciled.
 
     The handler may change `settings`, which are frozen afterwards.
 
@@ -295,7 +295,7 @@ def startup(*, registry: Registry | None = None) -> Callable[[F], F]:
 @forgiving
 def shutdown(*, registry: Registry | None = None) -> Callable[[F], F]:
     """
-    Register a handler that is called once, after the last event.
+    Register a handler that is called once at shutdown, after reconciling has stopped.
 
     - `registry`: the registry to use.
 
@@ -360,9 +360,9 @@ def rbac(
     """
     Declare an RBAC permission that handlers need, for `opkit generate rbac`.
 
-    Pass the plural of a resource, optionally with a subresource, or a typed class. Call it on its own or use it as a
-    decorator, which leaves the handler unchanged. Permissions for reconciled, owned and watched resources are added
-    automatically.
+    Pass the plural of a resource, optionally with a subresource, or an `opkit.Object` subclass. Call it on its own or
+    use it as a decorator, which leaves the handler unchanged. Permissions for reconciled, owned and watched resources
+    are added automatically.
 
     - `verbs`: the verbs to allow, as in `["get", "list"]`.
     - `group`: the API group (default: the core group).
@@ -381,7 +381,9 @@ def rbac(
 
 
 def event_filter(kind: FilterKind) -> Callable[..., Callable[[F], F]]:
-    """Return the decorator form of `opkit.filter.add`, `.update`, `.delete` or `.generic`, which takes a resource."""
+    """
+    Build the decorator `opkit.filter.add`, `.update`, `.delete` or `.generic` that registers a filter for a resource.
+    """
 
     def declare(
         *resource: ResourceWord, controller: str | None = None, registry: Registry | None = None
@@ -394,7 +396,7 @@ def event_filter(kind: FilterKind) -> Callable[..., Callable[[F], F]]:
 
 def _declaring(form: type[Declaration], given: dict[str, Any], **fixed: Any) -> Callable[[F], F]:
     """
-    Return a decorator that records its function as a declaration of type `form`.
+    Return a decorator that adds the decorated function to the registry, as a `Declaration` of the class `form`.
 
     `given` is the public decorator's `locals()`, so that each option is listed only in its signature.
     """

@@ -1,4 +1,4 @@
-"""Store declarations in order, and compile them on request."""
+"""Store an operator's decorated handlers in order, and compile them into a `Plan`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from opkit._registry.plan.plan import Plan
 
 class Registry:
     """
-    Collect the declarations of one operator.
+    Collect the handlers, filters and resource classes of one operator.
 
     Decorators use the process-wide default registry unless you pass `registry=`.
 
@@ -35,7 +35,7 @@ class Registry:
 
     @property
     def declarations(self) -> tuple[Declaration, ...]:
-        """Return all declarations, in order."""
+        """Return the recorded decorator calls, in the order in which they were made."""
         return tuple(self._declarations)
 
     @property
@@ -44,7 +44,7 @@ class Registry:
         return tuple(self._mistakes)
 
     def add(self, declaration: Declaration) -> None:
-        """Add a declaration without validating it."""
+        """Record a decorator call without validating it."""
         self._declarations.append(declaration)
 
     def add_mistake(self, mistake: Mistake) -> None:
@@ -53,9 +53,9 @@ class Registry:
 
     def compile(self, settings: Settings | None = None) -> Plan:
         """
-        Compile all declarations into a plan.
+        Validate the registered handlers and compile them into a `Plan`.
 
-        Raises `RegistrationError` with all problems. It can be called again, also after adding declarations.
+        Raises `RegistrationError` with all problems. The method can be called again after more handlers are registered.
         """
         return compile_plan(self.declarations, self.mistakes, settings)
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 
 class ArgumentGroup(enum.Enum):
-    """Classify an argument, which determines the handlers that can request it."""
+    """Group handler arguments by topic. The group determines which types of handlers can request an argument."""
 
     OBJECT = "the object"
     OPERATOR = "the operator"
@@ -24,7 +24,7 @@ class ArgumentGroup(enum.Enum):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Argument:
-    """Describe one handler argument. `type` is the annotation to use for it."""
+    """Describe an argument that handlers can request by name. `type` is the annotation to use for it."""
 
     name: str
     type: str
@@ -73,16 +73,26 @@ _ALL = (
     Argument(
         "patch",
         "opkit.Patch",
-        "Changes to write to the object after the run: `patch.spec`, `patch.status`, "
+        "Changes to write to the object after the handler ends: `patch.spec`, `patch.status`, "
         "`patch.metadata`. Sent as a merge patch, even after a failure, unless it would change nothing.",
         ArgumentGroup.RUN,
     ),
-    Argument("attempt", "int", "1 for the first run, plus one for each consecutive failure.", ArgumentGroup.RUN),
-    Argument("retry", "int", "`attempt - 1`, for handlers written for kopf.", ArgumentGroup.RUN),
+    Argument(
+        "attempt",
+        "int",
+        "The attempt number: 1, plus the number of consecutive failed reconciles of the object.",
+        ArgumentGroup.RUN,
+    ),
+    Argument(
+        "retry",
+        "int",
+        "The number of retries so far (`attempt - 1`), for handlers written for kopf.",
+        ArgumentGroup.RUN,
+    ),
     Argument(
         "trigger",
         "frozenset[opkit.Trigger]",
-        "What triggered the run. For logs only: a level-triggered handler must not depend on it.",
+        "The causes of this reconcile. For logs only: a level-triggered handler must not depend on them.",
         ArgumentGroup.RUN,
     ),
     Argument(
@@ -101,35 +111,36 @@ _ALL = (
     Argument(
         "requeue",
         "opkit.Requeue",
-        "`requeue(after=60)` requests another run of this object, or of the object "
-        "with the given `name`; it returns whether the request was accepted.",
+        "`requeue(after=60)` queues another reconcile of this object, or of the object with the given "
+        "`name`, and returns whether it was accepted.",
         ArgumentGroup.RUN,
     ),
     Argument(
         "event",
         "opkit.Event",
-        '`event(reason, message, type="Normal")` posts a Kubernetes Event about the '
-        "object. It never waits for the server and never fails the run.",
+        '`event(reason, message, type="Normal")` posts a Kubernetes Event about the object. It never '
+        "waits for the server and never fails the reconcile.",
         ArgumentGroup.RUN,
     ),
     Argument(
         "conditions",
         "opkit.Conditions",
         'The conditions in the status of the object: `conditions.set("Ready", True, "AllReplicasReady", '
-        '"2 of 2 replicas are ready")`, `get`, `is_true`, `remove`. Sent after the run, with `patch`.',
+        '"2 of 2 replicas are ready")`, `get`, `is_true`, `remove`. Changes are sent with `patch` after '
+        "the handler ends.",
         ArgumentGroup.RUN,
     ),
     Argument(
         "secondary",
         "Callable[[str], list[opkit.Body]]",
-        '`secondary("deployments")` returns copies of the '
-        "secondary objects of this object, including the operator's own writes; with a typed class, its "
-        "objects. Raises `opkit.NotSynced` until the resource has been listed.",
+        '`secondary("deployments")` returns copies of the cached Deployments that this object owns or is '
+        "mapped to, including the operator's own writes. Given an `opkit.Object` subclass, it returns "
+        "instances of that class. Raises `opkit.NotSynced` until the resource has been listed.",
         ArgumentGroup.RUN,
     ),
     Argument(
         "cluster",
-        "opkit.Cluster, or opkit.BlockingCluster in a plain def",
+        "opkit.Cluster, or opkit.BlockingCluster in a synchronous handler",
         "The API client: `get`, `list`, `create`, `apply`, `patch`, `patch_status`, `replace`, `delete`, "
         "`attach_finalizer`, `detach_finalizer`.",
         ArgumentGroup.API,
@@ -137,14 +148,15 @@ _ALL = (
     Argument(
         "stopping",
         "opkit.Stopping",
-        "Becomes true when the function should end early: on shutdown, a timeout or "
-        "lost leadership. A plain `def` can't be cancelled, so it should check this or wait on it.",
+        "Becomes true when the handler should end early: on shutdown, a timeout or lost leadership. A "
+        "synchronous handler can't be cancelled, so it should check this flag or wait on it.",
         ArgumentGroup.API,
     ),
     Argument(
         "memo",
         "opkit.Memo",
-        "In-memory storage for your own values, one per object. It starts as a copy of the operator's memo.",
+        "In-memory storage for your own values, one per object. It starts as a copy of the `memo` that "
+        "startup handlers receive.",
         ArgumentGroup.OPERATOR,
     ),
     Argument(
@@ -153,7 +165,12 @@ _ALL = (
         "A logger whose lines name the object and the controller.",
         ArgumentGroup.OPERATOR,
     ),
-    Argument("settings", "opkit.Settings", "The settings; startup handlers may change them.", ArgumentGroup.OPERATOR),
+    Argument(
+        "settings",
+        "opkit.Settings",
+        "The operator's settings; startup handlers may change them.",
+        ArgumentGroup.OPERATOR,
+    ),
     Argument(
         "reason",
         "opkit.DeleteReason",
@@ -163,7 +180,8 @@ _ALL = (
     Argument(
         "errors",
         "tuple[tuple[str, str], ...]",
-        "The validation errors for the reconcile handler's types, as pairs of path and message.",
+        "The errors from validating the object against the reconcile handler's models, as pairs of field "
+        "path and message.",
         ArgumentGroup.INVALID,
     ),
 )

@@ -25,11 +25,13 @@ _OVERRIDE_SAME_TYPE: dict[str, type] = {"now": datetime.datetime, "term": int, "
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Kept:
-    """Name the arguments that opkit must not pass to a function, even through `**kwargs`."""
+    """
+    List the handler parameters that keep the user's own value, so opkit must not pass them, even through `**kwargs`.
+    """
 
     always: frozenset[str]
     without_value: frozenset[str]
-    """The arguments that keep their default when opkit's value is `None`."""
+    """The parameters that keep their default only when the value that opkit would pass is `None`."""
 
 
 def kept_arguments(function: Callable[..., Any]) -> Kept:
@@ -44,7 +46,7 @@ def kept_arguments(function: Callable[..., Any]) -> Kept:
 
 
 def keeps_default(parameter: inspect.Parameter) -> bool:
-    """Return whether a parameter keeps its default even if opkit has a value of that name."""
+    """Return whether a handler parameter keeps its default, even if opkit offers a handler argument of that name."""
     name, default = parameter.name, parameter.default
     if default is parameter.empty or name in _OVERRIDE_ANY_DEFAULT:
         return False

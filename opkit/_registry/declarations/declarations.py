@@ -57,7 +57,7 @@ class Activity(enum.StrEnum):
 
 
 class FromSettings(enum.Enum):
-    """Mark a decorator option that falls back to the settings, for options where `None` means "disabled"."""
+    """Provide the default that means "use the settings", for decorator options where `None` means "disabled"."""
 
     FROM_SETTINGS = "from settings"
 
@@ -67,14 +67,14 @@ FROM_SETTINGS: Final = FromSettings.FROM_SETTINGS
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class Declaration:
-    """Record one decorated function."""
+    """Record one use of an opkit decorator: the decorated function, the options and the source location."""
 
     function: Any
     place: SourceLocation
     options: Mapping[str, Any] = dataclasses.field(default_factory=dict)
     """The decorator's options, unvalidated and including defaults. They can also be read as attributes."""
     local: Mapping[str, Any] = dataclasses.field(default_factory=dict, repr=False)
-    """The local variables of the enclosing function, if any, which annotations may refer to."""
+    """The local variables where the decorator was called, for evaluating the handler's string annotations."""
 
     def __getattr__(self, name: str) -> Any:
         try:
@@ -95,7 +95,7 @@ class ReconcileDeclaration(ResourceDeclaration):
 
 
 class ClassDeclaration(ResourceDeclaration):
-    """Record a typed class, which is stored in `function`."""
+    """Record an `opkit.Object` subclass decorated with `@opkit.resource`. The field `function` holds the class."""
 
 
 class DeleteDeclaration(ResourceDeclaration):
@@ -107,7 +107,7 @@ class FinalizerDeclaration(ResourceDeclaration):
 
 
 class SecondaryDeclaration(ResourceDeclaration):
-    """Record a mapper from secondary objects to primary objects."""
+    """Record an `@opkit.secondary` function, which maps a related object to the primary objects to reconcile."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)

@@ -32,9 +32,10 @@ _CLIENTS = {
 
 def client_library(annotation: Any) -> tuple[str | None, str | None]:
     """
-    Return a pair: the client library that an annotation requests, or `None`; and an error message, or `None`.
+    Return the client library that a parameter's annotation requests and an error message; either may be `None`.
 
-    The library is `"kubernetes"` or `"pykube"`. It is an error to name any class of these libraries but their client.
+    The library is `"kubernetes"` or `"pykube"`. Naming any class of these libraries other than its client class is an
+    error.
     """
     for choice in _choices(annotation):
         if isinstance(choice, str):
@@ -81,7 +82,7 @@ def _choices(annotation: Any) -> list[Any]:
 
 
 def _of_text(text: str) -> tuple[str, str]:
-    """Guess the library and class from a dotted name."""
+    """Guess the client library and the class name from a string annotation such as `pykube.HTTPClient`."""
     first, _, name = text.strip("'\"").rpartition(".")
     for library, (wanted, _) in _CLIENTS.items():
         if first.partition(".")[0] == library or name == wanted:
@@ -99,33 +100,34 @@ _PLAIN = frozenset({"body", "meta", "labels", "annotations"})
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class TypedArgument:
-    """Describe how a typed parameter is read from the object."""
+    """Describe a handler parameter that receives the object, or a field such as `spec`, as a validated model."""
 
     parameter: str
     part: str
-    """The top-level field that the parameter receives; empty for the whole object."""
+    """The object's top-level field that the parameter receives, such as `spec`; empty for the whole object."""
     type: Any
-    """The type to validate the value as."""
+    """The model class that the parameter's value is validated against."""
     cls: type[Object] | None = None
-    """The typed class that the field belongs to, if known."""
+    """The `opkit.Object` subclass that declares the field, if known."""
     may_lack: bool = False
-    """Whether the parameter receives `None` if validation fails."""
+    """Whether the handler parameter receives `None` if the object fails validation."""
     takes_none: bool = False
-    """Whether the annotation allows `None`."""
+    """Whether the handler parameter's annotation allows `None`."""
 
 
 class AnnotationError(ValueError):
-    """Report an unsupported annotation. The caller prefixes the message with `handler() has the parameter 'x' `."""
+    """Report an unsupported annotation on a handler parameter. The message follows the handler and parameter names."""
 
 
 def typed_argument(
     parameter: str, annotation: Any, cls: type[Object] | None, *, is_known: bool, is_lenient: bool
 ) -> TypedArgument | None:
     """
-    Interpret a parameter's annotation. Returns `None` if it is not a model, and raises `AnnotationError` if invalid.
+    Return how to fill a handler parameter that is annotated with a model, or `None` for other annotations.
 
-    `cls` is the typed class that names the resource, if any. `is_known` means that the parameter is a built-in argument
-    or has a default. `is_lenient` means that the handler is also called for objects that fail validation.
+    `cls` is the `opkit.Object` subclass that names the resource, if any. `is_known` means that the parameter is a
+    built-in argument or has a default. `is_lenient` means that the handler is also called for objects that fail
+    validation. Raises `AnnotationError` for an unsupported annotation.
     """
     wanted, has_none = _without_none(annotation)
     if cls is None and is_model(wanted) and issubclass(wanted, dict):
@@ -158,7 +160,9 @@ def typed_argument(
 
 
 def joined(found: Iterable[TypedArgument]) -> tuple[TypedArgument, ...]:
-    """Link typed `spec` and `status` parameters to the class of a whole-object parameter, so that they share values."""
+    """
+    Link a handler's typed `spec` and `status` parameters to its `opkit.Object` parameter, so that they share values.
+    """
     found = tuple(found)
     wholes = [one.type for one in found if not one.part]
     return tuple(
@@ -176,19 +180,19 @@ def _can_validate(parameter: str, typed_dict: type) -> bool:
 
         adapter(typed_dict)
     except (ImportError, TypeError) as error:
-        why = "install pydantic to validate it" if isinstance(error, ImportError) else error
+        why = "install pydantic to validate the parameter" if isinstance(error, ImportError) else error
         logger.warning("`%s: %s` receives the plain dict, without validation: %s", parameter, typed_dict.__name__, why)
         return False
     return True
 
 
 def _part(parameter: str, cls: type[Object] | None) -> str | None:
-    """Return the top-level field that a parameter is named after, or `None`."""
+    """Return the object's top-level field, such as `spec`, that a handler parameter is named after, or `None`."""
     return parameter if parameter in _PARTS or (cls is not None and parameter in cls.__opkit_parts__) else None
 
 
 def _is_for(wanted: Any, cls: type[Object], part: str) -> bool:
-    """Return whether a parameter's annotation equals the typed class's annotation for the field `part`."""
+    """Return whether a parameter's annotation equals that of the field `part` in the `opkit.Object` subclass."""
     if part not in cls.__opkit_parts__:
         return False
     try:
@@ -199,7 +203,7 @@ def _is_for(wanted: Any, cls: type[Object], part: str) -> bool:
 
 def _reject_other_model(wanted: Any, cls: type[Object], part: str) -> None:
     """
-    Raise `AnnotationError` if a parameter's model differs from the one that the typed class declares for that field.
+    Raise `AnnotationError` if a parameter's model differs from the model of that field in the `opkit.Object` subclass.
 
     An annotation that is not a model is allowed, and receives the plain dict.
     """
@@ -227,8 +231,8 @@ _EDGE_TRIGGERED = frozenset({"old", "new", "diff", "type"})
 # Argument names from kopf and other frameworks, with a hint for each.
 _KNOWN_ELSEWHERE = {
     "param": "handlers take no custom parameters: use functools.partial, or a parameter with a default",
-    "started": "'attempt' counts the attempts, and times can be kept in the status",
-    "runtime": "'attempt' counts the attempts, and timeout= limits how long one takes",
+    "started": "opkit passes no start time: use 'attempt' to count attempts, or store the time in the status",
+    "runtime": "opkit passes no elapsed time: use 'attempt' to count attempts, or timeout= to limit their duration",
     "dryrun": "opkit has no admission handlers, so there are no dry runs",
     "operation": "handlers get the current object, not an operation, and opkit has no admission handlers",
     "warnings": "opkit has no admission handlers",
@@ -263,7 +267,7 @@ class ObjectNames:
     """
     List the parameter names that plausibly mean the handled object, such as `webapp` for `webapps`.
 
-    `shown` is the name to suggest in messages. `cls` is the typed class that names the resource, if any.
+    `shown` is the name to suggest in messages. `cls` is the `opkit.Object` subclass that names the resource, if any.
     """
 
     resource: str
@@ -276,7 +280,7 @@ class ObjectNames:
 
 
 class HandlerRole(enum.Enum):
-    """Name the role of a handler. The value is used in error messages."""
+    """Enumerate the types of handlers, such as reconcile and finalizer. The value is used in error messages."""
 
     RECONCILE = "reconcile handler"
     INVALID = "handler for invalid objects"
@@ -289,22 +293,22 @@ class HandlerRole(enum.Enum):
 
     @property
     def known(self) -> frozenset[str]:
-        """Return the names of the arguments that are available in this role."""
+        """Return the names of the arguments that this type of handler can request."""
         return _KNOWN[self]
 
     @property
     def has_object(self) -> bool:
-        """Return whether the handler is called for an object."""
+        """Return whether this type of handler is called for a Kubernetes object."""
         return self not in (HandlerRole.POLL, HandlerRole.ACTIVITY)
 
     @property
     def is_lenient(self) -> bool:
-        """Return whether the handler is also called for objects that fail validation."""
+        """Return whether this type of handler is also called for objects that fail validation against its models."""
         return self is not HandlerRole.RECONCILE
 
     @property
     def has_clients(self) -> bool:
-        """Return whether this role can request third-party clients. Mappers and operator-level handlers can't."""
+        """Return whether this type of handler can request a `kubernetes` or `pykube` client."""
         return self not in (HandlerRole.SECONDARY, HandlerRole.ACTIVITY)
 
 
@@ -347,7 +351,8 @@ def read_signature(
     Inspect a handler's signature and collect its problems.
 
     One required parameter with an unknown name receives the object. A warning is logged if that name looks like a
-    mistake and is not in `words`. `local` holds the variables of the enclosing function, if any.
+    mistake and is not one of the resource's names in `words`. `local` holds the variables of the enclosing function, if
+    any.
     """
     if not callable(function):
         return Signature(problems=(f"{function!r} is not a function",))
@@ -359,7 +364,12 @@ def read_signature(
         problems.append(f"{name}() is async; a {role.value} is called for each event and must be synchronous")
     parameters = parameters_of(function)
     if parameters is None:
-        return Signature(problems=(*problems, f"the parameters of {name}() can't be read; wrap it in a def"))
+        return Signature(
+            problems=(
+                *problems,
+                f"the parameters of {name}() can't be inspected; wrap it in a function that has explicit parameters",
+            )
+        )
     reading = _SignatureReader(function, role, words, local)
     for parameter in parameters:
         reading.take(parameter)
@@ -436,7 +446,7 @@ def source_of(function: Any) -> tuple[str, int] | None:
 
 
 def _form(function: Any) -> str | None:
-    """Describe a callable that is a class or a generator, or return `None` for an ordinary function."""
+    """Return `"a class"` or `"a generator"` for a callable that is one, or `None` for an ordinary function."""
     plain = _plain(function)
     if inspect.isclass(plain):
         return "a class"
@@ -446,7 +456,7 @@ def _form(function: Any) -> str | None:
 
 
 class _SignatureReader:
-    """Inspect one signature, a parameter at a time."""
+    """Inspect a handler's parameters one at a time, collecting the requested arguments and any problems."""
 
     def __init__(self, function: Any, role: HandlerRole, words: ObjectNames | None, local: Mapping[str, Any]) -> None:
         self.function = function
@@ -475,7 +485,7 @@ class _SignatureReader:
             self._take_name(parameter)
 
     def _take_annotation(self, parameter: inspect.Parameter) -> bool:
-        """Handle a parameter by its annotation, and return whether the annotation was recognized."""
+        """Record a parameter that is annotated with a model or a client class, and return whether it is one."""
         if parameter.annotation is parameter.empty:
             return False
         annotation = evaluated(parameter.annotation, [*_layers(self.function)][-1], self.local)
@@ -554,7 +564,7 @@ class _SignatureReader:
         return self.problems
 
     def _check_object_name(self, name: str, words: ObjectNames) -> None:
-        """Warn about a parameter that receives the object, but is probably meant for something else."""
+        """Warn if a parameter would receive the Kubernetes object although its name suggests another purpose."""
         if name in words:
             return
         advice = self._advice(name)

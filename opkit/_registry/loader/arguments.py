@@ -42,7 +42,7 @@ def load(paths: Iterable[str | os.PathLike[str]], modules: Iterable[str] = ()) -
 
 
 def left_to_kopf() -> str | None:
-    """Return a one-line hint if the last `load` registered kopf handlers."""
+    """Return a one-line hint if the loaded handler files registered kopf handlers, which opkit does not run."""
     return kopf_handlers.hint(_last.modules.values()) if _last is not None else None
 
 
@@ -52,7 +52,9 @@ def loaded_files() -> list[str]:
 
 
 def forget_last() -> None:
-    """Remove the modules and directories of the last `load` from `sys.modules` and `sys.path`."""
+    """
+    Undo the last call of `load`: remove the handler modules from `sys.modules` and their directories from `sys.path`.
+    """
     global _last
     if _last is not None:
         _last.drop()

@@ -76,7 +76,7 @@ def _with_line(what: str, line: str | None) -> str:
 
 
 def _user_frames(error: BaseException) -> list[tuple[str, int]]:
-    """Return the user's lines in a traceback, innermost last."""
+    """Return the file and line number of each traceback frame in the user's code, innermost last."""
     frames = [(one.filename, one.lineno or 0) for one in traceback.extract_tb(error.__traceback__)]
     frames = [(file, line) for file, line in frames if not file.startswith(("<", OURS))]
     # If the handlers are an installed package, their frames look like library frames, so keep all of them.

@@ -50,7 +50,7 @@ def _imported(module: ModuleType) -> Iterator[str]:
 
 
 def declared_by(modules: Collection[ModuleType]) -> Registry:
-    """Return a registry with the declarations of these modules. If a module ran twice, the last execution is used."""
+    """Return a registry of the handlers that these modules declared. For a reloaded module, the last import counts."""
     registry, files = Registry(), {file_of(module) for module in modules}
     declarations = [one for one in default_registry().declarations if _is_of(one, modules, files)]
     latest = {_statement(one): _code(one) for one in declarations}
@@ -72,7 +72,7 @@ def _is_of(declaration: Declaration, modules: Collection[ModuleType], files: Col
 
 
 def _statement(declaration: Declaration) -> object:
-    """Return a key that is equal for two executions of one decorator statement."""
+    """Return a key that identifies a decorator in the source, so that it stays equal when its module is reloaded."""
     return type(declaration), declaration.place, getattr(declaration.function, "__qualname__", None)
 
 

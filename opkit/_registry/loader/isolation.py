@@ -1,8 +1,8 @@
 """
-Isolate each set of handler modules that is imported together (a `Load`) from other such sets.
+Keep separately loaded sets of handler modules from seeing each other in `sys.modules`. A `Load` is one such set.
 
-Modules of the same name in other directories are hidden too. Library modules are never replaced, and modules already
-imported from the same directory are reused.
+User modules of the same name in other directories are hidden too. Library modules are never replaced, and modules
+already imported from the same directory are reused.
 """
 
 from __future__ import annotations
@@ -38,7 +38,9 @@ class Load:
 
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
-        """Hide the modules of every other `Load` within the block, and add the block's imports to this one."""
+        """
+        Hide all other sets of handler modules within a `with` block, and add the modules that it imports to this set.
+        """
         others = list(_shown)
         _show([self])
         before = dict(sys.modules)
@@ -62,10 +64,10 @@ class Load:
 
     def take_since(self, before: Mapping[str, ModuleType], declaring: Collection[str | None] = ()) -> None:
         """
-        Add to `modules` those imported since `before`, a snapshot of `sys.modules`.
+        Add the handler modules imported since `before`, a snapshot of `sys.modules`, to this set of modules.
 
-        This covers user modules, requested packages and the files in `declaring`. They must be executed again the next
-        time that handlers are loaded, or their decorators would register nothing.
+        That covers user modules, requested packages and the files in `declaring`. These modules must be executed again
+        the next time that handlers are loaded, or their decorators would register nothing.
         """
         for name, module in list(sys.modules.items()):
             if before.get(name) is not module and (
@@ -128,7 +130,7 @@ def import_library(name: str) -> None:
 
 
 def _show(loads: Sequence[Load]) -> None:
-    """Put the modules of exactly these `Load` objects into `sys.modules`. For duplicate names, the last one wins."""
+    """Make exactly these sets of handler modules visible in `sys.modules`. For duplicate names, the last set wins."""
     if loads != _shown:
         for load in reversed(_shown):
             load._leave()
@@ -156,7 +158,7 @@ def take_out(name: str, module: ModuleType) -> None:
 
 
 def shadowing_modules(folder: Path) -> dict[str, ModuleType]:
-    """Return the user modules from other directories that would shadow an entry of this directory."""
+    """Return the imported user modules from other directories that would shadow a module in this directory."""
     files = os.listdir(folder) if folder.is_dir() else ()
     names = {name.removesuffix(".py") for name in files} & sys.modules.keys() - {"__main__", "conftest"}
     tops = {name for name in names if is_own(sys.modules[name]) and not lies_in(sys.modules[name], folder)}

@@ -22,7 +22,7 @@ def files_of(paths: Iterable[str | os.PathLike[str]]) -> list[Path]:
 
 
 def handlers_here() -> Path:
-    """Return `./handlers.py`, the default source. Raises `LoadError` if it does not exist."""
+    """Return the path of `./handlers.py`, which is loaded by default. Raises `LoadError` if it does not exist."""
     path = Path("handlers.py").absolute()
     if not path.is_file():
         message = "name a file with handlers, or a module with -m: there is no handlers.py in this folder"

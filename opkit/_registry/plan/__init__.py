@@ -1,1 +1,5 @@
-"""Compile declarations into an immutable plan, and print it for `opkit check`. No I/O happens here."""
+"""
+Compile the recorded decorators into an immutable `Plan` of controllers, and format it for `opkit check`.
+
+No I/O happens here.
+"""

@@ -1,5 +1,5 @@
 """
-Compile declarations into a `Plan`, or raise `RegistrationError` with all problems.
+Compile the recorded decorator calls (declarations) into a `Plan`, or raise `RegistrationError` with all problems.
 
 An invalid declaration still takes part in the other checks, so that one mistake is reported only once.
 """
@@ -66,7 +66,7 @@ def named_for_metrics(plans: Sequence[ResourcePlan]) -> tuple[ResourcePlan, ...]
 
 
 def _candidates(plan: ResourcePlan, controller: ControllerPlan) -> Iterator[str]:
-    """Yield a controller's possible metric names, preferred first. The last one is always unique."""
+    """Yield the candidates for a controller's name in metrics, preferred first. The last one is always unique."""
     name, group = plan.resource.name.lower(), plan.resource.group
     if controller.metrics_name:
         yield controller.metrics_name
@@ -172,10 +172,10 @@ def compile_plan(
     declarations: tuple[Declaration, ...], mistakes: Iterable[Mistake], settings: Settings | None = None
 ) -> Plan:
     """
-    Compile the declarations of a registry. `mistakes` are its invalid decorator calls.
+    Compile a registry's recorded decorators into a `Plan`. `mistakes` are the invalid decorator calls.
 
-    `settings` restrict the plan: for example, a custom queue serves only one controller. Raises `RegistrationError`
-    with all problems.
+    The handlers are also checked against `settings`: for example, a custom queue supports only one controller. Raises
+    `RegistrationError` with all problems.
     """
     compiler = _Compiler(declarations)
     for mistake in mistakes:
@@ -235,7 +235,7 @@ class _Compiler:
                     self._named[id(declaration)] = named
 
     def _make_groups(self) -> None:
-        """Create one group for each resource that has a reconcile handler."""
+        """Create a `ResourceGroup` to collect the handlers of each resource that has a reconcile handler."""
         reconciles = [one for one in self._declarations if isinstance(one, ReconcileDeclaration)]
         found = resources.distinct(self._named[id(one)] for one in reconciles if id(one) in self._named)
         self._groups = [ResourceGroup(resource, self.problems) for resource in found]
@@ -243,7 +243,7 @@ class _Compiler:
             self._place(declaration, self._named.get(id(declaration)))
 
     def _place(self, declaration: Declaration, resource: ResourceSelector | None) -> None:
-        """Add a declaration to the group of its primary resource."""
+        """Add a handler or filter to the `ResourceGroup` of its primary resource."""
         group = self._group(resource, declaration) if resource is not None else None
         if group is None:
             # Use a throwaway group, so that the declaration's other problems are still reported.
@@ -252,7 +252,9 @@ class _Compiler:
         group.take(declaration, self._named.get(id(declaration), _UNREADABLE))
 
     def _group(self, resource: ResourceSelector, declaration: Declaration) -> ResourceGroup | None:
-        """Return the group of a resource, or record a problem if there is not exactly one."""
+        """
+        Return the `ResourceGroup` that collects a resource's handlers, or record a problem if none or several match.
+        """
         found = [group for group in self._groups if group.resource.may_equal(resource)]
         if len(found) == 1:
             return found[0]
@@ -267,7 +269,9 @@ class _Compiler:
         return None
 
     def _primary(self, declaration: Declaration) -> ResourceSelector | None:
-        """Return the primary resource that a declaration belongs to."""
+        """
+        Return the primary resource of a handler or filter: the one in its `of=` option, or else the one that it names.
+        """
         if isinstance(declaration, (SecondaryDeclaration, PollDeclaration)):
             return self.problems.attempt(declaration.place, options.resource, declaration.of, "of")
         return self._named.get(id(declaration))

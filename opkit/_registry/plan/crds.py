@@ -1,4 +1,4 @@
-"""Compile typed classes into CRDs. Problems are reported at the line of the class."""
+"""Generate CRDs from the classes decorated with `@opkit.resource`. Problems are reported at the line of the class."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def has_models() -> bool:
 
 
 def declared_classes(declarations: Iterable[Declaration]) -> list[ClassDeclaration]:
-    """Return the typed classes that these declarations define or refer to."""
+    """Return the `@opkit.resource` classes that these decorator calls define or refer to."""
     found: dict[int, ClassDeclaration] = {}
     for declaration in declarations:
         if isinstance(declaration, ClassDeclaration):
@@ -45,7 +45,7 @@ def declared_classes(declarations: Iterable[Declaration]) -> list[ClassDeclarati
 
 
 def compile_definitions(declarations: Sequence[ClassDeclaration], problems: Problems) -> Definitions:
-    """Generate the CRDs of all typed classes."""
+    """Generate the CRDs of all classes decorated with `@opkit.resource`."""
     if not declarations:
         return Definitions()
     if not has_models():
@@ -104,7 +104,9 @@ def _definition(group: str, plural: str, classes: Sequence[ClassDeclaration], pr
         notes += outline.notes
         version = _version(one, builder.CrdVersion, problems)
         lost = [path for path in _paths(version) if builder.leads_nowhere(outline.schema, path)]
-        notes += [f"{one.function.__name__}: {path} shows nothing, since there is no such field" for path in lost]
+        notes += [
+            f"{one.function.__name__}: the JSONPath {path} shows nothing, since there is no such field" for path in lost
+        ]
         versions.append((version, outline.schema))
     return Definitions((builder.body(names, versions),), tuple(notes))
 
@@ -138,7 +140,7 @@ def _version(one: ClassDeclaration, make: Callable[..., Any], problems: Problems
 
 
 def _all(one: ClassDeclaration, option: str, type_: type, problems: Problems) -> tuple[Any, ...]:
-    """Validate an option that is a list of `type_`."""
+    """Return an `@opkit.resource` option as a tuple, or record a problem if it is not a list of `type_`."""
     value = one.options[option]
     given = tuple(value) if isinstance(value, Iterable) and not isinstance(value, str) else (value,)
     wrong = [item for item in given if not isinstance(item, type_)]

@@ -39,7 +39,7 @@ _OPTIONS = {
 
 
 def compile_handler(declaration: Declaration, role: HandlerRole, problems: Problems) -> Handler:
-    """Compile a handler. If problems are recorded, the result is only a placeholder."""
+    """Build the `Handler` for a decorated function. If its signature has problems, the result is only a placeholder."""
     function, place = declaration.function, declaration.place
     # The resource's names distinguish a misspelled argument from a parameter that is meant for the object.
     signature = read_signature(function, role, _object_names(declaration), declaration.local)
@@ -109,7 +109,7 @@ def _shown(type_: Any) -> str:
 
 
 def compile_filter(value: Any, kind: FilterKind, what: str, place: SourceLocation, problems: Problems) -> Filter | None:
-    """Validate a filter and each function in it."""
+    """Return a filter option as a `Filter`, recording a problem for each of its functions with an invalid signature."""
     found = problems.attempt(place, options.event_filter, value, kind, what)
     if found is not None:
         for part in found.parts():
@@ -119,7 +119,7 @@ def compile_filter(value: Any, kind: FilterKind, what: str, place: SourceLocatio
 
 
 def compile_filters(declaration: Declaration, declared: Iterable[FilterDeclaration], problems: Problems) -> Filters:
-    """Combine a controller's filters: first those declared for the resource, then those in its options."""
+    """Combine a controller's event filters: those registered with `@opkit.filter.*`, then those in its own options."""
     declared = list(declared)
     composed: dict[str, Filter | None] = {}
     for kind, option in _OPTIONS.items():

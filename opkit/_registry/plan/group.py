@@ -25,7 +25,7 @@ from opkit._registry.predicates.expressions import FilterKind, function_name
 
 
 class ResourceGroup:
-    """Collect and compile the declarations of one resource."""
+    """Collect the handlers and filters of one primary resource, and compile them into a `ResourcePlan`."""
 
     def __init__(self, resource: ResourceSelector, problems: Problems) -> None:
         self.resource = resource
@@ -38,7 +38,9 @@ class ResourceGroup:
         self.polls: list[PollDeclaration] = []
 
     def take(self, declaration: Declaration, resource: ResourceSelector) -> None:
-        """Add a declaration. `resource` is the resource that it names, which for a mapper is the secondary one."""
+        """
+        Add a handler or filter. `resource` is the one in its decorator: for `@opkit.secondary`, the secondary resource.
+        """
         match declaration:
             case ReconcileDeclaration():
                 self.reconciles.append(declaration)
@@ -89,7 +91,7 @@ class ResourceGroup:
         """
         Return whether a declaration's `controller=` names an existing controller, and record a problem if not.
 
-        A resource without any controller passes, because that problem is reported elsewhere.
+        The result is true for a resource without any controller, because that problem is reported elsewhere.
         """
         if declaration.controller is None or not names or declaration.controller in names:
             return True
@@ -221,7 +223,7 @@ class ResourceGroup:
         each = attempt(place, options.flag, declaration.each, "each") is True
         if declaration.interval is None:
             self.problems.add(place, "@opkit.poll needs interval=, in seconds")
-        interval = attempt(place, options.duration, declaration.interval, "interval", off="it can't be turned off")
+        interval = attempt(place, options.duration, declaration.interval, "interval", off="polling can't be turned off")
         role = HandlerRole.POLL_EACH if each else HandlerRole.POLL
         return Poll(
             of=self.resource,

@@ -75,7 +75,9 @@ def selector(value: Any, what: str, parse: Callable[[Any], object]) -> str | Non
 
 
 def resource(value: Any, what: str) -> ResourceSelector:
-    """Parse a resource option: a name, a tuple of name parts, or a typed class."""
+    """
+    Parse a decorator option that names a resource: a string, a tuple of name parts, or an `opkit.Object` subclass.
+    """
     if not isinstance(value, (str, tuple, list, type)):
         raise TypeError(
             f'{what} must be a resource, as in "webapps" or ("example.com", "v1", "webapps"), not {value!r}'
@@ -100,7 +102,7 @@ def resources(value: Any, what: str) -> tuple[ResourceSelector, ...]:
 
 
 def event_filter(value: Any, kind: FilterKind, what: str) -> Filter | None:
-    """Validate a filter of this kind, wrapping a plain function if needed."""
+    """Return a decorator option as a `Filter` for this kind of event, wrapping a function if needed."""
     if value is None:
         return None
     if isinstance(value, Filter):

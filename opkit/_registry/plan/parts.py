@@ -1,4 +1,4 @@
-"""Define the immutable parts of a plan: handlers, controllers, finalizers and resources."""
+"""Define the immutable parts of an operator's compiled `Plan`: handlers, controllers, finalizers and resources."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ class ControllerPlan:
     resource: ResourceSelector
     reconcile: Handler
     on_invalid: Handler | None = None
-    """The handler for objects that fail validation against the types of `reconcile`."""
+    """The handler to call for objects that fail validation against the reconcile handler's models."""
     metrics_name: str = ""
     """The controller's name in metrics and reports, unique within the plan."""
     delete: Handler | None = None
@@ -94,19 +94,21 @@ class ControllerPlan:
     default_filters: bool = True
     filters: Filters = Filters()
     when: Filter | None = None
-    """A condition on the object, checked before every run."""
+    """The `when=` condition that an object must meet to be reconciled, checked before every reconcile."""
     owns: tuple[ResourceSelector, ...] = ()
     strategy: ReconcileStrategy | None = None
     retry: Retry | None = None
     resync: float | FromSettings | None = FROM_SETTINGS
-    """Seconds from the last run to the resync; `None` disables it."""
+    """Seconds after its last reconcile until an unchanged object is reconciled again; `None` disables resync."""
     timeout: float | FromSettings | None = FROM_SETTINGS
-    """The time limit of a run in seconds; `None` disables it."""
+    """The time limit for one reconcile, in seconds; `None` means no limit."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Secondary:
-    """Describe a secondary resource and its mapper to primary objects."""
+    """
+    Describe a watched secondary resource, and the function that maps its objects to the primary objects to reconcile.
+    """
 
     resource: ResourceSelector
     of: ResourceSelector
@@ -116,7 +118,7 @@ class Secondary:
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class Poll:
-    """Describe a poll handler, which is called every `interval` seconds: once, or with `each` once per object."""
+    """Describe a handler that polls external state every `interval` seconds. With `each`, it is called per object."""
 
     of: ResourceSelector
     interval: float

@@ -1,4 +1,4 @@
-"""Define the compiled plan, which the runtime executes and `opkit check` prints."""
+"""Define `Plan`, the compiled controllers and handlers that the operator runs and `opkit check` prints."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ def short_path(file: str) -> str:
 
 
 def as_text(plan: Parts) -> str:
-    """Format the plan as an indented tree."""
+    """Format an operator's controllers and handlers as the indented tree that `opkit check` prints."""
     lines: list[str] = []
     for resource in plan.resources:
         lines += [f"resource {resource.resource}", *_indented(_resource_lines(resource)), ""]
@@ -116,7 +116,7 @@ def _activity_lines(plan: Parts) -> list[str]:
 
 
 def _definition_lines(plan: Parts) -> list[str]:
-    """Return the lines for the generated CRDs and their notes."""
+    """Return the lines of `opkit check` that list the generated CRDs and the warnings about them."""
     names = [
         f"CRD {body['metadata']['name']}: {', '.join(one['name'] for one in body['spec']['versions'])}"
         for body in plan.definitions

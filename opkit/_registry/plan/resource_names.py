@@ -51,7 +51,7 @@ CORE = frozenset(name for names in _WELL_KNOWN[""] for name in names.split()) - 
 """
 The names that kubectl resolves to a core resource.
 
-The two excluded names are accepted only as parameter names, because they may be the singular of a custom kind.
+`endpoint` and `limit` are left out, because they may be the singular of a custom kind.
 """
 
 # kubectl's short names for core kinds.

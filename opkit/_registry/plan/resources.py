@@ -17,7 +17,7 @@ from opkit._registry.plan.resource_names import CORE
 
 
 def named(words: Any) -> ResourceSelector:
-    """Parse a resource from a string, a tuple of name parts or a typed class. Raises `TypeError`."""
+    """Parse a resource from a string, a tuple of name parts or an `opkit.Object` subclass. Raises `TypeError`."""
     given = (words,) if isinstance(words, (str, type)) else tuple(words)
     if len(given) == 1 and isinstance(given[0], type):
         given = resource_args_of(given[0])

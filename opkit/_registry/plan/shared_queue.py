@@ -10,7 +10,9 @@ from opkit.errors import Problem
 
 
 def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iterator[Problem]:
-    """Yield the handlers' conflicts with the queue settings. This is repeated after the startup handlers have run."""
+    """
+    Yield the handlers' conflicts with the queue settings. Startup handlers can change those, so this runs again later.
+    """
     resources = list(resources)
     if settings.queue.is_shared:
         yield from _of_versions(resources)
@@ -27,7 +29,7 @@ def _of_custom_queue(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
     """
     Report every controller after the first, because one custom queue instance can't serve several controllers.
 
-    Requests don't name their controller, so each controller would take and drop the requests of the others.
+    Reconcile requests don't name their controller, so each controller would take and drop the requests of the others.
     """
     controllers = [(one, resource.resource) for resource in resources for one in resource.controllers]
     for controller, resource in controllers[1:]:
@@ -48,8 +50,8 @@ def _of_controller(controller: ControllerPlan, settings: Settings) -> Iterator[P
         yield _problem(
             handler,
             "the strategy by-resource-version can't be used with shared-queue workers, because the "
-            "watching process can't recognize their writes, so each would trigger another run; use "
-            "by-generation",
+            "watching process can't recognize their writes, so each write would trigger another "
+            "reconcile; use by-generation",
         )
     if (delete := controller.delete) is not None:
         yield _problem(
@@ -64,7 +66,9 @@ def _problem(handler: Handler, message: str) -> Problem:
 
 
 def _of_versions(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
-    """Reject controllers of the same name for two versions of a kind, because their queue entries would collide."""
+    """
+    Reject controllers of the same name for two API versions of a kind, because their shared-queue keys would collide.
+    """
     seen: dict[tuple[str, str | None, str], ResourcePlan] = {}
     for resource in resources:
         for controller in resource.controllers:

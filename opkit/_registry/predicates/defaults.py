@@ -1,5 +1,5 @@
 """
-Decide which updates of a primary object trigger a run, before the user's filters apply.
+Decide which updates of a primary object trigger a reconcile, before the user's filters apply.
 
 The filters take the new body first, and tolerate absent and null fields.
 """
@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 from opkit._core.api.body import Raw, metadata
 from opkit._core.config.settings import ReconcileStrategy
 
-# Metadata fields whose changes trigger no run by default.
+# Metadata fields whose changes trigger no reconcile by default.
 _IGNORED = ("annotations", "finalizers", "labels", "ownerReferences")
 
 DefaultFilter = Callable[[Raw, Raw, Collection[str]], bool]
@@ -43,14 +43,14 @@ def by_generation(new: Raw, old: Raw, finalizers: Collection[str] = ()) -> bool:
     # Only newer servers give Pods a generation, and phase changes do not increase it.
     if new.get("kind") == "Pod" and new.get("apiVersion") == "v1":
         return True
-    # The run restores a missing finalizer.
+    # The reconcile restores a missing finalizer.
     if _misses_any(now, finalizers) or _misses_any(before, finalizers):
         return True
     return moves_deletion(new, old)
 
 
 def ignored_parts(new: Raw, old: Raw) -> tuple[str, ...]:
-    """Return the changed parts of an object that trigger no run by default, such as `labels` and `status`."""
+    """Return the changed parts of an object that trigger no reconcile by default, such as `labels` and `status`."""
     now, before = new["metadata"], old["metadata"]
     parts = [part for part in _IGNORED if now.get(part) != before.get(part)]
     if new.get("status") != old.get("status"):
@@ -72,7 +72,5 @@ def _misses_any(meta: Raw, finalizers: Collection[str]) -> bool:
 
 
 def _deletion(meta: Raw) -> tuple[object, ...]:
-    """
-    Return the metadata that changes as a deletion progresses. The status is left out, so its writes trigger no run.
-    """
+    """Return the metadata that changes as an object's deletion progresses: generation, timestamp and finalizers."""
     return meta.get("generation"), meta.get("deletionTimestamp"), meta.get("finalizers") or []

@@ -1,4 +1,4 @@
-"""Define filters that compose with `&`, `|` and `~`, and can report which part decided."""
+"""Define event filters that compose with `&`, `|` and `~`, and report which operand accepted or rejected an event."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ class FilterKind(enum.StrEnum):
     """
 
     ADD = "add"
-    """Additions; called with `(body)`."""
+    """A filter for added objects, called with `(body)`."""
 
     UPDATE = "update"
-    """Updates; called with `(new, old)`."""
+    """A filter for updated objects, called with `(new, old)`."""
 
     DELETE = "delete"
-    """Deletions; called with `(body)` or `(body, final_state_unknown)`."""
+    """A filter for deleted objects, called with `(body)` or `(body, final_state_unknown)`."""
 
     GENERIC = "generic"
-    """All events; called with `(body)`, which for an update is the new body."""
+    """A filter for all events, called with `(body)`, which for an update is the new body."""
 
 
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
@@ -235,7 +235,7 @@ class Not(Filter):
 
 
 class _PartRaised(Exception):
-    """Carry a function's exception out of the enclosing expression."""
+    """Wrap an exception from a filter function, so that `Filter.decide` can report which function raised it."""
 
     def __init__(self, part: FunctionFilter, error: BaseException) -> None:
         super().__init__()

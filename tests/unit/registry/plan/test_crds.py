@@ -138,7 +138,8 @@ def test_paths_to_missing_fields_cause_a_warning(registry):
     """The API server accepts such paths and shows nothing for them."""
     declared(columns=[opkit.column("X", ".spec.nothing")], scale=opkit.scale(".spec.size", ".status.ready"))
     assert registry.compile().notes == tuple(
-        f"WebApp: {path} shows nothing, since there is no such field" for path in (".spec.nothing", ".spec.size")
+        f"WebApp: the JSONPath {path} shows nothing, since there is no such field"
+        for path in (".spec.nothing", ".spec.size")
     )
 
 
@@ -236,7 +237,8 @@ def test_schema_warnings_are_in_the_plan(registry):
 
     declared(of=Ports)
     plan = registry.compile()
-    note = 'Ports.ports: server-side apply replaces the whole list; with opkit.schema.list_map("name") it merges'
+    note = "Ports.ports: server-side apply replaces the whole list; "
+    note += 'with opkit.schema.list_map("name") it merges the items by name'
     assert plan.notes == (note,) == tuple(plan.as_dict()["notes"])
     assert f"CRD webapps.example.com: v1\nnote: {note}\n" in str(plan)
 
@@ -340,7 +342,7 @@ def test_model_with_an_undefined_forward_reference_is_rejected(registry):
     opkit.reconcile(declared(of=Lacking), controller="other")(handler(Lacking))
     opkit.reconcile("pods")(handler(Lacking))
     found = problems(registry)
-    reason = "one of its annotations uses a name that is not defined at runtime"
+    reason = "one of the model's annotations uses a name that is not defined at runtime"
     assert found == [f"WebApp.spec: {reason}", *[f"reconcile() is annotated with Lacking: {reason}"] * 2]
 
 
