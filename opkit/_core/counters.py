@@ -23,7 +23,7 @@ QUEUE_BOUNDS = (1e-8, 1e-7, 1e-6, 1e-5, 1e-4, 0.001, 0.01, 0.1, 1.0, 10.0, 100.0
 """client-go's histogram buckets for work queues, in seconds."""
 
 REQUEST_BOUNDS = (0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0)
-"""client-go's histogram buckets for requests, in seconds."""
+"""client-go's histogram buckets for API request latencies, in seconds."""
 
 
 # Durations are buffered until they are read or reach this number, because batches are cheaper to record.
@@ -57,22 +57,22 @@ class Histogram:
 
 
 class QueueCounters:
-    """Count the requests in one controller queue."""
+    """Count the reconcile requests that are added to one controller's work queue."""
 
     def __init__(self) -> None:
         self.adds = 0
-        """Requests added to the queue. A resync is counted when it becomes due."""
+        """The number of reconcile requests added to the queue. A resync is counted when it becomes due."""
         self.retries = 0
-        """Requests added with a delay: retries and requeues by a handler."""
+        """The number of reconcile requests added with a delay: retries, and requeues by a handler."""
         self.merged = 0
         self.discarded = 0
 
     def count_panic(self, seconds: float) -> None:
-        """Count an internal opkit error in a run of this duration."""
+        """Count a reconcile that ended in an internal opkit error after `seconds`. Only subclasses record it."""
 
 
 class ControllerCounters(QueueCounters):
-    """Count the runs and events of one controller."""
+    """Count the reconciles and watch events of one controller."""
 
     def __init__(self, name: str, handler: str) -> None:
         super().__init__()
@@ -83,17 +83,17 @@ class ControllerCounters(QueueCounters):
         self.results = {"error": 0, "requeue": 0, "requeue_after": 0, "success": 0}
         self.errors = 0
         self.terminal_errors = 0
-        """Failures that are not retried."""
+        """The number of failed reconciles that are not retried."""
         self.timeouts = 0
         self.panics = 0
-        """Internal opkit errors, excluding exceptions from handlers."""
+        """The number of internal opkit errors during reconciles, excluding exceptions from handlers."""
         # Initialize the expected series, so that they are exported as zero.
         self.calls = collections.defaultdict(
             _no_calls, {(handler, Outcome.SUCCESS): _no_calls(), (handler, Outcome.FAILURE): _no_calls()}
         )
-        """The number and total seconds of calls, by handler and outcome."""
+        """The number and total seconds of handler calls, by handler and outcome."""
         self.events = collections.Counter({("ADDED", ""): 0, ("UPDATED", ""): 0, ("DELETED", ""): 0})
-        """Watch events by type and rejecting filter. The filter is empty for accepted events."""
+        """Watch event counts, by event type and the name of the filter that rejected the event (empty if accepted)."""
         self.filter_errors: collections.Counter[str] = collections.Counter()
         self.self_triggered = 0
         self._spans: list[tuple[float, float, bool]] = []
@@ -102,9 +102,9 @@ class ControllerCounters(QueueCounters):
 
     def count_run(self, report: Report, waited: float, worked: float, *, gave_up: bool) -> None:
         """
-        Count a finished run, with its queue latency (`waited`) and duration (`worked`) in seconds.
+        Count a finished reconcile, with its queue latency (`waited`) and duration (`worked`) in seconds.
 
-        A skipped run is not counted as a reconcile result.
+        A reconcile that called no handler is not counted in `results`.
         """
         outcome = report.outcome
         self._spans.append((waited, worked, outcome is not Outcome.SKIPPED))
@@ -137,19 +137,23 @@ class ControllerCounters(QueueCounters):
 
     @property
     def waited(self) -> Histogram:
-        """Return the histogram of seconds between a request becoming due and its start."""
+        """Return the histogram of seconds that reconcile requests waited in the queue after becoming due."""
         self._sum_up()
         return self._waited
 
     @property
     def worked(self) -> Histogram:
-        """Return the histogram of seconds spent processing requests."""
+        """
+        Return the histogram of seconds spent processing reconcile requests, including those that called no handler.
+        """
         self._sum_up()
         return self._worked
 
     @property
     def took(self) -> Histogram:
-        """Return the histogram of run durations, including finalizers and patches but not skipped runs."""
+        """
+        Return the histogram of reconcile durations, including finalizers and patches. Skipped reconciles are left out.
+        """
         self._sum_up()
         return self._took
 
@@ -178,7 +182,7 @@ class RequestCounters:
         self._took: dict[str, Histogram] = {}
 
     def count(self, host: str, method: str, code: str, seconds: float | None) -> None:
-        """Count one attempt. `seconds` is `None` if the duration is meaningless, as for a watch."""
+        """Count one attempt at an API request. `seconds` is `None` if the duration is meaningless, as for a watch."""
         self.host = host
         self._attempts.append((method, code, seconds))
         if len(self._attempts) >= _SPANS:
@@ -193,13 +197,15 @@ class RequestCounters:
 
     @property
     def counts(self) -> collections.Counter[tuple[str, str]]:
-        """Return the counts by method and status code, which is `<error>` if there was no response."""
+        """
+        Return the API request counts by HTTP method and status code. The code is `<error>` if there was no response.
+        """
         self._sum_up()
         return self._counts
 
     @property
     def took(self) -> dict[str, Histogram]:
-        """Return the latency histograms by method, excluding watches."""
+        """Return the histograms of API request latency by HTTP method, excluding watches."""
         self._sum_up()
         return self._took
 
@@ -211,50 +217,50 @@ class LeaseCounters:
         self.renewals = Histogram(REQUEST_BOUNDS)
         """The latency of Lease renewals, in seconds."""
         self.looks = 0
-        """The number of times that the Lease was read again because the API server rejected a write to it."""
+        """
+        The number of GET requests for a Lease, which are needed after a write conflict or without a working watch.
+        """
         self.transitions = 0
-        """Times that this replica became the leader."""
+        """The number of times that this replica became the leader."""
         self.doubts = 0
-        """Times that this replica paused because it could not renew its Lease."""
+        """The number of times that this replica paused reconciling because it could not renew its Lease."""
         self.handovers = Histogram(REQUEST_BOUNDS)
-        """Seconds until this replica acquired all of its shards after a rebalance."""
+        """The seconds that this replica waited for other replicas to release its new shards, per rebalance."""
         self.fenced = 0
-        """Writes that were blocked because another replica may have been the leader."""
+        """The number of API writes that were blocked because another replica may have been the leader."""
 
 
 class BacklogCounters:
-    """Count shared queue activity."""
+    """Count activity on the work queue that several operator processes share."""
 
     def __init__(self) -> None:
         self.takes = Histogram(REQUEST_BOUNDS)
-        """The latency of taking entries from the shared queue's backend, in seconds."""
+        """The latency of dequeuing reconcile requests from the shared queue, in seconds."""
         self.expired = 0
-        """
-        Shared queue entries that were requeued because the worker processing them stopped renewing its claim on them.
-        """
+        """The number of shared-queue items that were requeued because their worker's visibility timeout expired."""
         self.lost = 0
-        """
-        Runs whose claim on their shared queue entry was lost, so another worker may have reconciled the same object.
-        """
+        """The number of reconciles during which this worker lost its shared-queue item, possibly to another worker."""
         self.counts: dict[tuple[str, str], tuple[int, int, int]] = {}
-        """The latest numbers of due, scheduled and in-progress shared queue entries, by resource and controller."""
+        """The latest numbers of due, scheduled and in-progress shared-queue items, by resource and controller."""
 
 
 class Counters:
     """Store all counters of an operator."""
 
     def __init__(self, controllers: Iterable[tuple[str, str]] = ()) -> None:
-        """Create counters for `controllers`, which are pairs of metrics name and handler name."""
+        """Create the counters. `controllers` has each controller's name in metrics and the name of its handler."""
         self.controllers = {name: ControllerCounters(name, handler) for name, handler in controllers}
         """
-        Counters by controller metrics name. They exist from the start, so that the first failure shows as an increase.
+        The counters of each controller, by its name in metrics.
+
+        They are created at startup, so that Prometheus sees the first failure as an increase from zero.
         """
         self.resources: dict[str, ResourceCounters] = {}
-        """Counters by `plural.group`."""
+        """The list and watch counters of each resource, by `plural.group`."""
         self.writes: collections.Counter[tuple[str, str, str]] = collections.Counter()
-        """Writes by resource, verb and result (sent, skipped or failed)."""
+        """The number of API writes by resource, verb and result (sent, skipped or failed)."""
         self.kubernetes_events: collections.Counter[str] = collections.Counter()
-        """Kubernetes Events by outcome."""
+        """The number of Kubernetes Events that the operator tried to post, by outcome."""
         self.requests = RequestCounters()
         self.lease = LeaseCounters()
         self.backlog = BacklogCounters()

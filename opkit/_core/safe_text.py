@@ -19,7 +19,9 @@ def escape_line(text: str) -> str:
 
 
 def without_credentials(url: str) -> str:
-    """Return a URL without user, password and query. It may be malformed, as with an unescaped `/` in the password."""
+    """
+    Return a URL without user, password and query, even if it is malformed, as with an unescaped `/` in the password.
+    """
     scheme = found[0] if (found := re.match(r"[\w+.-]+://", url)) else ""
     user, _, address = url.removeprefix(scheme).rpartition("@")
     # After a `?`, the `@` may be part of a password in the query.
@@ -27,7 +29,9 @@ def without_credentials(url: str) -> str:
 
 
 def safe_repr(value: object) -> str:
-    """Describe a wrong argument. Only scalars are quoted, because anything else may be the body of a Secret."""
+    """
+    Return a `repr` for error messages that shows only scalars, because any other value may be the body of a Secret.
+    """
     if isinstance(value, str | int | float | None):
         return repr(value)
     if isinstance(value, tuple):

@@ -16,7 +16,9 @@ from typing import Any
 _FORMAT = 1
 
 MOST_SLOTS = 1024
-"""The maximum number of shards. More would lengthen the map without improving the balance."""
+"""
+The maximum number of shards. More would enlarge the Lease annotation that assigns them without improving the balance.
+"""
 
 # 64-bit FNV-1a, the hash that the API server uses for sharding.
 _OFFSET, _PRIME, _MASK = 0xCBF29CE484222325, 0x100000001B3, 0xFFFFFFFFFFFFFFFF
@@ -31,7 +33,11 @@ class UnknownFormat(InvalidShardMap):
 
 
 def slot_of(uid: str, slots: int) -> int:
-    """Return the shard for a UID, from the top bits of the API server's hash. `slots` must be a power of two."""
+    """
+    Return the shard for a UID, from the top bits of its FNV-1a hash, as the API server computes it.
+
+    `slots` is the number of shards, and must be a power of two.
+    """
     return _fnv(uid) * slots >> 64
 
 
@@ -39,8 +45,8 @@ def slot_of_text(text: str, slots: int) -> int:
     """
     Return the shard for an arbitrary string, such as a namespace.
 
-    The last characters barely affect the top bits of FNV-1a, so `team-1` to `team-99` would all be in one half. The
-    bits are therefore mixed again.
+    The last characters barely affect the top bits of FNV-1a, so `team-1` to `team-99` would all fall into one half of
+    the shards. The hash is therefore mixed again.
     """
     value = _fnv(text)
     for factor in (0xFF51AFD7ED558CCD, 0xC4CEB9FE1A85EC53):
@@ -60,12 +66,12 @@ class ShardMember:
     """Describe one replica in the shard map."""
 
     process: str
-    """The process identity, which changes when a replica restarts under the same name."""
+    """The holder identity in the replica's Lease, which changes when the replica restarts under the same name."""
     serves: frozenset[str] = frozenset()
     """The resources that the replica has handlers for, such as `webapps.example.com`."""
     slots: frozenset[int] = frozenset()
     address: str | None = None
-    """The address of the replica's trigger endpoint, such as `10.1.2.3:8090`."""
+    """The address of the replica's HTTP endpoint for manual reconciles, such as `10.1.2.3:8090`."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -87,7 +93,7 @@ class ShardMap:
     members: Mapping[str, ShardMember]
     """The replicas that share the objects, by the name of each replica's Lease."""
     epoch: int = 1
-    """The map's sequence number, starting at 1. It is informational only."""
+    """The shard map's sequence number, starting at 1. It is informational only."""
 
     def share(self, name: str, resource: str) -> frozenset[int]:
         """
@@ -129,10 +135,10 @@ def balanced(
     members: Mapping[str, ShardMember], layout: ShardLayout, leaving: Iterable[str] = (), epoch: int = 1
 ) -> ShardMap:
     """
-    Return a balanced map for these members, given their current shards.
+    Return a shard map that spreads the shards evenly over these replicas, starting from their current shards.
 
-    Shard counts differ by at most one, and as few shards as possible move. `leaving` members stay in the map without
-    shards.
+    Shard counts differ by at most one, and as few shards as possible move. Replicas in `leaving` stay in the map
+    without shards.
     """
     leaving = set(leaving)
     staying = [name for name in members if name not in leaving] or list(members)
@@ -186,16 +192,18 @@ def read(text: str) -> ShardMap:
     except (KeyError, TypeError, AttributeError, ValueError) as error:
         if isinstance(error, InvalidShardMap):
             raise
-        raise InvalidShardMap(f"it can't be read: {type(error).__name__} {error}") from None
+        raise InvalidShardMap(f"the shard map annotation can't be read: {type(error).__name__} {error}") from None
     slots = sorted(slot for member in found.members.values() for slot in member.slots)
     if len(slots) != found.layout.slots or slots != list(range(len(slots))):
-        raise InvalidShardMap("a shard is missing or has two owners")
+        raise InvalidShardMap("a shard has no owner or has two owners")
     return found
 
 
 def _parsed(given: dict[str, Any]) -> ShardMap:
     if given["format"] != _FORMAT:
-        raise UnknownFormat(f"it has the format {given['format']}, but this version of opkit supports only {_FORMAT}")
+        raise UnknownFormat(
+            f"the shard map has the format {given['format']}, but this version of opkit supports only {_FORMAT}"
+        )
     members = {
         name: ShardMember(
             str(member["process"]),
@@ -223,7 +231,7 @@ def ranges(slots: Iterable[int]) -> str:
 
 
 def parse_ranges(text: str) -> frozenset[int]:
-    """Parse the output of `ranges`. Raises `ValueError`."""
+    """Parse shard number ranges such as `0-41,64`. Raises `ValueError`."""
     found: set[int] = set()
     for word in filter(None, text.split(",")):
         first, _, last = word.partition("-")

@@ -38,7 +38,9 @@ _to_unicode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
 def serialize(payload: Any) -> bytes:
-    """Return the body of a request. Raises `TypeError` for a value that is not JSON, and `ValueError` for a cycle."""
+    """
+    Encode an HTTP request body as JSON. Raises `TypeError` for a value that is not JSON, `ValueError` for a cycle.
+    """
     text = _to_ascii(payload)
     # The server reads an apply as YAML, which rejects the surrogate pairs that JSON uses to escape emoji.
     if "\\ud" in text:
@@ -62,7 +64,7 @@ def identity(raw: Raw) -> str:
     """
     Return an object's UID, which distinguishes it from a recreated object with the same name.
 
-    Kinds without a UID use kind, namespace, name and creationTimestamp instead (guarantee 1.3).
+    For an object without a UID, its kind, namespace, name and creationTimestamp are used instead.
     """
     meta = raw.get("metadata") or {}  # inlined: this runs for every event and write
     uid = meta.get("uid")
@@ -89,7 +91,7 @@ def is_deleting(raw: Raw) -> bool:
 
 def map_at(parent: Raw, key: str) -> Raw:
     """
-    Return the dict at `parent[key]`. If it is absent or null, return an empty dict that adds itself on first write.
+    Return the dict at `parent[key]`, or if it is absent or null, an empty dict that is stored there on first write.
     """
     found = parent.get(key)
     if found is None:

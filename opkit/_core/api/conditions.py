@@ -54,10 +54,10 @@ class Condition:
 
 class Conditions:
     """
-    Read and change the conditions of the reconciled object. Changes are sent with the run's patch.
+    Read and change the conditions of the reconciled object. Changes are sent with the handler's `patch`.
 
-    Iterating yields `opkit.Condition` values, including this run's changes. `lastTransitionTime` changes only with the
-    status, and nothing is sent if nothing changed. Conditions of other controllers are preserved.
+    Iterating yields `opkit.Condition` values, including the changes made so far. `lastTransitionTime` changes only with
+    the status, and nothing is sent if nothing changed. Conditions of other controllers are preserved.
 
     ```python
     def reconcile(conditions: opkit.Conditions):
@@ -71,7 +71,7 @@ class Conditions:
         """
         Start from the conditions in `body`. `now` returns the current time in UTC.
 
-        `has_generation` is false for kinds where a status write also increases the generation.
+        `has_generation=False` omits `observedGeneration`, for kinds where a status write also increases the generation.
         """
         self._stored = stored(body) or []
         self._generation: int | None = (body.get("metadata") or {}).get("generation") if has_generation else None
@@ -83,7 +83,7 @@ class Conditions:
         Set a condition, and return whether anything changed.
 
         `status` is `True`, `False`, `None` for unknown, or one of the strings `"True"`, `"False"` and `"Unknown"`. If a
-        type is set several times in one run, the last call wins. Raises `ValueError` for an invalid condition.
+        type is set several times in one reconcile, the last call wins. Raises `ValueError` for an invalid condition.
         """
         word = _STATUSES.get(status, "") if status is None or isinstance(status, bool) else status
         _check(type, word, reason, message)

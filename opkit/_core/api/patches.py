@@ -26,10 +26,10 @@ def would_change(body: Any, patch: Any) -> bool:
 
 def sets_in_vain(body: Any, operations: Sequence[Mapping[str, Any]]) -> bool:
     """
-    Return whether a JSON patch is safe to resend and the body contains none of the values that the patch sets.
+    Return whether a JSON patch can safely be sent again because none of its values appear in the object.
 
-    The server may have applied the patch and then defaulted or pruned the values. So only patches that set map fields
-    qualify; resending another patch could append a list item twice.
+    The server may have applied the patch and then defaulted or pruned the values. So only patches that add or replace
+    map fields qualify; resending any other patch could append a list item twice.
     """
     for operation in operations:
         steps = _steps(operation.get("path", ""))
@@ -97,7 +97,7 @@ def _named_by_operations(operations: Any) -> dict[str, Any]:
 
 
 def _with_path(named: dict[str, Any], path: _Path) -> dict[str, Any]:
-    """Return the field tree with the whole subtree at `path` added."""
+    """Add the field at `path`, with everything below it, to a nested dict of the fields that a patch writes."""
     if named is _ALL or not path:
         return _ALL
     return {**named, path[0]: _with_path(named.get(path[0], {}), path[1:])}

@@ -1,4 +1,6 @@
-"""Represent an absent map in a body, so that a write adds the map and a read does not."""
+"""
+Provide an empty dict for an absent field such as `status`, which adds the field to the object only when written to.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ class Placeholder(dict[str, Any]):
 
     @classmethod
     def at(cls, parent: dict[str, Any], key: str) -> Self:
-        """Return the placeholder for `parent[key]`."""
+        """Return an empty dict that stands in for the absent `parent[key]` until it is written to."""
         found = _PENDING.get((id(parent), key))
         if not isinstance(found, cls) or found:
             dump_as_dict(Placeholder)

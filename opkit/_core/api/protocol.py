@@ -22,17 +22,19 @@ Propagation = Literal["background", "foreground", "orphan"]
 """The propagation policy for the dependents of a deleted object."""
 
 is_optional_request = contextvars.ContextVar("opkit_optional_request", default=False)
-"""Set during a request that has a fallback, and so needs no RBAC permission."""
+"""A flag that is true during an API request that has a fallback, so that RBAC checks in tests don't require it."""
 
 
 class Mark(enum.Enum):
     """Mark the start and the end of the initial list among the events that `ClusterApi.watch` yields."""
 
     BEGIN_LIST = "begin-list"
-    """All objects in scope follow as `LISTED` events, in one or more batches."""
+    """The start of a list: all watched objects follow as `LISTED` events, in one or more batches."""
 
     END_LIST = "end-list"
-    """The list is complete, so objects missing from it are deleted. A list without this mark is partial."""
+    """
+    The end of a complete list: cached objects that it did not contain were deleted. A partial list lacks this mark.
+    """
 
 
 class EventType(enum.StrEnum):
@@ -47,7 +49,11 @@ WatchEvent = tuple[EventType | str, Raw]
 """A watch event's type and object. It is a tuple for speed."""
 
 Batch = Mark | Sequence[WatchEvent]
-"""One item from a watch: a mark, or the events that arrived together. An empty batch is a heartbeat."""
+"""
+One item that a watch yields: the start or end of a list, or the events that arrived together.
+
+An empty sequence of events shows only that the connection is alive.
+"""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -59,7 +65,7 @@ class WatchScope:
     label_selector: str | None = None
     field_selector: str | None = None
     shards: str | None = None
-    """The `shardSelector` to request. Servers without support silently return all objects."""
+    """The `shardSelector` query parameter, which limits a watch to some shards. Servers without support ignore it."""
 
     def __str__(self) -> str:
         where = f" in {self.namespace}" if self.namespace is not None else ""
@@ -75,9 +81,9 @@ class Topology:
     namespaces: frozenset[str | None]
     """The namespaces to watch; `{None}` means all of them with one watch."""
     claims: Mapping[ResourceSelector, Resource] = dataclasses.field(default_factory=dict)
-    """The resource that each selector resolves to."""
+    """The API resource that each resource name in the handlers' decorators resolves to."""
     unresolved: Mapping[ResourceSelector, str] = dataclasses.field(default_factory=dict)
-    """The selectors that can't be watched although their objects may exist, each with the reason."""
+    """The resource names that can't be watched although their objects may exist, each with the reason."""
 
     @classmethod
     def of(
@@ -186,7 +192,7 @@ class ClusterApi(Protocol):
         propagation: Propagation = "background",
     ) -> Raw:
         """
-        Delete an object. `uid` is a precondition, which fails with 409.
+        Delete an object. If `uid` is given and the object has another UID, the request fails with 409.
 
         The propagation policy is always sent, because the default differs by kind: Jobs would orphan their Pods.
         """
@@ -195,7 +201,7 @@ class ClusterApi(Protocol):
         self, scope: WatchScope, *, since: str | None = None, cached: bool = False, patience: float | None = None
     ) -> AsyncGenerator[Batch, None]:
         """
-        List and watch a scope once, without reconnecting.
+        List and then watch the objects in `scope`, without reconnecting.
 
         Yields BEGIN_LIST, batches of LISTED events, END_LIST, a BOOKMARK with the list's resourceVersion, and then
         batches of changes and bookmarks. The first bookmark carries the list's `shardInfo` if the server supports

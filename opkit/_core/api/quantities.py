@@ -30,7 +30,7 @@ def canonical(text: str, *, is_resource: bool = False) -> str:
     """
     Return a quantity in canonical form: `1000m` becomes `1`, and `2048Mi` becomes `2Gi`. Raises `ValueError`.
 
-    Resource quantities are rounded up to three decimals.
+    With `is_resource`, the value is rounded up to three decimals, as for container requests and limits.
     """
     nanos, form = _parse(text)
     if is_resource:

@@ -18,10 +18,10 @@ _SUBRESOURCES = {
 
 def resolution_error(selector: ResourceSelector, served: Sequence[Resource], failed: Collection[str] = ()) -> ApiError:
     """
-    Return the error for a selector that names no served resource, or several.
+    Return the error for a resource name that matches none of the API server's resources, or several.
 
-    It is `NotFound` only if the kind may be a custom one that is not installed, so that no such object exists. `failed`
-    are the API groups whose discovery has failed.
+    The error is `NotFound` only if the name may belong to a CRD that is not installed, so that no such object exists.
+    `failed` are the API groups whose discovery has failed.
     """
     if found := selector.select(served):
         return _bad_request("Ambiguous", f"{selector} is ambiguous ({_names(found)}): name the group and version too")
@@ -30,7 +30,9 @@ def resolution_error(selector: ResourceSelector, served: Sequence[Resource], fai
             fix = "create one of policy/v1" if kind == "eviction" else "use an injected kubernetes client"
             return _bad_request("Unsupported", f"{selector.name} is only sent to the subresource {subresource}; {fix}")
     if groups := sorted(group or "core" for group in failed if selector.group in (None, group)):
-        advice = "; name its API group so that it does not depend on others" if selector.group is None else ""
+        advice = (
+            "; name its API group so that the lookup does not depend on other groups" if selector.group is None else ""
+        )
         message = f"can't look up {selector}, because API discovery failed for {', '.join(groups)}{advice}"
         return ApiError(message, status=503, reason="DiscoveryFailed")
     if found := dataclasses.replace(selector, name=selector.name.lower(), version=None).select(served):
@@ -43,11 +45,11 @@ def resolution_error(selector: ResourceSelector, served: Sequence[Resource], fai
 def unresolved(
     selectors: Iterable[ResourceSelector], served: Sequence[Resource], failed: Collection[str] = ()
 ) -> dict[ResourceSelector, str]:
-    """Return the reason why each selector can't be watched, omitting those whose CRD is simply not installed."""
+    """Return the reason why each named resource can't be watched, omitting those whose CRD is simply not installed."""
     reasons = {}
     for selector in selectors:
         if len(selector.select(served)) == 1:
-            reasons[selector] = "the server does not support list and watch for it"
+            reasons[selector] = "the server does not support list and watch for this resource"
         elif not isinstance(error := resolution_error(selector, served, failed), NotFound):
             reasons[selector] = error.message
     return reasons

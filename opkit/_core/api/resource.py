@@ -90,15 +90,17 @@ class ServedAs:
     """
     Track the current discovery data of a resource, whose CRD may change at runtime.
 
-    Long-lived components keep this object and read `now` for each request.
+    Long-lived components keep this object and read its attribute `now`, the current `Resource`, for each API request.
     """
 
     now: Resource
     before: Resource | None = None
-    """The API version of this resource that was in use before `now`, if the version has changed."""
+    """The `Resource` of the previously used API version, or `None` if the version has not changed."""
 
     def move(self, resource: Resource) -> None:
-        """Switch to new discovery data."""
+        """
+        Replace the tracked resource with newly discovered data, and remember the old one if the API version changed.
+        """
         if resource != self.now:
             self.before = self.now
         self.now = resource
@@ -239,7 +241,7 @@ class ResourceSelector:
 
 
 def _check_order(words: tuple[str, ...]) -> None:
-    """Raise `TypeError` if the version is in the wrong position."""
+    """Raise `TypeError` if a decorator's resource arguments are not in the order group, version, name."""
     *before, last = words
     if not before:
         return

@@ -1,8 +1,8 @@
 """
-Remove the data of Secrets from API errors, and keep the field and the cause.
+Remove the data of Secrets from API error messages, keeping the field name and the cause.
 
-The server can quote stored data that the request did not contain, so its quotations are recognized by their form.
-Admission webhooks write free text, so the values of the request are removed as well.
+The server can quote stored data that the request did not contain, so quoted data is recognized by its syntax. Admission
+webhooks write free text, so every Secret value in the request is removed from the message as well.
 """
 
 from __future__ import annotations
@@ -122,7 +122,7 @@ def _redacted_text(text: str, values: list[str]) -> str:
 
 
 def _data(payload: Any) -> list[Any]:
-    """Return the parts of an object, a merge patch or a JSON patch that hold data."""
+    """Return the values for a Secret's `data` and `stringData` in an object, a merge patch or a JSON patch."""
     if isinstance(payload, Mapping):
         return [payload.get(field) for field in _DATA_FIELDS]
     found: list[Any] = []
@@ -134,7 +134,7 @@ def _data(payload: Any) -> list[Any]:
 
 
 def _names(payload: Any) -> Iterator[str]:
-    """Yield the name and namespace of a Secret, which are public even if a value repeats them."""
+    """Yield the name and namespace of a Secret, which are not redacted even if a secret value equals one of them."""
     if isinstance(payload, Mapping) and isinstance(meta := payload.get("metadata"), Mapping):
         yield from _values([meta.get("name"), meta.get("namespace")])
 
@@ -148,7 +148,7 @@ def _values(node: Any) -> Iterator[str]:
 
 
 def _encodings(value: str) -> Iterator[str]:
-    """Yield the forms in which a message can quote a value."""
+    """Yield the encodings in which an error message may quote a secret value: plain, base64 and JSON-escaped."""
     forms = [value, base64.b64encode(value.encode(errors="replace")).decode()]
     with contextlib.suppress(ValueError):
         forms.append(base64.b64decode(value, validate=True).decode())

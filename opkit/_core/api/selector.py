@@ -221,7 +221,7 @@ class _Tokens:
         return token
 
     def optional_word(self) -> str:
-        """Consume a value, which may be empty."""
+        """Consume and return the next token if it is a label value, or else return an empty string."""
         token = self.peek()
         return (self.take() or "") if token is not None and _is_word(token) else ""
 
@@ -234,7 +234,7 @@ def _is_word(token: str) -> bool:
 
 
 FieldTerm = tuple[str, str, str]
-"""A path such as `metadata.name`, `=` or `!=`, and the value."""
+"""One term of a field selector: a path such as `metadata.name`, the operator `=` or `!=`, and the value."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

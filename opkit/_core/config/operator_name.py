@@ -1,4 +1,6 @@
-"""Derive the names that Kubernetes restricts from the operator's name, which can be any printable string."""
+"""
+Derive a valid Lease name and Event `reportingComponent` from the operator's name, which can be any printable string.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,11 @@ _QUALIFIED_NAME = rf"((?=.{{1,253}}/){DOMAIN}/)?(?=.{{1,63}}$){KEY}"
 
 
 def lease_name(operator: str) -> str:
-    """Return the default name of an operator's Lease. It must never change: replicas of two releases share it."""
+    """
+    Return the default name of an operator's Lease.
+
+    The result must be the same in all opkit releases, because old and new replicas compete for it during an upgrade.
+    """
     if len(operator) <= 253 and re.fullmatch(DOMAIN, operator):
         return operator
     # The hash keeps operators with similar names from competing for one Lease.

@@ -21,7 +21,7 @@ from opkit._core.reconcile.retry import Retry
 
 class ReconcileStrategy(enum.StrEnum):
     """
-    Select which updates of a primary object trigger a run, before your own filters apply.
+    Select which updates of a primary object trigger a reconcile, before your own filters apply.
 
     ```python
     settings = opkit.Settings()
@@ -30,10 +30,10 @@ class ReconcileStrategy(enum.StrEnum):
     """
 
     BY_GENERATION = "by-generation"
-    """Updates that change `metadata.generation`: spec changes, but not label, annotation or status changes."""
+    """Reconcile when `metadata.generation` changes: on spec changes, but not label, annotation or status changes."""
 
     BY_RESOURCE_VERSION = "by-resource-version"
-    """All updates, except the operator's own writes."""
+    """Reconcile on every update of an object, except the operator's own writes."""
 
 
 class WatchStrategy(enum.StrEnum):
@@ -47,10 +47,10 @@ class WatchStrategy(enum.StrEnum):
     """
 
     PER_CONTROLLER = "per-controller"
-    """On the API server, with one watch per resource, namespace and selector."""
+    """The API server applies the label selectors, with one watch per resource, namespace and selector."""
 
     SHARED = "shared"
-    """In the operator, with one watch per resource and namespace."""
+    """The operator applies the label selectors, with one watch per resource and namespace."""
 
 
 class ConflictStrategy(enum.StrEnum):
@@ -64,10 +64,10 @@ class ConflictStrategy(enum.StrEnum):
     """
 
     WAIT = "wait"
-    """Merge all such changes, and reconcile the object again right after the current run."""
+    """Merge the changes that arrive during a reconcile, and reconcile the object once more right afterwards."""
 
     DISCARD = "discard"
-    """Drop and count the change. A later event, relist or resync picks it up."""
+    """Drop and count a change that arrives during a reconcile. A later event, relist or resync picks it up."""
 
     REQUEUE_AFTER_DELAY = "requeue-after-delay"
     """Requeue the object after `parallel.requeue_delay` seconds, keeping its attempt count."""
@@ -87,7 +87,7 @@ class OnLeave(enum.StrEnum):
     """Remove the finalizers without calling their handlers."""
 
     FINALIZE = "finalize"
-    """Call the handlers, and remove each finalizer when its handler succeeds."""
+    """Call the finalizer handlers, and remove each finalizer when its handler succeeds."""
 
     KEEP = "keep"
     """Keep the finalizers and keep watching the object, so that the handlers run when it is deleted."""
@@ -123,7 +123,7 @@ class Role(enum.StrEnum):
     """Watch objects and enqueue reconcile requests, without running handlers."""
 
     WORK = "work"
-    """Dequeue requests, read each object and run its handler, without watching."""
+    """Take reconcile requests from the shared queue, read each object and run its handler, without watching."""
 
 
 class LeaderElectionMode(enum.StrEnum):
@@ -160,10 +160,10 @@ class OnStuck(enum.StrEnum):
     """
 
     EXIT = "exit"
-    """`opkit run` exits with status 70, and `Operator.run` raises `LeadershipLost`."""
+    """Stop the operator: `opkit run` exits with status 70, and `Operator.run` raises `LeadershipLost`."""
 
     LOG = "log"
-    """Log the problem and continue. Two replicas may then reconcile the same object."""
+    """Log that a handler is still running after leadership was lost. Two replicas may then reconcile one object."""
 
 
 _NOTHING = object()
@@ -263,13 +263,15 @@ class ReconcileSettings(Group):
     """
 
     strategy: ReconcileStrategy = ReconcileStrategy.BY_GENERATION
-    """The strategy of controllers that don't set their own."""
+    """Which updates trigger a reconcile, for controllers that don't set `strategy=` themselves."""
 
     resync: float | None = 36_000.0
-    """Seconds after its last run until an unchanged object is reconciled again, +-10 %; `None` disables resync."""
+    """
+    Seconds (+-10 %) after its last reconcile until an unchanged object is reconciled again; `None` disables resync.
+    """
 
     timeout: float | None = None
-    """The time limit for one run, in seconds; `None` means no limit."""
+    """The time limit for one reconcile, in seconds; `None` means no limit."""
 
 
 @dataclasses.dataclass(eq=False, repr=False)
@@ -290,7 +292,7 @@ class WatchSettings(Group):
     """Keep `metadata.managedFields` in memory and pass it to handlers. It is often half of an object's size."""
 
     chunk_size: int = 500
-    """Objects per page of a list."""
+    """The number of objects to request per page when listing a resource."""
 
     cached_first_list: bool = True
     """
@@ -321,16 +323,16 @@ class ParallelSettings(Group):
     """
 
     limit: int = dataclasses.field(default_factory=lambda: (os.cpu_count() or 1) * 2)
-    """The maximum number of concurrent runs per resource. The default is twice the number of CPUs."""
+    """The maximum number of concurrent reconciles per resource. The default is twice the number of CPUs."""
 
     conflict: ConflictStrategy = ConflictStrategy.WAIT
     """How to handle a change to an object that is currently being reconciled."""
 
     requeue_delay: float = 5.0
-    """Seconds that `ConflictStrategy.REQUEUE_AFTER_DELAY` waits."""
+    """Seconds before an object that changed during its reconcile is requeued, with `REQUEUE_AFTER_DELAY`."""
 
     threads: int | None = None
-    """Threads for handlers written with a plain `def`; `None` means as many as `limit`."""
+    """The number of threads for synchronous handlers; `None` means as many as `limit`."""
 
 
 @dataclasses.dataclass(eq=False, repr=False)
@@ -389,7 +391,7 @@ class LeaderElectionSettings(Group):
     """This replica's holder identity, to which a random suffix is added; `None` means the pod name."""
 
     stall: float = 30.0
-    """Seconds for which the event loop may be blocked before the Lease is given up."""
+    """Seconds for which the operator's event loop may be blocked before the Lease is no longer renewed."""
 
     on_stuck: OnStuck = OnStuck.EXIT
     """What happens when leadership is lost and a handler does not stop."""
@@ -404,7 +406,7 @@ class LeaderElectionSettings(Group):
     """
 
     handover_grace: float = 25.0
-    """Seconds that a run gets to finish when its shard moves to another replica, before the run is cancelled."""
+    """Seconds that a reconcile gets to finish when its shard moves to another replica, before it is cancelled."""
 
     elector: Any = None
     """The `opkit.Elector` to use in `CUSTOM` mode."""
@@ -428,13 +430,13 @@ class QueueSettings(Group):
     """
 
     role: Role = Role.ALL
-    """The role of this process with a shared queue. Accepts a string."""
+    """Whether a process that uses a shared queue watches objects, runs handlers, or does both. Accepts a string."""
 
     hold: float = 30.0
-    """Seconds until an object that a dead or disconnected shared-queue worker was processing goes to another worker."""
+    """The visibility timeout of a shared queue: seconds until an unresponsive worker's objects go to another worker."""
 
     limit: int = 100_000
-    """The maximum number of requests buffered in memory while the shared queue is unreachable."""
+    """The maximum number of reconcile requests buffered in memory while the shared queue is unreachable."""
 
     @property
     def is_shared(self) -> bool:
@@ -454,7 +456,7 @@ class EventSettings(Group):
     """
 
     failures: bool = True
-    """Post a `ReconcileFailed` Warning Event when an object's runs start to fail, or fail with a different error."""
+    """Post a `ReconcileFailed` Warning Event when an object's reconciles start to fail, or fail with a new error."""
 
 
 @dataclasses.dataclass(eq=False, repr=False)
@@ -469,7 +471,7 @@ class ShutdownSettings(Group):
     """
 
     grace: float = 25.0
-    """Seconds that running handlers get to finish after the first signal, before they are cancelled."""
+    """Seconds that running handlers get to finish after the first SIGTERM or SIGINT, before they are cancelled."""
 
 
 @dataclasses.dataclass(eq=False, repr=False)
@@ -508,7 +510,7 @@ class PageSettings(Group):
         return message if len(message) <= _LONGEST_SHOWN else f"{message[: _LONGEST_SHOWN - 1]}…"
 
     def shown_polls(self, polls: Mapping[str, str]) -> dict[str, str]:
-        """Apply `shown` to the state of each poll, which is `ok` or an error message."""
+        """Truncate or hide the error messages in the statuses of poll handlers. A status of `ok` is kept."""
         return {name: state if state == "ok" else self.shown(state) for name, state in polls.items()}
 
 
@@ -628,7 +630,8 @@ class Settings(Group):
         """
         Return kopf's settings object, importing kopf on first use.
 
-        `networking.request_timeout`, `connect_timeout` and `trust_env` apply. Other changes log a warning at startup.
+        opkit uses only its `networking.request_timeout`, `connect_timeout` and `trust_env`. Changing any other field
+        logs a warning at startup.
         """
         existing = self.__dict__.get("_kopf")
         if existing is None:

@@ -1,1 +1,1 @@
-"""Generate CRDs from typed classes, and convert between bodies and models."""
+"""Generate CRDs from `opkit.Object` subclasses, and convert between decoded JSON and pydantic models."""

@@ -1,4 +1,4 @@
-"""Build a CRD manifest from typed classes, one for each version."""
+"""Build a CRD manifest from `opkit.Object` subclasses, one for each API version."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class CrdNames:
 
 @dataclasses.dataclass(frozen=True)
 class CrdVersion:
-    """Describe one CRD version: its typed class and its `@opkit.resource` options."""
+    """Describe one CRD version: its `opkit.Object` subclass and its `@opkit.resource` options."""
 
     cls: type[Object]
     name: str
@@ -60,7 +60,7 @@ class Outline:
 
 
 def outline(cls: type[Object]) -> Outline:
-    """Build the CRD schema of a typed class, and collect the warnings and errors about its fields."""
+    """Build the CRD schema of an `opkit.Object` subclass, and collect the warnings and errors about its fields."""
     properties: dict[str, Any] = dict(_METADATA)
     found = Outline({}, [], [])
     required = []

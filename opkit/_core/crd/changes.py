@@ -50,7 +50,7 @@ def _schema(type_: Hashable) -> Schema:
 
 @functools.cache
 def _conditions(type_: Hashable) -> tuple[str, ...]:
-    """Return the names of the fields that hold conditions."""
+    """Return the names of a status model's fields that hold Kubernetes conditions."""
     fields = json_schema(type_).get("properties", {})
     return tuple(name for name, field in fields.items() if field.get(CONDITIONS))
 
@@ -85,9 +85,10 @@ def _lacks(stored: Any, given: Any) -> bool:
 
 def _kept(value: Any, stored: Any, schema: Schema) -> Any:
     """
-    Return the value to store where a merge patch replaces a field as a whole.
+    Return the value to put in a merge patch for a field that the patch replaces as a whole, such as a list.
 
-    Nulls that the server would drop are omitted. Items of a keyed list keep the fields that the model lacks.
+    Nulls that the server would drop are omitted. Items of a list with merge keys keep the stored fields that the model
+    lacks.
     """
     if isinstance(value, dict):
         known = {

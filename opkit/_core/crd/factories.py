@@ -44,12 +44,16 @@ _HOOKS = ("__post_init__", "model_post_init")
 
 
 def constant_result(factory: Callable[..., Any]) -> Any:
-    """Return the result of a factory. Raises `ValueError` if it may vary, and whatever the factory raises."""
+    """
+    Call a field's default factory and return the result. Raises `ValueError` if the result may vary between calls.
+
+    Exceptions from the factory propagate.
+    """
     if _is_constant(factory, frozenset()):
         first, second = factory(), factory()
         if first == second:  # a model's validators are not inspected
             return first
-    raise ValueError("the result of the factory may vary")
+    raise ValueError("the default factory may return a different value on each call")
 
 
 def _is_constant(factory: Any, outer: frozenset[int]) -> bool:
@@ -69,7 +73,11 @@ def _is_constant(factory: Any, outer: frozenset[int]) -> bool:
 
 
 def _used_by(function: types.FunctionType) -> list[Any]:
-    """Return what a function refers to, with `None` for each import and each attribute other than an enum member."""
+    """
+    Return the globals, closure values and defaults that a function uses.
+
+    Each import, and each attribute other than an enum member, is represented by `None`, because its value is unknown.
+    """
     scope = collections.ChainMap(function.__globals__, vars(builtins))
     names = set(_names(function.__code__))
     used = [scope[name] for name in names if name in scope]

@@ -1,4 +1,4 @@
-"""Generate the JSON schema of a user's type with pydantic, annotated with notes and problems for its CRD."""
+"""Generate the JSON schema of a user's type with pydantic, marking the fields that a CRD can't fully express."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from opkit._core.crd.string_types import written_span
 NOTE = "x-opkit-note"
 PROBLEM = "x-opkit-problem"
 
-_NAIVE = "the API server rejects times without a time zone: annotate it with pydantic.AwareDatetime"
-_SPAN = "timedelta can't parse durations such as 1h30m: annotate it with opkit.schema.Duration"
+_NAIVE = "the API server rejects times without a time zone: annotate the field with pydantic.AwareDatetime"
+_SPAN = "timedelta can't parse durations such as 1h30m: annotate the field with opkit.schema.Duration"
 _BOUNDS = (
-    "the API server does not check its bounds: an object that exceeds them is stored, but fails validation "
-    "in the operator"
+    "the API server does not check the bounds of a Decimal field: an object that exceeds them is stored, "
+    "but fails validation in the operator"
 )
-_NO_JSON = "its type has no JSON equivalent: annotate it with opkit.schema.anything()"
+_NO_JSON = "the field's type has no JSON equivalent: annotate it with opkit.schema.anything()"
 
 # The keys for numeric bounds in pydantic's core schemas.
 _BOUND_NAMES = frozenset({"gt", "ge", "lt", "le", "multiple_of"})
@@ -58,7 +58,7 @@ class _Generator(GenerateJsonSchema):
 
     def _as_written(self, found: JsonSchema, schema: Any, fields: Iterable[tuple[str, Any]]) -> JsonSchema:
         """
-        Add computed fields, which the server would otherwise prune.
+        Add a model's computed fields to its schema, because the API server would otherwise prune them.
 
         Also report fields with different validation and serialization aliases, which can't round-trip.
         """
@@ -67,7 +67,9 @@ class _Generator(GenerateJsonSchema):
         for name, field in fields:
             written = field.get("serialization_alias", name)
             if written != (read := _read_as(field.get("validation_alias", name))):
-                properties[str(read)] = {PROBLEM: f"it is read as {read} and written as {written}: give it one alias"}
+                properties[str(read)] = {
+                    PROBLEM: f"the field is read as {read} and written as {written}: give it one alias"
+                }
         return {**found, "properties": {**found.get("properties", {}), **properties}} if properties else found
 
     def datetime_schema(self, schema: Any) -> JsonSchema:
@@ -157,7 +159,7 @@ def _with_rules(found: JsonSchema, cls: type | None) -> JsonSchema:
 
 
 def json_schema(type_: Any) -> JsonSchema:
-    """Return the JSON schema of a type, including the keys from markers. Raises `TypeError`."""
+    """Return the JSON schema of a type, including the keys that `opkit.schema` annotations add. Raises `TypeError`."""
     try:
         return adapter(type_).json_schema(schema_generator=_Generator)
     except PydanticOmit:

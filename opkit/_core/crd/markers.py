@@ -35,7 +35,7 @@ CONDITIONS = "x-opkit-conditions"
 
 @dataclasses.dataclass(frozen=True)
 class Marker:
-    """Extend or replace the schema of the annotated type."""
+    """Extend or replace the CRD schema of a type, when used as metadata in `typing.Annotated`."""
 
     keys: Mapping[str, Any]
     replaces: bool = False

@@ -39,7 +39,7 @@ def adapter(type_: Any) -> pydantic.TypeAdapter[Any]:
 def first_line(error: Exception) -> str:
     """Return the first line of a pydantic error. The rest is links and advice on pydantic's own settings."""
     if getattr(error, "code", None) in ("class-not-fully-defined", "undefined-annotation"):
-        return "one of its annotations uses a name that is not defined at runtime"
+        return "one of the model's annotations uses a name that is not defined at runtime"
     return str(error).partition("\n")[0]
 
 
@@ -55,7 +55,7 @@ _HOLDS = {"list": "items_schema", "dict": "values_schema", "set": "items_schema"
 
 @functools.cache
 def may_share(type_: Any) -> bool:
-    """Return whether a validated value may alias its input, as an `Any` field does."""
+    """Return whether validating against this type may return mutable parts of the input uncopied, as `Any` does."""
     return not all(map(_is_made, _schemas(adapter(type_).core_schema)))
 
 
@@ -145,7 +145,7 @@ def given(type_: Any, value: Any) -> dict[str, Any]:
 
 
 def revealed(secret: Any) -> Any:
-    """Return the value of a secret as decoded JSON. Raises `ValueError` for bytes that are not UTF-8."""
+    """Return the value of a pydantic secret as decoded JSON. Raises `ValueError` for bytes that are not UTF-8."""
     value = secret.get_secret_value()
     if not isinstance(value, bytes):
         return SecretText(value) if isinstance(value, str) else written(Any, value)
@@ -155,7 +155,7 @@ def revealed(secret: Any) -> Any:
 
 
 def has_secret(value: Any) -> bool:
-    """Return whether a value is a secret, or contains one at any depth."""
+    """Return whether a value is a pydantic secret, such as `SecretStr`, or contains one at any depth."""
     if isinstance(value, pydantic.BaseModel):
         value = dict(value)
     elif dataclasses.is_dataclass(type(value)):
@@ -171,12 +171,13 @@ def _settled(found: Any, plain: Any) -> Any:
     """
     Sort the sets and reveal the secrets in pydantic's JSON output, using `plain`, its Python-mode output.
 
-    Otherwise set order would vary between processes and secrets would be masked, so every run would look like a change.
+    Otherwise set order would vary between processes and secrets would be masked, so every reconcile would look like a
+    change.
     """
     if isinstance(plain, SECRETS):
         return revealed(plain)
     if isinstance(plain, datetime.datetime) and plain.tzinfo is None:
-        raise ValueError(f"{plain} has no time zone: use the handler's `now`, or give it one")
+        raise ValueError(f"{plain} has no time zone: use the handler's `now` argument, or set tzinfo")
     if isinstance(plain, (set, frozenset)):
         if any(isinstance(one, SECRETS) for one in plain):
             found = [revealed(one) if isinstance(one, SECRETS) else written(Any, one) for one in plain]

@@ -1,4 +1,4 @@
-"""Define `Object`, the base class of typed resources. Its parts, such as `spec`, are validated on first access."""
+"""Define `Object`, the base class of typed custom resources. Fields such as `spec` are validated on first access."""
 
 from __future__ import annotations
 
@@ -57,11 +57,11 @@ class Object:
     """
 
     __opkit_resource__: ClassVar[tuple[str, ...]] = ()
-    """The resource arguments of `@opkit.resource`; empty for an undecorated class."""
+    """The group, version and plural passed to `@opkit.resource`; empty for an undecorated class."""
     __opkit_parts__: ClassVar[Mapping[str, ObjectField]] = {}
     """The top-level fields other than metadata, in annotation order."""
     __opkit_declaration__: ClassVar[Any] = None
-    """The declaration that `@opkit.resource` recorded."""
+    """The options and source location of the class's `@opkit.resource` decorator, from which its CRD is generated."""
 
     def __init__(self, source: BodySource) -> None:
         """Wrap an object. Only opkit calls this; to write an object, use `cluster.apply({...})` or `patch`."""
@@ -112,7 +112,7 @@ class Object:
 
 
 class ResponseSource:
-    """Supply a typed object with the body of an API response."""
+    """Hold the body of an API response, for an `opkit.Object` to wrap."""
 
     def __init__(self, raw: Raw) -> None:
         self.raw = raw
@@ -150,7 +150,7 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
 
 
 def _key(key: Any) -> Any:
-    """Return a key as JSON writes it, so that a write can be compared with the stored object."""
+    """Return a dict key as JSON would encode it, so that a request body can be compared with the stored object."""
     return json.dumps(key) if key is None or isinstance(key, (int, float)) else key
 
 
@@ -258,7 +258,9 @@ def _arguments(cls: type) -> dict[Any, Any]:
 
 
 def resource_args_of(cls: type) -> tuple[str, ...]:
-    """Return the resource arguments of a typed class. Raises `TypeError` for any other class."""
+    """
+    Return the group, version and plural of a class decorated with `@opkit.resource`. Raises `TypeError` otherwise.
+    """
     if not issubclass(cls, Object) or not vars(cls).get("__opkit_resource__"):
         raise TypeError(
             f"{cls.__name__} is not a resource class: subclass opkit.Object and decorate it with @opkit.resource(...)"

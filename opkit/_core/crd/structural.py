@@ -1,8 +1,8 @@
 """
 Convert pydantic's JSON schemas to the structural schemas that CRDs require.
 
-A structural schema has one type per value, no references, and `nullable` instead of a null type. Constraints that are
-dropped become notes, and types that can't be expressed become problems.
+A structural schema has one type per value, no references, and `nullable` instead of a null type. A dropped constraint
+is reported as a warning, and a type that can't be expressed as an error.
 """
 
 from __future__ import annotations
@@ -27,7 +27,8 @@ from opkit._core.crd.markers import (
 Schema = dict[str, Any]
 
 _ADVICE = (
-    "give its models a discriminator (pydantic.Field(discriminator=...)), or annotate it with opkit.schema.anything()"
+    "give the union's models a discriminator (pydantic.Field(discriminator=...)), or annotate the field "
+    "with opkit.schema.anything()"
 )
 
 # Constraints allowed with `x-kubernetes-int-or-string`. Each applies to only one of the two types.
@@ -74,7 +75,9 @@ def discriminated(name: str, variants: Sequence[Schema]) -> Schema:
     properties: dict[str, Schema] = {}
     for variant in variants:
         if variant.get("type") != "object" or name not in variant.get("properties", {}):
-            raise UnsupportedType(f"each model of a union with a discriminator needs the field {name} itself")
+            raise UnsupportedType(
+                f"each model of a union with a discriminator must define the discriminator field {name}"
+            )
         if RULES in variant:
             raise UnsupportedType(
                 "a CRD can't express a rule on one variant of a union: move the rule to the model that "
@@ -132,7 +135,10 @@ _LOOPS = (".all(", ".exists(", ".exists_one(", ".map(", ".filter(", ".matches(",
 
 _ANYTHING = "annotate the field with opkit.schema.anything()"
 
-_BYTES = "the API server requires base64 here, which bytes would not decode: annotate it with pydantic.Base64Bytes"
+_BYTES = (
+    "the API server requires base64 for this field, which the type bytes would not decode: annotate it with "
+    "pydantic.Base64Bytes"
+)
 
 _MISSING = object()
 
@@ -141,7 +147,10 @@ class StructuralSchema:
     """Build the structural `schema` of one type, and collect warnings (`notes`) and errors (`problems`) by field."""
 
     def __init__(self, found: Schema, path: str, *, has_defaults: bool = True) -> None:
-        """Convert the JSON schema `found`. `has_defaults=False` omits defaults, as needed for a status."""
+        """
+        Convert pydantic's JSON schema `found` to a structural schema. `has_defaults=False` omits defaults, for a
+        status.
+        """
         self.notes: list[str] = []
         self.problems: list[str] = []
         self._definitions = found.get("$defs", {})
@@ -153,13 +162,13 @@ class StructuralSchema:
             self.notes.append(line)
 
     def _problem(self, path: str, text: str) -> Schema:
-        """Record a problem and return a placeholder schema."""
+        """Record an error for the field at `path`, and return a placeholder schema that accepts any value."""
         if (line := f"{path}: {text}") not in self.problems:
             self.problems.append(line)
         return {PRESERVE: True}
 
     def _value(self, found: Schema, path: str, within: tuple[str, ...], *, is_required: bool = True) -> Schema:
-        """Convert the schema of one value."""
+        """Convert the JSON schema of one field or list item to a structural schema."""
         try:
             found, takes_null, within = self._resolved(found, within)
             made = self._typed(found, path, within)
@@ -180,7 +189,7 @@ class StructuralSchema:
 
     def _resolved(self, found: Schema, within: tuple[str, ...]) -> tuple[Schema, bool, tuple[str, ...]]:
         """
-        Resolve top-level references, and return the schema, whether it allows null, and the enclosing models.
+        Resolve a schema's top-level `$ref`. Return the schema, whether it allows null, and the enclosing models' names.
 
         Raises `UnsupportedType` for a recursive model.
         """
@@ -274,7 +283,9 @@ class StructuralSchema:
         kinds = found.get("prefixItems") or [found.get("items", {})]
         items = [self._value(one, f"{path}[]", within) for one in kinds]
         if any(one != items[0] for one in items):
-            self._problem(path, "a CRD can't express items of different types: use a model with a field for each")
+            self._problem(
+                path, "a CRD can't express a tuple with items of different types: use a model with a field for each"
+            )
         made = {"type": "array", "items": items[0]}
         kind = found.get(LIST_TYPE) or ("set" if found.get("uniqueItems") else None)
         if kind is not None:
@@ -285,7 +296,11 @@ class StructuralSchema:
             made[LIST_KEYS] = found[LIST_KEYS]
             self._check_keys(items[0], found[LIST_KEYS], path)
         elif kind is None and not found.get(ATOMIC) and "name" in items[0].get("properties", {}):
-            self._note(path, 'server-side apply replaces the whole list; with opkit.schema.list_map("name") it merges')
+            self._note(
+                path,
+                'server-side apply replaces the whole list; with opkit.schema.list_map("name") it merges the '
+                "items by name",
+            )
         return made
 
     def _check_keys(self, items: Schema, keys: list[str], path: str) -> None:
@@ -311,7 +326,7 @@ class StructuralSchema:
         # Older pydantic releases omit `additionalProperties` for an untyped dict.
         rest = found.get("additionalProperties", None if "properties" in found else True)
         if "propertyNames" in found or "patternProperties" in found:
-            self._note(path, "the API server does not check the keys")
+            self._note(path, "the API server does not check the keys of this dict")
             rest = rest or next(iter(found.get("patternProperties", {}).values()), True)
         if rest is False:
             self._note(path, "the API server prunes unknown fields instead of rejecting them")

@@ -32,7 +32,9 @@ def _entries(folder: Path) -> list[Path]:
 
 
 def _documents(file: Path, warn: Warn) -> Iterator[Any]:
-    """Yield the documents that may be CRDs. Each is parsed alone, so that a template does not hide the others."""
+    """
+    Yield a file's YAML documents that may be CRDs, each parsed separately so that one invalid template hides no others.
+    """
     try:
         text = reader.read_text(file)
     except (OSError, reader.FileError):

@@ -46,7 +46,9 @@ _MARK_AFTER_SEPARATOR = re.compile(r"^(?:\ufeff(?=---)|(---.*\n)\ufeff)", re.MUL
 
 
 class _Error(yaml.MarkedYAMLError):
-    """Report a problem by its line. Values, tags and anchors are not quoted: each may be an unquoted password."""
+    """
+    Report a YAML error by line number, without quoting values, tags or anchors, because any of them may be a password.
+    """
 
 
 def load_all(text: str, *, allow_duplicate_keys: bool = False) -> list[Any]:
@@ -78,7 +80,7 @@ def load(text: str | bytes) -> tuple[Any, list[str]]:
 
 
 def describe(error: yaml.MarkedYAMLError) -> str:
-    """Return the cause of an error and its fix, without any of the input."""
+    """Return the cause of a YAML error and its fix, without quoting any of the input."""
     if isinstance(error, _Error):
         return str(error.problem)
     words = " ".join(f"{error.context or ''} {error.problem or ''}".split())
@@ -121,7 +123,9 @@ def _no_number(name: str) -> NoReturn:
 
 
 class _Reader:
-    """Build values from parser events. A duplicate key is added to `duplicates` if given, or else is an error."""
+    """
+    Build JSON values from YAML parser events. Duplicate keys are collected in `duplicates` if given, or else raise.
+    """
 
     def __init__(self, text: str | bytes, *, aliases: bool, duplicates: list[str] | None = None) -> None:
         self._events: Iterator[Any] = yaml.parse(text, Loader=_Loader)
@@ -274,7 +278,7 @@ _TAGGED: dict[str, Callable[[Any], bool]] = {
 
 
 def _plain(text: str) -> Any:
-    """Resolve a plain scalar to its value."""
+    """Convert an unquoted YAML scalar to a boolean, null, number or string, as kubectl does."""
     if text in _CONSTANTS:
         return _CONSTANTS[text]
     if text[0] not in "+-.0123456789" or len(text) > _LONGEST:

@@ -28,7 +28,9 @@ def too_deep() -> LimitError:
 
 
 def check_depth(value: Any, below: int = 0) -> None:
-    """Raise `LimitError` if a value is nested too deeply. `below` is the depth at which it starts."""
+    """
+    Raise `LimitError` if a JSON value is nested too deeply. `below` is the number of levels that enclose the value.
+    """
     level = [value] if isinstance(value, (dict, list)) else []
     while level and below <= DEPTH:
         below += 1

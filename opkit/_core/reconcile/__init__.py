@@ -1,1 +1,1 @@
-"""Describe a reconcile as values: its triggers, its result and its retry policy."""
+"""Define the data types of a reconcile: its triggers, its result and its retry policy."""

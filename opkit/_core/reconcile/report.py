@@ -1,4 +1,4 @@
-"""Describe the outcome of a run, for the retry policy, observers, `opkit explain` and tests."""
+"""Describe the outcome of a reconcile, for the retry policy, observers, `opkit explain` and tests."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from opkit._core.reconcile.triggers import Trigger
 
 class Outcome(enum.StrEnum):
     """
-    Name how a handler call or a whole run ended.
+    Name how a handler call or a whole reconcile ended.
 
     ```python
     def on_call(call):
@@ -72,7 +72,7 @@ class Subject:
     resource: Resource
     controller: str
     run: int = 0
-    """The run's number, or 0 outside a run."""
+    """The number that identifies the reconcile in logs, or 0 outside a reconcile."""
     attempt: int = 0
 
     def log_fields(self) -> dict[str, Any]:
@@ -86,7 +86,7 @@ class Subject:
 
 
 def run_id(number: int) -> str:
-    """Format a run number as 12 hexadecimal digits, for logs and `opkit explain`."""
+    """Format a reconcile's number as an ID of 12 hexadecimal digits, for logs and `opkit explain`."""
     return f"{number:012x}"
 
 
@@ -105,7 +105,7 @@ def object_reference(raw: Raw) -> dict[str, Any]:
 @dataclasses.dataclass(slots=True)
 class Report:
     """
-    Represent the outcome of one run.
+    Represent the outcome of one reconcile of one object.
 
     ```python
     def log_failure(report: opkit.observer.Report):
@@ -116,7 +116,7 @@ class Report:
 
     outcome: Outcome
     why: str = ""
-    """The reason why the run was skipped or failed, in one sentence."""
+    """The reason why the reconcile was skipped or failed, in one sentence."""
     result: Result | None = None
     error: BaseException | None = None
     subject: Subject | None = None
@@ -127,15 +127,17 @@ class Report:
     """The handler's condition changes, which are sent with the patch."""
     finalizing: bool = False
     by_runtime: bool = False
-    """Whether the run failed in one of opkit's own API requests rather than in the handler."""
+    """Whether the reconcile failed in one of opkit's own API requests rather than in the handler."""
     is_invalid: bool = False
     """Whether the object failed validation, so that the handler was not called and a retry is pointless."""
     timed_out: bool = False
-    """Whether the run exceeded its timeout."""
+    """Whether the reconcile exceeded its timeout."""
     refused_by: str = ""
-    """The `when=` condition that caused the run to be skipped."""
+    """The `when=` condition that was false for the object, if that is why the reconcile was skipped."""
     call: Call | None = None
-    """The handler call that observers receive. It is marked as failed if the server rejects the handler's patch."""
+    """
+    The record of the handler call, for observers. It is marked as failed if the server rejects the handler's patch.
+    """
     handler: str = ""
     duration: float = 0.0
 
@@ -145,11 +147,11 @@ class Report:
         return self.result.requeue_after if self.result is not None else None
 
     def log_fields(self) -> dict[str, Any]:
-        """Return the structured log fields for this run."""
+        """Return the structured log fields for this reconcile."""
         return self.subject.log_fields() if self.subject is not None else {}
 
     def fail(self, why: str, error: BaseException) -> None:
-        """Turn a successful run into a failure because its patch was rejected."""
+        """Mark a successful reconcile as failed, because its patch could not be sent or was rejected."""
         self.outcome, self.why, self.error = Outcome.FAILURE, why, error
         if self.call is not None:
             self.call.outcome, self.call.error = Outcome.FAILURE, error

@@ -13,7 +13,7 @@ LONGEST_DELAY = 10 * 365 * 24 * 3600.0
 @dataclasses.dataclass(frozen=True, slots=True)
 class Result:
     """
-    Represent the result of one run. Create it with `opkit.success` or `opkit.failure`.
+    Represent the result of one reconcile. Create it with `opkit.success` or `opkit.failure`.
 
     ```python
     def reconcile(spec) -> opkit.Result:
@@ -23,7 +23,7 @@ class Result:
 
     ok: bool
     requeue_after: float | None = None
-    """Seconds until the next run; `None` leaves this to the resync or the retry policy."""
+    """Seconds until the object is reconciled again; `None` leaves this to the resync or the retry policy."""
     message: str = ""
     error: BaseException | None = None
 
@@ -47,7 +47,7 @@ def seconds(value: float | datetime.timedelta | None, what: str) -> float | None
 
 def success(requeue_after: float | datetime.timedelta | None = None) -> Result:
     """
-    Report a successful run. `requeue_after`, in seconds or as a timedelta, schedules another run.
+    Report a successful reconcile. `requeue_after`, in seconds or as a timedelta, schedules another reconcile.
 
     Zero requeues the object immediately, behind everything that is already due. Negative or infinite values raise
     `ValueError`. A finalizer that sets `requeue_after` is not finished: it stays on the object and is called again.
@@ -68,7 +68,7 @@ def failure(
     requeue_after: float | datetime.timedelta | None = None,
 ) -> Result:
     """
-    Report a failed run, which is retried after exactly `requeue_after`, or else after the retry policy's backoff.
+    Report a failed reconcile, which is retried after exactly `requeue_after`, or else after the retry policy's backoff.
 
     `error` is logged with the message. Negative or infinite delays raise `ValueError`.
 

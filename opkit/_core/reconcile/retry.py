@@ -1,4 +1,4 @@
-"""Define the backoff policy for failed runs."""
+"""Define the backoff policy for failed reconciles."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from opkit._core.timing.backoff import exponential
 @dataclasses.dataclass(frozen=True, slots=True)
 class Retry:
     """
-    Retry failed runs with exponential backoff.
+    Retry failed reconciles with exponential backoff.
 
     After the n-th consecutive failure, the delay is `initial * factor ** (n - 1)` seconds, capped at `maximum`. Raises
     `ValueError` for invalid numbers.
@@ -35,7 +35,9 @@ class Retry:
     """The random fraction of each delay: 0.1 means +-10 %. It spreads out the retries of objects that fail together."""
 
     attempts: int | None = None
-    """The number of consecutive failures after which only the resync is scheduled; `None` means no limit."""
+    """
+    The number of consecutive failures after which retries stop until the next change or resync; `None` means no limit.
+    """
 
     def __post_init__(self) -> None:
         for name in ("initial", "factor", "maximum", "jitter"):
@@ -43,7 +45,7 @@ class Retry:
             if isinstance(value, bool) or not isinstance(value, (int, float)) or not math.isfinite(value) or value < 0:
                 raise ValueError(f"Retry({name}={value!r}): expected a finite number that is not negative")
         if self.jitter > 1:
-            raise ValueError(f"Retry(jitter={self.jitter!r}): expected a share between 0 and 1")
+            raise ValueError(f"Retry(jitter={self.jitter!r}): expected a fraction between 0 and 1")
         if self.attempts is not None and (
             isinstance(self.attempts, bool) or not isinstance(self.attempts, int) or self.attempts < 1
         ):

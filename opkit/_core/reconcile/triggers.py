@@ -1,4 +1,4 @@
-"""Name the reasons for a run and for a deletion."""
+"""Enumerate the reasons why an object is reconciled, and why a delete handler is called."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import enum
 
 class Trigger(enum.StrEnum):
     """
-    Name the cause of a run. Use it only for diagnostics: a level-triggered handler must not depend on it.
+    Name the cause of a reconcile. Use it only for diagnostics: a level-triggered handler must not depend on it.
 
     ```python
     def reconcile(trigger, logger):

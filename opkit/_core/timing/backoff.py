@@ -23,7 +23,11 @@ def exponential(initial: float, steps: int, maximum: float, factor: float = 2.0)
 
 
 def backoff(failures: int, base: float, spread: float) -> float:
-    """Return the delay after consecutive failures. It doubles up to 32 seconds; `spread` (0 to 1) is the jitter."""
+    """
+    Return the delay after this many consecutive failures, which doubles from `base` up to 32 seconds.
+
+    `spread` is a random number from 0 to 1, which scales the delay to between 50 % and 100 %.
+    """
     return exponential(base, max(failures, 1) - 1, LONGEST_BACKOFF) * (0.5 + 0.5 * spread)
 
 
@@ -49,13 +53,13 @@ class Backoff:
         return 0.0 if self.failures == 1 else backoff(self.failures - 1, self._base, self._spread())
 
     def failed(self, lasted: float, *, at_least: float | None = None) -> float:
-        """Return the delay after a failure, which is no shorter than `at_least`."""
+        """Return the reconnect delay, no shorter than `at_least`, after a connection failed after `lasted` seconds."""
         self.failures = 1 if lasted >= HEALTHY else self.failures + 1
         return max(backoff(self.failures, self._base, self._spread()), at_least or 0.0)
 
 
 class RateLimit:
-    """Allow an action at growing intervals, and reset the interval after a quiet period."""
+    """Rate-limit an action with an interval that doubles each time, and resets after a quiet period."""
 
     def __init__(self, shortest: float, longest: float) -> None:
         self._shortest, self._longest = shortest, longest
@@ -89,7 +93,7 @@ class TokenBucket:
         return max(0.0, 1.0 - self._tokens) * self._interval
 
     def take(self, now: float) -> None:
-        """Take a token, or the fraction that is left."""
+        """Remove one token from the bucket, or empty the bucket if less than one is left."""
         self._refill(now)
         self._tokens = max(0.0, self._tokens - 1.0)
 

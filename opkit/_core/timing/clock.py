@@ -77,7 +77,7 @@ class LoopClock:
 
 
 class WakefulClock(LoopClock):
-    """Implement `Clock` with `moment`, so that time spent in system suspend counts."""
+    """Implement `Clock` with a monotonic clock that keeps counting during system suspend, for Lease deadlines."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -216,13 +216,13 @@ def test_nullable_and_default_follow_the_field_default(type_, default, expected)
         (Literal["a"] | int, "Spec.f: a CRD can't express a union of enum values and other types"),
         (Literal["a", 1], "Spec.f: a CRD can't express an enum of mixed types"),
         (Tier | None, "Spec.f: an enum can't be nullable in a CRD: give the field the default None"),
-        (tuple[int, str], "Spec.f: a CRD can't express items of different types"),
+        (tuple[int, str], "Spec.f: a CRD can't express a tuple with items of different types"),
         (set[tuple[int, int]], "Spec.f: a set must hold strings or numbers"),
-        (Callable[[], int], "Spec.f: its type has no JSON equivalent"),
+        (Callable[[], int], "Spec.f: the field's type has no JSON equivalent"),
         (Ahead, "Spec.f.name: the API server rejects the pattern '^(?!a)'"),
         (Annotated[list[Port], schema.list_map("port", "host")], "Spec.f: list_map needs 'host' to be"),
         (Annotated[str, schema.atomic()], "Spec.f: atomic() is for lists and objects"),
-        (Renamed, "Spec.f.out: it is read as out and written as outValue: give it one alias"),
+        (Renamed, "Spec.f.out: the field is read as out and written as outValue: give it one alias"),
     ],
 )
 def test_types_that_a_crd_cannot_express_are_rejected(type_, problem):
@@ -234,8 +234,8 @@ def test_types_that_a_crd_cannot_express_are_rejected(type_, problem):
     ("type_", "note"),
     [
         (datetime.datetime, "Spec.f: the API server rejects times without a time zone"),
-        (bytes, "Spec.f: the API server requires base64 here, which bytes would not decode"),
-        (Annotated[decimal.Decimal, Field(ge=1)], "Spec.f: the API server does not check its bounds"),
+        (bytes, "Spec.f: the API server requires base64 for this field, which the type bytes would not decode"),
+        (Annotated[decimal.Decimal, Field(ge=1)], "Spec.f: the API server does not check the bounds"),
         (datetime.timedelta, "Spec.f: timedelta can't parse durations such as 1h30m"),
         (Strict, "Spec.f: the API server prunes unknown fields instead of rejecting them"),
         (YamlNames, "Spec.f: YAML reads the field name n as a boolean or null"),
