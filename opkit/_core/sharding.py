@@ -15,7 +15,7 @@ from typing import Any
 
 _FORMAT = 1
 
-MOST_SLOTS = 1024
+MAX_SHARDS = 1024
 """
 The maximum number of shards. More would enlarge the Lease annotation that assigns them without improving the balance.
 """
@@ -108,11 +108,11 @@ class ShardMap:
             for member in self.members.values()
             if resource not in member.serves
             for slot in member.slots
-            if self._heir(slot, resource) == name
+            if self._fallback_owner(slot, resource) == name
         }
         return self.members[name].slots | adopted
 
-    def _heir(self, slot: int, resource: str) -> str:
+    def _fallback_owner(self, slot: int, resource: str) -> str:
         """
         Return the replica that takes over a shard whose owner has no handlers for `resource`.
 
@@ -128,7 +128,11 @@ class ShardMap:
         found = next((name for name, member in self.members.items() if slot in member.slots), None)
         if found is None or resource in self.members[found].serves:
             return found
-        return self._heir(slot, resource) if any(resource in one.serves for one in self.members.values()) else None
+        return (
+            self._fallback_owner(slot, resource)
+            if any(resource in one.serves for one in self.members.values())
+            else None
+        )
 
 
 def balanced(
@@ -236,7 +240,7 @@ def parse_ranges(text: str) -> frozenset[int]:
     for word in filter(None, text.split(",")):
         first, _, last = word.partition("-")
         start, end = int(first), int(last or first)
-        if not 0 <= start <= end < MOST_SLOTS:
+        if not 0 <= start <= end < MAX_SHARDS:
             raise ValueError(f"invalid shard range {word}")
         found.update(range(start, end + 1))
     return frozenset(found)

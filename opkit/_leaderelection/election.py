@@ -20,14 +20,14 @@ from opkit._core.api.protocol import ClusterApi
 from opkit._core.config.settings import LeaderElectionSettings
 from opkit._core.counters import LeaseCounters
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.election_loop import Announce, ElectionLoop, LeaseClient
-from opkit._leaderelection.elector import LeaseElector, Request, Times
+from opkit._leaderelection.election_loop import ElectionLoop, LeaseClient, StatusCallback
+from opkit._leaderelection.elector import ElectionTimings, LeaseElector, LeaseRequest
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.lease_metadata import selector
 from opkit._leaderelection.loops import ElectionHost
 from opkit._leaderelection.permissions import NEEDED, NEEDED_TO_SHARE, review
 from opkit._leaderelection.pod_identity import PodIdentity
-from opkit._leaderelection.ring import Ring
+from opkit._leaderelection.shard_elector import ShardElector
 from opkit._leaderelection.shard_ownership import Shards
 from opkit.errors import ApiError, StartupError
 
@@ -53,7 +53,7 @@ class Candidate:
     random: random.Random
     shards: Shards | None
     """The sharding settings, or `None` for a single leader."""
-    announce: Announce
+    announce: StatusCallback
     last_call: Callable[[], None]
     stats: LeaseCounters
 
@@ -68,11 +68,11 @@ class Election(Protocol):
     def serve(self, kinds: Collection[str]) -> None:
         """Report that the caches of these kinds are synced, so that this replica can be assigned shards."""
 
-    def gave_up(self, map: str | None, keeps: Collection[int]) -> None:
+    def gave_up(self, map: str | None, draining: Collection[int]) -> None:
         """
         Acknowledge version `map` of the shard map, which assigns shards to replicas.
 
-        `keeps` are the shards that moved to another replica but whose objects are still being reconciled here.
+        `draining` are the shards that moved to another replica but whose objects are still being reconciled here.
         """
 
     def leave(self) -> None:
@@ -86,16 +86,16 @@ class LeaseElection:
     """Run a Lease-based election. Create it in the operator's event loop."""
 
     def __init__(
-        self, candidate: Candidate, place: ElectionHost, connect: Connect, make_clock: Callable[[], Clock]
+        self, candidate: Candidate, host: ElectionHost, connect: Connect, make_clock: Callable[[], Clock]
     ) -> None:
         self._candidate = candidate
-        self._place = place
+        self._host = host
         self._connect = connect
         self._make_clock = make_clock
         self._election_loop: ElectionLoop | None = None
         self._actions: list[Action] = []
         """The calls to the elector that were submitted before it was created, and are replayed afterwards."""
-        self.running = place.submit(self._run())
+        self.running = host.submit(self._run())
 
     # These methods run in the election's event loop.
 
@@ -107,7 +107,7 @@ class LeaseElection:
                 raise StartupError(
                     "the leader election needs a namespace for its Lease: set settings.leader_election.lease_namespace"
                 )
-            await self._review(cluster, namespace, clock)
+            await self._check_permissions(cluster, namespace, clock)
             self._election_loop = ElectionLoop(
                 self._elector(namespace),
                 self._lease_client(cluster, namespace),
@@ -117,7 +117,7 @@ class LeaseElection:
                 announce=self._candidate.announce,
                 last_call=self._candidate.last_call,
                 count=self._count,
-                is_alive=lambda: self._place.is_responsive(settings.stall),
+                is_alive=lambda: self._host.is_responsive(settings.stall),
             )
             for action in self._actions:
                 self._election_loop.act(action)
@@ -128,24 +128,26 @@ class LeaseElection:
             return LeaseClient(cluster, namespace, label_selector=selector(self._candidate.lease))
         return LeaseClient(cluster, namespace, field_selector=f"metadata.name={self._candidate.lease}")
 
-    def _count(self, request: Request, seconds: float) -> None:
+    def _count(self, request: LeaseRequest, seconds: float) -> None:
         if request.verb == "get":
             self._candidate.stats.looks += 1
         else:
             self._candidate.stats.renewals.observe(seconds)
 
     @property
-    def _times(self) -> Times:
+    def _times(self) -> ElectionTimings:
         settings = self._candidate.settings
-        return Times(settings.lease_duration, settings.renew_deadline, settings.retry_period)
+        return ElectionTimings(settings.lease_duration, settings.renew_deadline, settings.retry_period)
 
     def _elector(self, namespace: str) -> LeaseElector:
         candidate = self._candidate
-        lease, place, name = candidate.lease, candidate.pod_identity.place, candidate.settings.identity
+        lease, container_id, name = candidate.lease, candidate.pod_identity.place, candidate.settings.identity
         identify = functools.partial(candidate.pod_identity.identity, candidate.random, name)
         if candidate.shards is None:
-            return LeaseLock(lease, namespace, identify(), times=self._times, random=candidate.random, place=place)
-        return Ring(
+            return LeaseLock(
+                lease, namespace, identify(), times=self._times, random=candidate.random, container_id=container_id
+            )
+        return ShardElector(
             lease,
             namespace,
             name or candidate.pod_identity.pod,
@@ -153,11 +155,11 @@ class LeaseElection:
             times=self._times,
             random=candidate.random,
             layout=candidate.shards.layout,
-            place=place,
+            container_id=container_id,
             address=candidate.pod_identity.address,
         )
 
-    async def _review(self, cluster: ClusterApi, namespace: str, clock: Clock) -> None:
+    async def _check_permissions(self, cluster: ClusterApi, namespace: str, clock: Clock) -> None:
         """Check the RBAC permissions on Leases, retrying until the API server responds."""
         while True:
             try:
@@ -166,15 +168,15 @@ class LeaseElection:
                 return await review(cluster, self._candidate.lease, namespace, NEEDED)
             except ApiError as error:
                 logger.debug("Failed to check the RBAC permissions on Leases; will retry: %s", error)
-                await clock.sleep(self._times.next_try(self._candidate.random))
+                await clock.sleep(self._times.retry_delay(self._candidate.random))
 
     # These methods are called from the operator's event loop.
 
     def serve(self, kinds: Collection[str]) -> None:
         self._submit(lambda elector, now: elector.serve(kinds, now))
 
-    def gave_up(self, map: str | None, keeps: Collection[int]) -> None:
-        self._submit(lambda elector, now: elector.gave_up(map, keeps, now))
+    def gave_up(self, map: str | None, draining: Collection[int]) -> None:
+        self._submit(lambda elector, now: elector.gave_up(map, draining, now))
 
     def leave(self) -> None:
         self._submit(lambda elector, now: elector.leave())
@@ -186,10 +188,10 @@ class LeaseElection:
         self.running.cancel()
         with contextlib.suppress(asyncio.CancelledError, Exception):  # the manager has already reported it
             await self.running
-        self._place.close()
+        self._host.close()
 
     def _submit(self, action: Action) -> None:
-        self._place.call(self._act, action)
+        self._host.call(self._act, action)
 
     def _act(self, action: Action) -> None:
         if self._election_loop is None:

@@ -19,7 +19,7 @@ from opkit._core.api.body import Raw, metadata
 from opkit._core.api.protocol import ClusterApi, EventType, Mark, WatchScope
 from opkit._core.api.resource import Resource
 from opkit._core.timing.clock import Clock
-from opkit._leaderelection.elector import ElectionStatus, LeaseElector, Request, Times
+from opkit._leaderelection.elector import ElectionStatus, ElectionTimings, LeaseElector, LeaseRequest
 from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError, Unreachable
 
@@ -35,15 +35,15 @@ _WATCH_TIMEOUT = 90.0
 _MARGIN = 1.0
 
 # Seconds between checks whether the operator's stalled event loop has recovered.
-_LOOK = 1.0
+_STALL_CHECK_INTERVAL = 1.0
 
 # Seconds before a forbidden watch is retried.
-_REVIEW = 300.0
+_FORBIDDEN_WATCH_RETRY = 300.0
 
 # An invalid name, a missing permission, a quota, or a terminating namespace.
 _REJECTED = (400, 403, 422)
 
-Announce = Callable[[ElectionStatus], None]
+StatusCallback = Callable[[ElectionStatus], None]
 """A callback for each change of the election status. It runs in the election's loop, and must not block or raise."""
 
 
@@ -60,7 +60,7 @@ class LeaseClient:
     def scope(self) -> WatchScope:
         return WatchScope(LEASES, self.namespace, self.label_selector, self.field_selector)
 
-    async def send(self, request: Request) -> Raw:
+    async def send(self, request: LeaseRequest) -> Raw:
         """Send a Lease request to the API server and return the response. Raises `ApiError`."""
         match request.verb:
             case "get":
@@ -85,12 +85,12 @@ class ElectionLoop:
         elector: LeaseElector,
         client: LeaseClient,
         *,
-        times: Times,
+        times: ElectionTimings,
         clock: Clock,
         random: random.Random,
-        announce: Announce,
+        announce: StatusCallback,
         last_call: Callable[[], None] = lambda: None,
-        count: Callable[[Request, float], None] = lambda request, seconds: None,
+        count: Callable[[LeaseRequest, float], None] = lambda request, seconds: None,
         is_alive: Callable[[], bool] = lambda: True,
     ) -> None:
         """
@@ -112,11 +112,11 @@ class ElectionLoop:
         self._announced: ElectionStatus | None = None
         self._ends_at = math.inf
         self._wake = asyncio.Event()
-        self._answered = asyncio.Event()
+        self._responded = asyncio.Event()
         """An event that is set when the API server responds to a Lease request."""
         self._is_reached = self._may_watch = True
         self._sending: set[asyncio.Task[None]] = set()
-        self._trouble: str | None = None
+        self._last_error: str | None = None
         self._rejections: dict[str, tuple[str, float]] = {}
         """
         The reason why the API server rejected the last write of each Lease, and the time until which to report it.
@@ -159,7 +159,7 @@ class ElectionLoop:
                 status = dataclasses.replace(status, problem=problem)
         if status != self._announced:
             self._report_problem(status.problem)
-            self._set_end(status, now)
+            self._set_stop_deadline(status, now)
             self._announced = status
             self._announce(status)
         if now >= self._ends_at:
@@ -174,7 +174,7 @@ class ElectionLoop:
         elif problem is None and before is not None:
             logger.info("Leader election is unblocked.")
 
-    def _set_end(self, status: ElectionStatus, now: float) -> None:
+    def _set_stop_deadline(self, status: ElectionStatus, now: float) -> None:
         """When leadership ends, set the deadline by which all running reconciles must have stopped."""
         if status.state is ElectionState.LEADING:
             self._ends_at = math.inf
@@ -188,7 +188,7 @@ class ElectionLoop:
         assert self._announced is not None
         due, now = self.elector.due(), self._clock.now()
         if not self._is_alive():
-            due = max(due, now + _LOOK)
+            due = max(due, now + _STALL_CHECK_INTERVAL)
         # These deadlines apply even while the operator is stalled.
         due = min(due, self._ends_at, *(until for _, until in self._rejections.values()))
         if self._announced.state is ElectionState.LEADING:
@@ -206,7 +206,7 @@ class ElectionLoop:
             if timer is not None:
                 timer.cancel()
 
-    async def _send(self, request: Request) -> None:
+    async def _send(self, request: LeaseRequest) -> None:
         response: Raw | ApiError
         sent = self._clock.now()
         try:
@@ -218,17 +218,17 @@ class ElectionLoop:
             response = error
         self._count(request, self._clock.now() - sent)
         # The elector expects 404 and 409, and a rejection has its own log line.
-        expected = (404, 409, *_REJECTED) if self._note_rejection(request, response) else (404, 409)
-        self._note(response if isinstance(response, ApiError) and response.status not in expected else None)
+        expected = (404, 409, *_REJECTED) if self._record_rejection(request, response) else (404, 409)
+        self._log_outage(response if isinstance(response, ApiError) and response.status not in expected else None)
         self.elector.on_response(request, response, self._clock.now())
         if isinstance(response, ApiError) and _is_unavailable(response):
-            self._lose_sight()
+            self._handle_outage()
         else:
             self._is_reached = True
-            self._answered.set()
+            self._responded.set()
         self._wake.set()
 
-    def _note_rejection(self, request: Request, response: Raw | ApiError) -> bool:
+    def _record_rejection(self, request: LeaseRequest, response: Raw | ApiError) -> bool:
         """Record and return whether the API server rejected a Lease write for a reason that a retry does not fix."""
         if request.verb not in ("create", "update"):
             return False
@@ -246,29 +246,29 @@ class ElectionLoop:
         self._rejections[request.name] = problem, self._clock.now() + 2 * self._times.duration
         return True
 
-    def _lose_sight(self) -> None:
+    def _handle_outage(self) -> None:
         """
         Handle an unavailable API server by making a standby re-read the Lease before it tries to acquire it.
 
         An outage also keeps the leader from renewing, so the leader gets time to renew afterwards. Otherwise every
         outage would change the leader, and the new leader would reconcile every object again.
         """
-        if self._is_reached and not self._holds_one():
+        if self._is_reached and not self._holds_lease():
             self._is_reached = False
             self.elector.request_read(self._clock.now())
 
-    def _note(self, error: ApiError | None) -> None:
+    def _log_outage(self, error: ApiError | None) -> None:
         """Log when Lease requests start to fail, and when they succeed again."""
-        if error is not None and self._trouble is None:
+        if error is not None and self._last_error is None:
             logger.warning(
                 "Failed to access the Leases in %s; retrying every %g s: %s",
                 self._client.namespace,
                 self._times.period,
                 error,
             )
-        elif error is None and self._trouble is not None:
+        elif error is None and self._last_error is not None:
             logger.info("Access to the Leases in %s has recovered.", self._client.namespace)
-        self._trouble = str(error) if error is not None else None
+        self._last_error = str(error) if error is not None else None
 
     async def _watch(self) -> None:
         """Watch the Leases and pass their events to the elector, until cancelled."""
@@ -276,18 +276,18 @@ class ElectionLoop:
         while True:
             began, error = self._clock.now(), None
             try:
-                since = await self._follow(since)
+                since = await self._watch_once(since)
             except ApiError as failure:
                 since, error = None, failure
                 self.elector.on_watch_error(self._clock.now())
-                self._lose_sight()
+                self._handle_outage()
                 self._wake.set()
             if error is not None and error.status == 403:
                 await self._poll(error)
             elif error is not None or self._clock.now() - began < self._times.period:
-                await self._rest(error)
+                await self._wait_before_rewatch(error)
 
-    async def _follow(self, since: str | None) -> str | None:
+    async def _watch_once(self, since: str | None) -> str | None:
         """
         Watch the Leases until the server ends the watch, and return the resourceVersion to resume from.
 
@@ -301,11 +301,11 @@ class ElectionLoop:
                     self._may_watch = True
                     self.elector.listed(listed, self._clock.now())
                 elif not isinstance(batch, Mark):
-                    since = self._show(batch, listed) or since
+                    since = self._process_events(batch, listed) or since
                 self._wake.set()
         return since
 
-    def _show(self, batch: Sequence[tuple[EventType | str, Raw]], listed: list[Raw]) -> str | None:
+    def _process_events(self, batch: Sequence[tuple[EventType | str, Raw]], listed: list[Raw]) -> str | None:
         """Pass Lease watch events to the elector, and return the last resourceVersion that a watch can resume from."""
         version = None
         for type_, body in batch:
@@ -314,21 +314,21 @@ class ElectionLoop:
                 continue
             version = metadata(body).get("resourceVersion")
             if type_ != EventType.BOOKMARK:
-                self.elector.saw(str(type_), body, self._clock.now())
+                self.elector.on_watch_event(str(type_), body, self._clock.now())
         return version
 
-    async def _rest(self, error: ApiError | None) -> None:
+    async def _wait_before_rewatch(self, error: ApiError | None) -> None:
         """
         Wait before restarting the watch of the Leases.
 
         After an error, a leader waits until a renewal gets a response, to avoid loading a struggling server.
         """
-        self._answered.clear()
-        await self._clock.sleep(self._times.next_try(self._random))
-        while error is not None and self._holds_one() and not self._answered.is_set():
+        self._responded.clear()
+        await self._clock.sleep(self._times.retry_delay(self._random))
+        while error is not None and self._holds_lease() and not self._responded.is_set():
             await self._clock.sleep(self._times.period)
 
-    def _holds_one(self) -> bool:
+    def _holds_lease(self) -> bool:
         return self.elector.status(self._clock.now()).state in (ElectionState.LEADING, ElectionState.SUSPECT)
 
     async def _poll(self, error: ApiError) -> None:
@@ -336,11 +336,11 @@ class ElectionLoop:
         if self._may_watch:
             self._may_watch = False
             logger.warning("Failed to watch the Leases in %s; polling them instead: %s", self._client.namespace, error)
-        until = self._clock.now() + _REVIEW
+        until = self._clock.now() + _FORBIDDEN_WATCH_RETRY
         while self._clock.now() < until:
-            if not self._holds_one():  # a leader's renewals already detect changes
+            if not self._holds_lease():  # a leader's renewals already detect changes
                 self.act(lambda elector, now: elector.request_read(now))
-            await self._clock.sleep(self._times.next_try(self._random))
+            await self._clock.sleep(self._times.retry_delay(self._random))
 
 
 def _is_unavailable(error: ApiError) -> bool:

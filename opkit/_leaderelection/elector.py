@@ -2,7 +2,7 @@
 Define the elector protocol, which decides from observed Leases whether this process may reconcile and write.
 
 An elector does no I/O. It receives the time and API responses, and returns Lease requests and the election status.
-`lease_lock` (single leader) and `ring` (sharded replicas) implement it, and `election_loop` drives it.
+`lease_lock` (single leader) and `shard_elector` (sharded replicas) implement it, and `election_loop` drives it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from opkit.errors import ApiError
 
 NEVER = -math.inf
 
-Shares = Mapping[str, frozenset[int]]
+ShardsByResource = Mapping[str, frozenset[int]]
 """The shard numbers that one replica owns, by resource name."""
 
 # The jitter between attempts, as a fraction of the retry period.
@@ -29,7 +29,7 @@ _JITTER = 0.2
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Times:
+class ElectionTimings:
     """Store the timing settings of an election, in seconds."""
 
     duration: float = 15.0
@@ -44,7 +44,7 @@ class Times:
         """Return the timeout in seconds of a request that renews the Lease."""
         return self.deadline / 2
 
-    def next_try(self, rng: random.Random) -> float:
+    def retry_delay(self, rng: random.Random) -> float:
         """Return the seconds until the next attempt to acquire or renew the Lease, with jitter."""
         return self.period * (1 + _JITTER * rng.random())
 
@@ -71,7 +71,7 @@ class ElectionStatus:
     """The `holderIdentity` that this process writes to its Lease."""
     holder: str = ""
     """The last known holder of the Lease."""
-    shares: Shares | None = None
+    shares: ShardsByResource | None = None
     """The shards that this process owns, by resource; `None` without sharding."""
     map: str | None = None
     """The resourceVersion of the Lease that stores the shard map, with which this replica acknowledges that map."""
@@ -90,7 +90,7 @@ class ElectionStatus:
 
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
-class Request:
+class LeaseRequest:
     """Describe an API request for a Lease. It must be sent immediately and never retried."""
 
     verb: Literal["get", "create", "update", "delete"]
@@ -103,7 +103,7 @@ class Request:
 class LeaseElector(Protocol):
     """Define a leader election state machine, which does no I/O. All times are seconds on one monotonic clock."""
 
-    def tick(self, now: float, wall: datetime.datetime) -> Sequence[Request]:
+    def tick(self, now: float, wall: datetime.datetime) -> Sequence[LeaseRequest]:
         """
         Return the Lease requests to send now. `wall` is the wall-clock time, used only for the Leases' timestamps.
         """
@@ -111,13 +111,13 @@ class LeaseElector(Protocol):
     def due(self) -> float:
         """Return the time at which `tick` must be called next, or `math.inf` if only a response or event needs it."""
 
-    def on_response(self, request: Request, response: Raw | ApiError, now: float) -> None:
+    def on_response(self, request: LeaseRequest, response: Raw | ApiError, now: float) -> None:
         """Process the response to a Lease request. An error with status 0 means that there was no response."""
 
     def listed(self, bodies: Sequence[Raw], now: float) -> None:
         """Process a complete list of the watched Leases."""
 
-    def saw(self, type: str, body: Raw, now: float) -> None:
+    def on_watch_event(self, type: str, body: Raw, now: float) -> None:
         """Process a watch event for a Lease: `ADDED`, `MODIFIED` or `DELETED`."""
 
     def on_watch_error(self, now: float) -> None:
@@ -132,11 +132,11 @@ class LeaseElector(Protocol):
     def serve(self, resources: Collection[str], now: float) -> None:
         """Record that the caches of these resources are synced. A sharded replica requests shards only after that."""
 
-    def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
+    def gave_up(self, map: str | None, draining: Collection[int], now: float) -> None:
         """
         Acknowledge version `map` of the shard map, which assigns shards to replicas.
 
-        `keeps` are the shards that moved to another replica but whose objects are still being reconciled here.
+        `draining` are the shards that moved to another replica but whose objects are still being reconciled here.
         """
 
     def leave(self) -> None:

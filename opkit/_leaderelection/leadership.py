@@ -52,29 +52,29 @@ class Leadership:
     """The reason why this replica can't take part in the election, such as a missing Lease namespace."""
 
     @classmethod
-    def of(cls, mode: LeaderElectionMode, standing: ElectionStatus | None, now: float, since: float) -> Leadership:
+    def of(cls, mode: LeaderElectionMode, status: ElectionStatus | None, now: float, since: float) -> Leadership:
         """Build a `Leadership` snapshot from the election status at the monotonic time `now`."""
-        if standing is None:
+        if status is None:
             return cls(mode, ElectionState.STANDBY if mode is not LeaderElectionMode.NONE else ElectionState.LEADING)
-        state, left = standing.state, standing.valid_until - now
+        state, left = status.state, status.valid_until - now
         if state is ElectionState.LEADING and left <= 0:
             state = ElectionState.SUSPECT
         return cls(
             mode=mode,
             state=state,
-            identity=standing.identity or None,
-            holder=standing.holder or None,
-            term=standing.term if state in (ElectionState.LEADING, ElectionState.SUSPECT) else None,
+            identity=status.identity or None,
+            holder=status.holder or None,
+            term=status.term if state in (ElectionState.LEADING, ElectionState.SUSPECT) else None,
             valid_for=left if state is ElectionState.LEADING and left < math.inf else None,
             since=now - since,
-            problem=standing.problem,
-            **_ring(standing),
+            problem=status.problem,
+            **_sharding_fields(status),
         )
 
 
-def _ring(standing: ElectionStatus) -> dict[str, Any]:
+def _sharding_fields(status: ElectionStatus) -> dict[str, Any]:
     """Return the `Leadership` fields that apply only to sharded replicas, or nothing without a shard map."""
-    map, shares = standing.ring, standing.shares
+    map, shares = status.ring, status.shares
     if map is None or shares is None:
         return {}
     held: frozenset[int] = frozenset().union(*shares.values())
@@ -83,5 +83,5 @@ def _ring(standing: ElectionStatus) -> dict[str, Any]:
         "epoch": map.epoch,
         "divided": map.layout.slots,
         "slots": len(held),
-        "taking": len(standing.awaited),
+        "taking": len(status.awaited),
     }

@@ -24,71 +24,71 @@ import random
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from opkit._core.api.body import Raw, metadata
-from opkit._leaderelection.elector import NEVER, ElectionStatus, Request, Times
+from opkit._leaderelection.elector import NEVER, ElectionStatus, ElectionTimings, LeaseRequest
 from opkit._leaderelection.lease_metadata import noted
 from opkit._leaderelection.observed_lease import ObservedLease
-from opkit._leaderelection.record import PLACE, LeaseRecord, empty_lease, stamp, version_of
+from opkit._leaderelection.record import HOLDER_ANNOTATION, LeaseRecord, empty_lease, stamp, version_of
 from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError
 
 # Unconfirmed writes to remember. An older one that appears later counts as another holder's.
-_UNANSWERED = 32
+_MAX_UNCONFIRMED = 32
 
 
 class LeaseClaim:
     """Track this process's writes to one Lease, and until when they make it the leader."""
 
-    def __init__(self, times: Times) -> None:
+    def __init__(self, times: ElectionTimings) -> None:
         self.record: LeaseRecord | None = None
         """The Lease spec that this process last wrote successfully, or `None` if it does not hold the Lease."""
         self.valid_until = NEVER
         """The monotonic time until which this process may reconcile and write without another Lease renewal."""
         self.lease_end = NEVER
         """The monotonic time at which our Lease expires, so that another replica may become the leader."""
-        self.vouched_until = NEVER
+        self.recreate_until = NEVER
         """The time until which we may recreate our Lease if it was deleted. No other replica creates it earlier."""
         self.epoch = 0
         self._times = times
-        self._unanswered: dict[LeaseRecord, float] = {}
+        self._unconfirmed: dict[LeaseRecord, float] = {}
         """The Lease writes without a response, which may still take effect, with their send times."""
 
     def send(self, record: LeaseRecord, now: float) -> None:
-        self._unanswered[record] = now
-        while len(self._unanswered) > _UNANSWERED:
-            del self._unanswered[next(iter(self._unanswered))]
+        self._unconfirmed[record] = now
+        while len(self._unconfirmed) > _MAX_UNCONFIRMED:
+            del self._unconfirmed[next(iter(self._unconfirmed))]
 
     def sent(self, record: LeaseRecord) -> float | None:
         """Return when this process sent a Lease write, or `None` if `record` is not one of its unconfirmed writes."""
-        return self._unanswered.get(record)
+        return self._unconfirmed.get(record)
 
     def stamps(self) -> set[str | None]:
         """Return the `renewTime` values of our unconfirmed Lease writes, which a new write must not reuse."""
-        return {record.renewed for record in self._unanswered}
+        return {record.renewed for record in self._unconfirmed}
 
     def confirm(self, record: LeaseRecord) -> None:
         """
         Record that a Lease write of ours took effect. Older unconfirmed writes are dropped: they would now conflict.
         """
-        sent = self._unanswered[record]
-        self._unanswered = {other: when for other, when in self._unanswered.items() if when > sent}
+        sent = self._unconfirmed[record]
+        self._unconfirmed = {other: when for other, when in self._unconfirmed.items() if when > sent}
         if self.record is None:
             self.epoch += 1
-        self.record, self.vouched_until = record, NEVER
+        self.record, self.recreate_until = record, NEVER
         self.valid_until = max(self.valid_until, sent + self._times.deadline)
         self.lease_end = max(self.lease_end, sent + self._times.duration)
 
-    def doubt(self) -> None:
+    def suspend(self) -> None:
         """Suspend leadership until we have recreated our deleted Lease, because other replicas may consider it free."""
-        if self.vouched_until == NEVER:
-            self.vouched_until, self.valid_until = self.valid_until, NEVER
+        if self.recreate_until == NEVER:
+            self.recreate_until, self.valid_until = self.valid_until, NEVER
 
     def forget(self) -> None:
         """Drop our unconfirmed Lease writes, because another holder's write has superseded them."""
-        self._unanswered.clear()
+        self._unconfirmed.clear()
 
     def lose(self) -> None:
         """Record that this process no longer holds the Lease."""
-        self.record, self.valid_until, self.vouched_until = None, NEVER, NEVER
+        self.record, self.valid_until, self.recreate_until = None, NEVER, NEVER
         self.forget()
 
 
@@ -101,7 +101,7 @@ _LATE = 1.0
 # Attempts to release the Lease, and the timeout of each. If all fail, the next holder waits for the expiry.
 _RELEASES, _RELEASE_TIMEOUT = 3, 1.0
 
-Notes = Callable[[], Mapping[str, str | None]]
+AnnotationSource = Callable[[], Mapping[str, str | None]]
 """A function that returns the annotations to write with each renewal. The value `None` removes one."""
 
 
@@ -114,17 +114,17 @@ class LeaseLock:
         namespace: str,
         identity: str,
         *,
-        times: Times,
+        times: ElectionTimings,
         random: random.Random,
-        place: str | None = None,
+        container_id: str | None = None,
         labels: Mapping[str, str] | None = None,
-        notes: Notes = dict,
+        annotations_source: AnnotationSource = dict,
     ) -> None:
         """
         Create the lock.
 
-        `place` is this pod's UID and container name. A Lease holder with the same value is a dead predecessor of this
-        process, so its Lease can be taken at once.
+        `container_id` is this pod's UID and container name. A Lease holder with the same value is a dead predecessor of
+        this process, so its Lease can be taken at once.
         """
         self.name = name
         self.identity = identity
@@ -133,73 +133,73 @@ class LeaseLock:
         self._namespace = namespace
         self._times = times
         self._random = random
-        self._place = place
+        self._container_id = container_id
         self._labels = labels or {}
-        self._notes = notes
-        self._seen = ObservedLease(times, random, place)
+        self._annotations_source = annotations_source
+        self._seen = ObservedLease(times, random, container_id)
         self._claim = LeaseClaim(times)
         self._term: int | None = None
-        self._sending: tuple[Request, float, int | None] | None = None
+        self._sending: tuple[LeaseRequest, float, int | None] | None = None
         """The Lease request in flight, its send time, and the Lease's last known resourceVersion at that time."""
-        self._next = NEVER
+        self._next_request_at = NEVER
         """The earliest monotonic time at which to send the next request for the Lease."""
         self._must_read = self._must_renew = False
-        self._refusals = 0
+        self._conflicts = 0
         self._is_releasing = self._is_over = False
         self._releases = _RELEASES
 
     def listed(self, bodies: Sequence[Raw], now: float) -> None:
         found = next((body for body in bodies if metadata(body).get("name") == self.name), None)
-        self._seen.regain_sight(now)
+        self._seen.mark_observable(now)
         if found is not None and not self._seen.is_older(found):
             self._see(found, now)
         elif found is None and self._seen.body is None:
             if self._claim.record is None:
-                self._seen.miss(now)  # it may have existed between two watches
+                self._seen.restart_absence_wait(now)  # it may have existed between two watches
         else:
             self.request_read(now)  # the list is stale, or the server was rolled back; a read decides
 
-    def saw(self, type: str, body: Raw, now: float) -> None:
+    def on_watch_event(self, type: str, body: Raw, now: float) -> None:
         if metadata(body).get("name") == self.name and not self._seen.is_older(body):
             self._see(None if type == "DELETED" else body, now, version_of(body))
 
     def on_watch_error(self, now: float) -> None:
-        self._seen.lose_sight()
+        self._seen.mark_unobservable()
 
-    def on_response(self, request: Request, response: Raw | ApiError, now: float) -> None:
+    def on_response(self, request: LeaseRequest, response: Raw | ApiError, now: float) -> None:
         if self._sending is None or self._sending[0] is not request:
             return  # we had stopped waiting for it
         _, sent, known = self._sending
         self._sending = None
-        self._next = now if self._is_releasing else sent + self._times.next_try(self._random)
+        self._next_request_at = now if self._is_releasing else sent + self._times.retry_delay(self._random)
         if isinstance(response, ApiError):
             self._fail(request, response, now)
             return
-        self._seen.regain_sight(now)
+        self._seen.mark_observable(now)
         if request.verb == "get":
-            self._must_read, self._next = False, NEVER
+            self._must_read, self._next_request_at = False, NEVER
         else:
-            self._refusals = 0
+            self._conflicts = 0
         if self._must_renew:
-            self._next = NEVER
+            self._next_request_at = NEVER
         # A response that is older than what we knew at send time means a rollback of the server, so believe it.
         was_set_back = known is not None and (version_of(response) or known) < known
         if was_set_back or not self._seen.is_older(response):
             self._see(response, now)
 
-    def _fail(self, request: Request, error: ApiError, now: float) -> None:
+    def _fail(self, request: LeaseRequest, error: ApiError, now: float) -> None:
         if error.status == 0 or error.status >= 500:
-            self._seen.lose_sight()
+            self._seen.mark_unobservable()
             return
-        self._seen.regain_sight(now)
+        self._seen.mark_observable(now)
         if error.status == 409:
             # Another client changed it, or an earlier write of ours took effect. Read it to find out.
-            self._refusals += 1
+            self._conflicts += 1
             self._must_read = True
             if request.verb == "create" and self._claim.record is None:
-                self._seen.miss(now)  # it exists, but may be deleted again before we read it
-            if self._refusals <= _RACES:
-                self._next = NEVER
+                self._seen.restart_absence_wait(now)  # it exists, but may be deleted again before we read it
+            if self._conflicts <= _RACES:
+                self._next_request_at = NEVER
         elif error.status == 404 and request.verb != "create":
             self._must_read = False
             self._see(None, now, self._seen.version)
@@ -212,18 +212,18 @@ class LeaseLock:
             if own is None and was_absent and now - sent > _LATE:
                 # The create was too slow, so wait for its expiry as if it were another holder's.
                 self._claim.forget()
-                self._seen.miss(now)
+                self._seen.restart_absence_wait(now)
             else:
                 self._confirm(record, body)
         elif own is None:
             if record != before:
                 self._claim.forget()
         elif body is None:
-            self._claim.doubt()
-            self._next = NEVER
+            self._claim.suspend()
+            self._next_request_at = NEVER
         elif record != own:
             self._claim.lose()
-            self._next = NEVER
+            self._next_request_at = NEVER
 
     def _confirm(self, record: LeaseRecord, body: Raw | None) -> None:
         if self._claim.record is None:
@@ -239,10 +239,10 @@ class LeaseLock:
             # A release has no time to wait for a lost renewal.
             return self._sending[1] + _RELEASE_TIMEOUT if self._is_releasing else math.inf
         if self._must_read or self._claim.record is not None or self._is_releasing:
-            return self._next
-        return max(self._next, self._seen.free_at) if self.may_take else math.inf
+            return self._next_request_at
+        return max(self._next_request_at, self._seen.free_at) if self.may_take else math.inf
 
-    def tick(self, now: float, wall: datetime.datetime) -> Sequence[Request]:
+    def tick(self, now: float, wall: datetime.datetime) -> Sequence[LeaseRequest]:
         due = self.due()
         if now < due:
             return ()
@@ -251,20 +251,20 @@ class LeaseLock:
         if self._is_releasing and (not is_ours or is_absent or not self._releases):
             self._is_over = True
             return ()
-        if is_ours and is_absent and now >= self._claim.vouched_until:
+        if is_ours and is_absent and now >= self._claim.recreate_until:
             self._claim.lose()  # others may acquire it before we can recreate it
-            self._next = NEVER
+            self._next_request_at = NEVER
             return ()
         if self._must_read:
-            return self._send(Request("get", self.name, timeout=self._times.timeout), now)
+            return self._send(LeaseRequest("get", self.name, timeout=self._times.timeout), now)
         if not is_ours and is_absent and now - due > _LATE:
-            self._seen.miss(now)  # the process was suspended, and may have missed events
+            self._seen.restart_absence_wait(now)  # the process was suspended, and may have missed events
             return ()
-        return self._write(self._freed(wall) if self._is_releasing else self._renewed(wall, now), now)
+        return self._write(self._release_record(wall) if self._is_releasing else self._renewal_record(wall, now), now)
 
     def request_read(self, now: float) -> None:
         """Schedule a GET request for the Lease, which the next call of `tick` returns."""
-        self._must_read, self._next = True, min(self._next, now)
+        self._must_read, self._next_request_at = True, min(self._next_request_at, now)
 
     def trust_absence(self, now: float) -> None:
         """Allow a missing Lease to be created at once, without waiting a lease duration, because it had no holder."""
@@ -273,9 +273,9 @@ class LeaseLock:
 
     def renew_soon(self) -> None:
         """Renew the Lease as soon as possible, to publish changed annotations."""
-        self._must_renew, self._next = True, NEVER
+        self._must_renew, self._next_request_at = True, NEVER
 
-    def _renewed(self, wall: datetime.datetime, now: float) -> LeaseRecord:
+    def _renewal_record(self, wall: datetime.datetime, now: float) -> LeaseRecord:
         """Return the holder record to write to the Lease: ours with a new `renewTime`, or a new one to acquire it."""
         before = self._claim.record or LeaseRecord(
             self.identity, acquired=stamp(wall), transitions=self._seen.record.transitions + 1
@@ -284,7 +284,7 @@ class LeaseLock:
         self._claim.send(record, now)
         return record
 
-    def _freed(self, wall: datetime.datetime) -> LeaseRecord:
+    def _release_record(self, wall: datetime.datetime) -> LeaseRecord:
         """Return a Lease record without a holder, which releases the Lease."""
         return LeaseRecord("", self._stamp(wall), self._stamp(wall), self._seen.record.transitions, duration=1.0)
 
@@ -295,13 +295,17 @@ class LeaseLock:
             wall += datetime.timedelta(microseconds=1)
         return stamp(wall)
 
-    def _write(self, record: LeaseRecord, now: float) -> Sequence[Request]:
+    def _write(self, record: LeaseRecord, now: float) -> Sequence[LeaseRequest]:
         self._must_renew = False
         known = self._seen.body or empty_lease(self.name, self._namespace)
-        body = record.put_into(noted(known, {PLACE: self._place, **self._notes()}, self._labels))
-        return self._send(Request("update" if self._seen.body else "create", self.name, body, self._times.timeout), now)
+        body = record.put_into(
+            noted(known, {HOLDER_ANNOTATION: self._container_id, **self._annotations_source()}, self._labels)
+        )
+        return self._send(
+            LeaseRequest("update" if self._seen.body else "create", self.name, body, self._times.timeout), now
+        )
 
-    def _send(self, request: Request, now: float) -> Sequence[Request]:
+    def _send(self, request: LeaseRequest, now: float) -> Sequence[LeaseRequest]:
         if self._is_releasing:
             self._releases -= 1
             request = dataclasses.replace(request, timeout=_RELEASE_TIMEOUT)
@@ -311,7 +315,7 @@ class LeaseLock:
     def serve(self, resources: Collection[str], now: float) -> None:
         """Ignore the cache sync, because a single leader acquires its Lease without waiting for its caches."""
 
-    def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
+    def gave_up(self, map: str | None, draining: Collection[int], now: float) -> None:
         """Ignore the acknowledgement of a shard map, because a single leader has no shards."""
 
     def leave(self) -> None:
@@ -320,7 +324,7 @@ class LeaseLock:
     def release(self) -> None:
         self.may_take, self._is_releasing = False, True
         # Stop all writes before another replica can see that the Lease is free.
-        self._claim.valid_until = self._claim.vouched_until = self._next = NEVER
+        self._claim.valid_until = self._claim.recreate_until = self._next_request_at = NEVER
 
     def state(self, now: float) -> ElectionState:
         if self._is_over:

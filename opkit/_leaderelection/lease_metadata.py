@@ -7,9 +7,9 @@ from collections.abc import Collection, Mapping
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.sharding import ShardLayout, parse_ranges, ranges
-from opkit._leaderelection.record import note_of
+from opkit._leaderelection.record import annotation_of
 
-RING = "opkit/ring"
+GROUP_LABEL = "opkit/ring"
 """The key of the label that is on all Leases of one sharded operator, with the election's Lease name as value."""
 
 # A replica publishes its shard layout, its resources, the shard map that it has acknowledged, the lost shards that it
@@ -20,16 +20,16 @@ _ADDRESS, _LEAVING = "opkit/address", "opkit/leaving"
 _LONGEST_LABEL = 63
 
 
-def labels(ring: str) -> dict[str, str]:
+def labels(election: str) -> dict[str, str]:
     """Return the labels that mark the Leases of one operator's sharded replicas, given the election's Lease name."""
-    if len(ring) > _LONGEST_LABEL:
-        ring = f"{ring[:50]}-{hashlib.sha256(ring.encode()).hexdigest()[:12]}"
-    return {RING: ring}
+    if len(election) > _LONGEST_LABEL:
+        election = f"{election[:50]}-{hashlib.sha256(election.encode()).hexdigest()[:12]}"
+    return {GROUP_LABEL: election}
 
 
-def selector(ring: str) -> str:
+def selector(election: str) -> str:
     """Return the label selector for the Leases of one operator's sharded replicas, given the election's Lease name."""
-    return ",".join(f"{key}={value}" for key, value in labels(ring).items())
+    return ",".join(f"{key}={value}" for key, value in labels(election).items())
 
 
 def noted(body: Raw, notes: Mapping[str, str | None], labels: Mapping[str, str]) -> Raw:
@@ -47,7 +47,7 @@ def of_member(
     layout: ShardLayout,
     serves: Collection[str],
     seen: str | None,
-    keeps: Collection[int],
+    draining: Collection[int],
     *,
     is_leaving: bool,
     address: str | None,
@@ -57,36 +57,36 @@ def of_member(
         _LAYOUT: str(layout),
         _SERVES: ",".join(sorted(serves)),
         _SEEN: seen,
-        _KEEPS: ranges(keeps) or None,
+        _KEEPS: ranges(draining) or None,
         _ADDRESS: address,
         _LEAVING: "true" if is_leaving else None,
     }
 
 
 def layout_of(body: Raw | None) -> str | None:
-    return note_of(body, _LAYOUT)
+    return annotation_of(body, _LAYOUT)
 
 
 def serves_of(body: Raw | None) -> frozenset[str]:
-    return frozenset(filter(None, (note_of(body, _SERVES) or "").split(",")))
+    return frozenset(filter(None, (annotation_of(body, _SERVES) or "").split(",")))
 
 
-def seen_map_of(body: Raw | None) -> str | None:
+def acknowledged_map_of(body: Raw | None) -> str | None:
     """Return the version of the shard map that a replica has acknowledged in its Lease."""
-    return note_of(body, _SEEN)
+    return annotation_of(body, _SEEN)
 
 
-def keeps_of(body: Raw | None) -> frozenset[int]:
+def draining_shards_of(body: Raw | None) -> frozenset[int]:
     """Read from a replica's Lease the shards that were reassigned but whose objects it is still reconciling."""
     try:
-        return parse_ranges(note_of(body, _KEEPS) or "")
+        return parse_ranges(annotation_of(body, _KEEPS) or "")
     except ValueError:
         return frozenset()  # edited manually; the next renewal restores it
 
 
 def address_of(body: Raw | None) -> str | None:
-    return note_of(body, _ADDRESS)
+    return annotation_of(body, _ADDRESS)
 
 
 def is_leaving(body: Raw | None) -> bool:
-    return note_of(body, _LEAVING) is not None
+    return annotation_of(body, _LEAVING) is not None

@@ -63,8 +63,8 @@ class OwnThread:
     """Run the election in an event loop in a daemon thread."""
 
     def __init__(self, name: str) -> None:
-        self._maker = asyncio.get_running_loop()
-        self._asked: float | None = None
+        self._operator_loop = asyncio.get_running_loop()
+        self._pinged_at: float | None = None
         self._closed = asyncio.Event()
         self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
         self._loop = self._runner.get_loop()
@@ -83,17 +83,17 @@ class OwnThread:
 
     def is_responsive(self, timeout: float) -> bool:
         now = moment()
-        asked, self._asked = self._asked, self._asked or now
+        asked, self._pinged_at = self._pinged_at, self._pinged_at or now
         if asked is None:
             try:
-                self._maker.call_soon_threadsafe(self._hear)
+                self._operator_loop.call_soon_threadsafe(self._on_ping)
             except RuntimeError:  # the loop is closed
                 return False
             return True
         return now - asked < timeout
 
-    def _hear(self) -> None:
-        self._asked = None
+    def _on_ping(self) -> None:
+        self._pinged_at = None
 
     def close(self) -> None:
         self._loop.call_soon_threadsafe(self._closed.set)

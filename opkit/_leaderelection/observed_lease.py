@@ -10,8 +10,14 @@ import math
 import random
 
 from opkit._core.api.body import Raw
-from opkit._leaderelection.elector import Times
-from opkit._leaderelection.record import MAP, LeaseRecord, note_of, place_of, version_of
+from opkit._leaderelection.elector import ElectionTimings
+from opkit._leaderelection.record import (
+    SHARD_MAP_ANNOTATION,
+    LeaseRecord,
+    annotation_of,
+    holder_container_of,
+    version_of,
+)
 
 # Jitter in seconds, so that replicas don't all try to acquire a Lease at once.
 _SPREAD = 0.5
@@ -20,12 +26,12 @@ _SPREAD = 0.5
 class ObservedLease:
     """Track the last observed state of one Lease, and the time when it expires."""
 
-    def __init__(self, times: Times, random: random.Random, place: str | None = None) -> None:
+    def __init__(self, times: ElectionTimings, random: random.Random, container_id: str | None = None) -> None:
         """
         Start tracking a Lease.
 
-        `place` is our pod UID and container name. A holder with the same value is this container's previous process,
-        which has exited.
+        `container_id` is our pod UID and container name. A holder with the same value is this container's previous
+        process, which has exited.
         """
         self.body: Raw | None = None
         """The last observed Lease, or `None` if it does not exist."""
@@ -38,11 +44,11 @@ class ObservedLease:
         """Whether the Lease holds a shard map. A single leader never acquires such a Lease."""
         self._times = times
         self._random = random
-        self._place = place
-        self._is_sighted = True
-        self._has_met = False
+        self._container_id = container_id
+        self._is_observable = True
+        self._has_existed = False
         """Whether the Lease was ever seen to exist."""
-        self._is_spared = False
+        self._is_expiry_postponed = False
         """
         Whether the Lease's expiry was already postponed for an API server outage since the holder last renewed it.
         """
@@ -59,26 +65,26 @@ class ObservedLease:
         Record the current Lease. A `body` of `None` means that the Lease does not exist at resource version `version`.
         """
         is_new, before = not self.is_seen, (self.record, self.body is None, self.is_shared)
-        record, self.is_shared = LeaseRecord.of(body), note_of(body, MAP) is not None
-        is_first = body is not None and not self._has_met
-        self._has_met = self._has_met or body is not None
+        record, self.is_shared = LeaseRecord.of(body), annotation_of(body, SHARD_MAP_ANNOTATION) is not None
+        is_first = body is not None and not self._has_existed
+        self._has_existed = self._has_existed or body is not None
         self.body, self.record, self.is_seen = body, record, True
         self.version = version_of(body) if body is not None else version
         if is_new or before != (record, body is None, self.is_shared):
-            self.free_at, self._is_spared = self._end_of(record, now, is_first), False
+            self.free_at, self._is_expiry_postponed = self._expiry(record, now, is_first), False
 
-    def _end_of(self, record: LeaseRecord, now: float, is_first: bool) -> float:
+    def _expiry(self, record: LeaseRecord, now: float, is_first: bool) -> float:
         if self.body is None:
-            return self._end_of_unseen(now)
+            return self._creation_time(now)
         if self.is_shared:
             return math.inf
         if not record.holder:
             return now
-        if is_first and self._place is not None and place_of(self.body) == self._place:
+        if is_first and self._container_id is not None and holder_container_of(self.body) == self._container_id:
             return now  # a container restarts only after its previous process has exited
         return now + (record.duration or self._times.duration) + _SPREAD * self._random.random()
 
-    def _end_of_unseen(self, now: float) -> float:
+    def _creation_time(self, now: float) -> float:
         """
         Return when a missing Lease may be created: after a full lease duration, as its last holder may still be
         working.
@@ -87,28 +93,32 @@ class ObservedLease:
         """
         return now + self._times.duration + _SPREAD * self._random.random()
 
-    def miss(self, now: float) -> None:
+    def restart_absence_wait(self, now: float) -> None:
         """Restart the wait before a missing Lease may be created, because it may have had a holder until now."""
-        self.is_seen, self.free_at = True, self._end_of_unseen(now)
+        self.is_seen, self.free_at = True, self._creation_time(now)
 
     def trust_absence(self, now: float) -> None:
         """Allow a missing Lease to be created immediately, because it is known to have had no holder."""
         self.free_at = now
 
-    def lose_sight(self) -> None:
+    def mark_unobservable(self) -> None:
         """Record that the Lease can't be observed. Its holder may still be renewing it."""
-        self._is_sighted = False
+        self._is_observable = False
 
-    def regain_sight(self, now: float) -> None:
+    def mark_observable(self, now: float) -> None:
         """
         Record that the API server responds again, and postpone the Lease's expiry so that its holder can renew it.
 
         Otherwise every outage would change the leader. The extension is granted only once, or a flapping connection
         would keep a dead leader in place.
         """
-        if not self._is_sighted and self.is_seen:
+        if not self._is_observable and self.is_seen:
             if self.body is None:
-                self.miss(now)
-            elif self.record.holder and not self._is_spared and self.free_at < now + self._times.longest_renewal:
-                self.free_at, self._is_spared = now + self._times.longest_renewal, True
-        self._is_sighted = True
+                self.restart_absence_wait(now)
+            elif (
+                self.record.holder
+                and not self._is_expiry_postponed
+                and self.free_at < now + self._times.longest_renewal
+            ):
+                self.free_at, self._is_expiry_postponed = now + self._times.longest_renewal, True
+        self._is_observable = True

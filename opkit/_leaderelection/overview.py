@@ -13,23 +13,23 @@ from typing import Any
 from opkit._core.api.body import Raw, metadata
 from opkit._core.sharding import InvalidShardMap, ShardMap, ShardMember, ranges, read, slot_of, slot_of_text
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.record import MAP, LeaseRecord, note_of
+from opkit._leaderelection.record import SHARD_MAP_ANNOTATION, LeaseRecord, annotation_of
 
 
 def overview(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[str, Any]:
     """Summarize an election's Lease and, with sharding, the Lease of each replica."""
     meta = metadata(lease)
     found = {"lease": meta["name"], "namespace": meta["namespace"]}
-    if not _is_ring(lease, members):
-        return {**found, "mode": "single", **_holding(lease, now)}
-    return {**found, "mode": "scoped", **_ring(lease, members, now)}
+    if not _is_sharded(lease, members):
+        return {**found, "mode": "single", **_holder_summary(lease, now)}
+    return {**found, "mode": "scoped", **_sharding_summary(lease, members, now)}
 
 
-def _is_ring(lease: Raw, members: Sequence[Raw]) -> bool:
-    return note_of(lease, MAP) is not None or bool(members)
+def _is_sharded(lease: Raw, members: Sequence[Raw]) -> bool:
+    return annotation_of(lease, SHARD_MAP_ANNOTATION) is not None or bool(members)
 
 
-def _holding(lease: Raw, now: datetime.datetime) -> dict[str, Any]:
+def _holder_summary(lease: Raw, now: datetime.datetime) -> dict[str, Any]:
     """Summarize the holder and age of one Lease. In the result, `silent` is true if the Lease has expired."""
     record = LeaseRecord.of(lease)
     age = _age(record.renewed, now)
@@ -51,7 +51,7 @@ def _age(stamp: str | None, now: datetime.datetime) -> float | None:
         return None
 
 
-def _ring(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[str, Any]:
+def _sharding_summary(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[str, Any]:
     map, problem = None, None
     try:
         map = map_of(lease)
@@ -70,7 +70,7 @@ def _ring(lease: Raw, members: Sequence[Raw], now: datetime.datetime) -> dict[st
 
 def map_of(lease: Raw) -> ShardMap | None:
     """Return the shard map in a Lease, or `None`. Raises `InvalidShardMap`."""
-    text = note_of(lease, MAP)
+    text = annotation_of(lease, SHARD_MAP_ANNOTATION)
     return read(text) if text is not None else None
 
 
@@ -83,14 +83,14 @@ def _members(
         slots = known[name].slots if name in known else frozenset()
         yield {
             "pod": _pod(lease, name),
-            **_holding(body, now),
+            **_holder_summary(body, now),
             "slots": ranges(slots),
             "count": len(slots),
             "serves": sorted(lease_metadata.serves_of(body)),
             "joins": name not in known,
             "leaves": lease_metadata.is_leaving(body),
             # No shard is taken over until all members have acknowledged the map.
-            "up_to_date": lease_metadata.seen_map_of(body) == metadata(lease).get("resourceVersion"),
+            "up_to_date": lease_metadata.acknowledged_map_of(body) == metadata(lease).get("resourceVersion"),
         }
 
 
@@ -98,7 +98,7 @@ def _handovers(lease: Raw, map: ShardMap, bodies: Mapping[str, Raw]) -> Iterator
     """Yield the shard handovers in progress: reassigned shards whose previous replica is still reconciling them."""
     for name, body in sorted(bodies.items()):
         for other, member in map.members.items():
-            if other != name and (slots := member.slots & lease_metadata.keeps_of(body)):
+            if other != name and (slots := member.slots & lease_metadata.draining_shards_of(body)):
                 yield {"slots": ranges(slots), "from": _pod(lease, name), "to": _pod(lease, other)}
 
 
@@ -115,11 +115,11 @@ def owner(lease: Raw, members: Sequence[Raw], resource: str, body: Raw) -> dict[
     """
     map = map_of(lease)
     if map is None:
-        holder = "" if _is_ring(lease, members) else LeaseRecord.of(lease).holder
+        holder = "" if _is_sharded(lease, members) else LeaseRecord.of(lease).holder
         return {"owner": holder.rpartition("_")[0] or None, "slot": None, "waits_for": None}
     slot = _slot(map, body)
     found = map.owner(slot, resource)
-    late = (metadata(one)["name"] for one in members if slot in lease_metadata.keeps_of(one))
+    late = (metadata(one)["name"] for one in members if slot in lease_metadata.draining_shards_of(one))
     return {
         "owner": _pod(lease, found) if found is not None else None,
         "slot": slot,

@@ -11,10 +11,10 @@ import datetime
 
 from opkit._core.api.body import Raw, metadata
 
-PLACE = "opkit/holder"
+HOLDER_ANNOTATION = "opkit/holder"
 """The annotation with the holder's pod UID and container name."""
 
-MAP = "opkit/map"
+SHARD_MAP_ANNOTATION = "opkit/map"
 """The annotation that stores the assignment of shards to replicas. No single leader acquires a Lease that has it."""
 
 
@@ -60,14 +60,14 @@ def stamp(moment: datetime.datetime) -> str:
     return moment.astimezone(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
-def note_of(body: Raw | None, annotation: str) -> str | None:
+def annotation_of(body: Raw | None, annotation: str) -> str | None:
     """Return an annotation of a Lease, or `None` if it is missing or empty."""
     return (metadata(body or {}).get("annotations") or {}).get(annotation) or None
 
 
-def place_of(body: Raw | None) -> str | None:
+def holder_container_of(body: Raw | None) -> str | None:
     """Return the holder's pod UID and container name, if it has published them."""
-    return note_of(body, PLACE)
+    return annotation_of(body, HOLDER_ANNOTATION)
 
 
 def version_of(body: Raw) -> int | None:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import Protocol
 
 from opkit._core.api.body import Body, Raw, identity, metadata
-from opkit._core.sharding import MOST_SLOTS, ShardLayout, slot_of, slot_of_text
+from opkit._core.sharding import MAX_SHARDS, ShardLayout, slot_of, slot_of_text
 from opkit._leaderelection.elector import ElectionStatus
 from opkit._leaderelection.state import ElectionState
 
@@ -49,8 +49,8 @@ class Shards:
     def __post_init__(self) -> None:
         if not callable(self.by) and self.by not in ("uid", "namespace"):
             raise ValueError(f'Shards(by=...) must be "uid", "namespace" or a function, not {self.by!r}')
-        if self.slots not in {2**power for power in range(4, MOST_SLOTS.bit_length())}:
-            raise ValueError(f"Shards(slots=...) must be a power of two from 16 to {MOST_SLOTS}, not {self.slots!r}")
+        if self.slots not in {2**power for power in range(4, MAX_SHARDS.bit_length())}:
+            raise ValueError(f"Shards(slots=...) must be a power of two from 16 to {MAX_SHARDS}, not {self.slots!r}")
 
     @property
     def layout(self) -> ShardLayout:
@@ -138,7 +138,7 @@ class Slots:
     def __init__(self, shards: Shards) -> None:
         self.shards = shards
         self._held: Mapping[str, frozenset[int]] = {}
-        self.slot = _slotting(shards)
+        self.slot = _shard_function(shards)
         self.known: Mapping[str, frozenset[int]] | None = None
         """The shards of each kind whose objects are cached and synced, or `None` if all objects are cached."""
         self.given: Mapping[str, frozenset[int]] = {}
@@ -155,7 +155,7 @@ class Slots:
     def follow(self, status: ElectionStatus) -> Callable[[str], OwnershipChange]:
         before, self._held = self._held, status.shares or {}
         if self.known is not None:
-            known, self.given = self.known, _given(status) or self.given
+            known, self.given = self.known, _assigned_shards(status) or self.given
             self._held = {kind: slots & known.get(kind, _NOTHING) for kind, slots in self._held.items()}
         after = self._held
 
@@ -167,7 +167,7 @@ class Slots:
         return change
 
 
-def _given(status: ElectionStatus) -> Mapping[str, frozenset[int]] | None:
+def _assigned_shards(status: ElectionStatus) -> Mapping[str, frozenset[int]] | None:
     """
     Return the shards that the shard map assigns to this replica, whether or not their previous owners have released
     them.
@@ -212,7 +212,7 @@ class ScopeOwnership:
         )
 
 
-def _slotting(shards: Shards) -> Callable[[Raw], int]:
+def _shard_function(shards: Shards) -> Callable[[Raw], int]:
     by, slots = shards.by, shards.slots
     if callable(by):
         return lambda raw: slot_of_text(

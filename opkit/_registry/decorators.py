@@ -50,9 +50,9 @@ R = TypeVar("R")
 F = TypeVar("F", bound=Callable[..., Any])
 
 Seconds = float | datetime.timedelta
-ResourceWord = str | type[Object]
+ResourceNamePart = str | type[Object]
 """A group, version or resource name passed to a decorator, or an `opkit.Object` subclass in place of all three."""
-ResourceName = ResourceWord | tuple[str, ...]
+ResourceName = ResourceNamePart | tuple[str, ...]
 """A resource in a decorator option: `"deployments"`, `("apps", "v1", "deployments")`, or an `opkit.Object` subclass."""
 
 BodyFilter = Filter | Callable[[Body], object]
@@ -81,7 +81,7 @@ _KNOWN_ELSEWHERE = {
 _EXAMPLES = {"rbac": "('secrets', verbs=['get'])"}
 
 
-def forgiving(decorator: Callable[P, R]) -> Callable[P, R]:
+def recording_mistakes(decorator: Callable[P, R]) -> Callable[P, R]:
     """Wrap a decorator so that an invalid call is recorded as a problem instead of failing the import."""
     parameters = inspect.signature(decorator).parameters
     options = [name for name, parameter in parameters.items() if parameter.kind is parameter.KEYWORD_ONLY]
@@ -108,9 +108,9 @@ def forgiving(decorator: Callable[P, R]) -> Callable[P, R]:
     return call
 
 
-@forgiving
+@recording_mistakes
 def reconcile(
-    *resource: ResourceWord,
+    *resource: ResourceNamePart,
     controller: str | None = None,
     label_selector: str | Mapping[str, str] | None = None,
     field_selector: str | Mapping[str, str] | None = None,
@@ -161,9 +161,9 @@ def reconcile(
     return _declaring(ReconcileDeclaration, locals())
 
 
-@forgiving
+@recording_mistakes
 def delete(
-    *resource: ResourceWord, controller: str | None = None, registry: Registry | None = None
+    *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
 ) -> Callable[[F], F]:
     """
     Register a handler that is called after an object is deleted, on a best-effort basis.
@@ -182,9 +182,9 @@ def delete(
     return _declaring(DeleteDeclaration, locals())
 
 
-@forgiving
+@recording_mistakes
 def finalizer(
-    *resource: ResourceWord,
+    *resource: ResourceNamePart,
     name: str | None = None,
     when: BodyFilter | None = None,
     order: int = 0,
@@ -212,9 +212,9 @@ def finalizer(
     return _declaring(FinalizerDeclaration, locals())
 
 
-@forgiving
+@recording_mistakes
 def secondary(
-    *resource: ResourceWord,
+    *resource: ResourceNamePart,
     of: ResourceName | None = None,
     on_add: BodyFilter | None = None,
     on_update: UpdateFilter | None = None,
@@ -244,7 +244,7 @@ def secondary(
     return _declaring(SecondaryDeclaration, locals())
 
 
-@forgiving
+@recording_mistakes
 def poll(
     *,
     of: ResourceName | None = None,
@@ -274,7 +274,7 @@ def poll(
     return _declaring(PollDeclaration, locals())
 
 
-@forgiving
+@recording_mistakes
 def startup(*, registry: Registry | None = None) -> Callable[[F], F]:
     """
     Register a handler that is called once at startup, before any object is reconciled.
@@ -292,7 +292,7 @@ def startup(*, registry: Registry | None = None) -> Callable[[F], F]:
     return _declaring(ActivityDeclaration, locals(), activity=Activity.STARTUP)
 
 
-@forgiving
+@recording_mistakes
 def shutdown(*, registry: Registry | None = None) -> Callable[[F], F]:
     """
     Register a handler that is called once at shutdown, after reconciling has stopped.
@@ -308,7 +308,7 @@ def shutdown(*, registry: Registry | None = None) -> Callable[[F], F]:
     return _declaring(ActivityDeclaration, locals(), activity=Activity.SHUTDOWN)
 
 
-@forgiving
+@recording_mistakes
 def login(*, registry: Registry | None = None) -> Callable[[F], F]:
     """
     Register a handler that returns cluster credentials, as in kopf. It replaces the built-in authentication.
@@ -331,7 +331,7 @@ def login(*, registry: Registry | None = None) -> Callable[[F], F]:
     return _declaring(ActivityDeclaration, locals(), activity=Activity.LOGIN)
 
 
-@forgiving
+@recording_mistakes
 def probe(*, id: str | None = None, registry: Registry | None = None) -> Callable[[F], F]:
     """
     Register a handler whose result is included in the response of the liveness endpoint.
@@ -348,9 +348,9 @@ def probe(*, id: str | None = None, registry: Registry | None = None) -> Callabl
     return _declaring(ActivityDeclaration, locals(), activity=Activity.PROBE)
 
 
-@forgiving
+@recording_mistakes
 def rbac(
-    *resource: ResourceWord,
+    *resource: ResourceNamePart,
     verbs: Iterable[str] = (),
     group: str = "",
     names: Iterable[str] | None = None,
@@ -386,12 +386,12 @@ def event_filter(kind: FilterKind) -> Callable[..., Callable[[F], F]]:
     """
 
     def declare(
-        *resource: ResourceWord, controller: str | None = None, registry: Registry | None = None
+        *resource: ResourceNamePart, controller: str | None = None, registry: Registry | None = None
     ) -> Callable[[F], F]:
         return _declaring(FilterDeclaration, locals(), kind=kind)
 
     declare.__name__ = f"filter.{kind}"
-    return forgiving(declare)
+    return recording_mistakes(declare)
 
 
 def _declaring(form: type[Declaration], given: dict[str, Any], **fixed: Any) -> Callable[[F], F]:
@@ -436,7 +436,7 @@ def _unknown_option(decorator: str, name: str, options: list[str]) -> str:
     return f"{message}; the options are: {', '.join(options)}"
 
 
-@forgiving
+@recording_mistakes
 def resource(
     *resource: str,
     kind: str | None = None,

@@ -33,7 +33,7 @@ def sets_in_vain(body: Any, operations: Sequence[Mapping[str, Any]]) -> bool:
     """
     for operation in operations:
         steps = _steps(operation.get("path", ""))
-        if operation.get("op") not in ("add", "replace") or _of_pointer(operation["path"]) != tuple(steps):
+        if operation.get("op") not in ("add", "replace") or _path_before_index(operation["path"]) != tuple(steps):
             return False
         if same(_at(body, steps), operation.get("value")):
             return False
@@ -61,7 +61,7 @@ def explains(write: Any, old: Any, new: Any) -> bool:
         return True
     if (meta := named.get("metadata", {})) is not _ALL:
         named["metadata"] = {**meta, **_STAMPS}
-    return not _differ_beside(named, old, new)
+    return not _differ_outside(named, old, new)
 
 
 # The fields of a write form a tree of dicts, in which `_ALL` marks a whole subtree.
@@ -92,7 +92,7 @@ def _named_by_operations(operations: Any) -> dict[str, Any]:
     for operation in operations:
         for key in ("path", "from") if operation.get("op") != "test" else ():
             if key in operation:
-                named = _with_path(named, _of_pointer(operation[key]))
+                named = _with_path(named, _path_before_index(operation[key]))
     return named
 
 
@@ -103,7 +103,7 @@ def _with_path(named: dict[str, Any], path: _Path) -> dict[str, Any]:
     return {**named, path[0]: _with_path(named.get(path[0], {}), path[1:])}
 
 
-def _of_pointer(pointer: str) -> _Path:
+def _path_before_index(pointer: str) -> _Path:
     """Return the steps of a JSON pointer up to the first list index. Lists are compared as a whole."""
     steps = _steps(pointer)
     for position, step in enumerate(steps):
@@ -112,7 +112,7 @@ def _of_pointer(pointer: str) -> _Path:
     return tuple(steps)
 
 
-def _differ_beside(named: Mapping[str, Any], old: Any, new: Any) -> bool:
+def _differ_outside(named: Mapping[str, Any], old: Any, new: Any) -> bool:
     """Return whether two bodies differ outside the fields in `named`."""
     # An absent or null map equals an empty one.
     before, after = (side if isinstance(side, dict) else _NOTHING for side in (old, new))
@@ -122,7 +122,7 @@ def _differ_beside(named: Mapping[str, Any], old: Any, new: Any) -> bool:
         if below is _ALL or (below is None and same(one, other)):
             continue
         if isinstance(one, dict) or isinstance(other, dict):
-            if _differ_beside(below or _NOTHING, one, other):
+            if _differ_outside(below or _NOTHING, one, other):
                 return True
         elif below is None or not same(one, other):
             return True
@@ -134,17 +134,17 @@ _NOTHING: dict[str, Any] = {}
 
 def same(one: Any, other: Any) -> bool:
     """Compare decoded JSON. Unlike in Python, `true` does not equal 1."""
-    return bool(one == other) and (type(one) is str or _agree_on_truth([one], [other]))
+    return bool(one == other) and (type(one) is str or _booleans_match([one], [other]))
 
 
-def _agree_on_truth(one: Any, other: Any) -> bool:
+def _booleans_match(one: Any, other: Any) -> bool:
     """Return whether two equal maps or lists have booleans in the same positions."""
     for key, value in one.items() if isinstance(one, dict) else enumerate(one):
         if type(value) is str:
             continue  # fast path for the most common type
         counterpart = other[key]
         if isinstance(value, (dict, list)):
-            if not _agree_on_truth(value, counterpart):
+            if not _booleans_match(value, counterpart):
                 return False
         elif type(value) is not type(counterpart) and bool in (type(value), type(counterpart)):
             return False

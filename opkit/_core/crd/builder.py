@@ -12,7 +12,7 @@ from opkit._core.crd.columns import Column, Scale
 from opkit._core.crd.json_schemas import json_schema
 from opkit._core.crd.markers import PRESERVE, RULES, rules_of
 from opkit._core.crd.objects import Object, ObjectField, is_model
-from opkit._core.crd.structural import StructuralSchema, costly
+from opkit._core.crd.structural import StructuralSchema, unbounded_rules
 
 _METADATA = {
     "apiVersion": {"type": "string"},
@@ -90,7 +90,7 @@ def outline(cls: type[Object]) -> Outline:
     found.notes += [
         f"{path}: the API server may reject the rule because its estimated cost is unbounded; limit the "
         "length of the fields that it reads"
-        for path in costly(found.schema, cls.__name__)
+        for path in unbounded_rules(found.schema, cls.__name__)
     ]
     return found
 
@@ -105,7 +105,7 @@ def _structure(cls: type[Object], part: ObjectField) -> StructuralSchema:
     return StructuralSchema(found, path, has_defaults=part.name != "status")
 
 
-def leads_nowhere(schema: dict[str, Any], path: str) -> bool:
+def names_missing_field(schema: dict[str, Any], path: str) -> bool:
     """Return whether a JSONPath names a field that is not in the schema."""
     plain = re.split(r"[^-.\w]", path, maxsplit=1)[0]  # ignore everything from the first list subscript
     for name in filter(None, plain.split(".")):

@@ -34,13 +34,13 @@ def changes(stored: Any, wanted: Any, *, defaults: bool = True) -> dict[str, Any
     try:
         # Compare whole models, because pydantic does not record in-place changes as set fields.
         before = models.written(type_, models.read(type_, stored, ""))
-    except models.Mismatch:
+    except models.ModelValidationError:
         before = stored  # possibly written by an older release; overwrite its known fields
     before = {key: value for key, value in before.items() if key in after or key not in left_alone}
     given = after if defaults else models.given(type_, wanted)
     # Conditions may belong to other controllers, so their optional fields are not filled in.
     given = {key: value for key, value in given.items() if key not in _conditions(type_) or key not in stored}
-    return _of_objects(before, after, stored, given, _schema(type_))
+    return _object_patch(before, after, stored, given, _schema(type_))
 
 
 @functools.cache
@@ -55,7 +55,7 @@ def _conditions(type_: Hashable) -> tuple[str, ...]:
     return tuple(name for name, field in fields.items() if field.get(CONDITIONS))
 
 
-def _of_objects(before: Schema, after: Schema, stored: Schema, given: Schema, schema: Schema) -> dict[str, Any]:
+def _object_patch(before: Schema, after: Schema, stored: Schema, given: Schema, schema: Schema) -> dict[str, Any]:
     """Return the merge patch for one JSON object. Fields in `given` must be stored even if they equal their default."""
     known = schema.get("properties", before)
     patch: dict[str, Any] = {key: None for key in before if key not in after and key in stored and key in known}
@@ -66,11 +66,11 @@ def _of_objects(before: Schema, after: Schema, stored: Schema, given: Schema, sc
                 patch[key] = None
         elif isinstance(value, dict) and isinstance(old, dict) and isinstance(stored.get(key), dict):
             inner = given.get(key)
-            changed = _of_objects(old, value, stored[key], inner if isinstance(inner, dict) else {}, field)
+            changed = _object_patch(old, value, stored[key], inner if isinstance(inner, dict) else {}, field)
             if changed:
                 patch[key] = changed
         elif key not in before or old != value or _lacks(stored.get(key), given.get(key)):
-            patch[key] = _kept(value, stored.get(key), field)
+            patch[key] = _replacement_value(value, stored.get(key), field)
     return patch
 
 
@@ -83,7 +83,7 @@ def _lacks(stored: Any, given: Any) -> bool:
     return stored is None and given is not None
 
 
-def _kept(value: Any, stored: Any, schema: Schema) -> Any:
+def _replacement_value(value: Any, stored: Any, schema: Schema) -> Any:
     """
     Return the value to put in a merge patch for a field that the patch replaces as a whole, such as a list.
 
@@ -92,7 +92,7 @@ def _kept(value: Any, stored: Any, schema: Schema) -> Any:
     """
     if isinstance(value, dict):
         known = {
-            key: _kept(one, _get(stored, key), _field(schema, key))
+            key: _replacement_value(one, _get(stored, key), _field(schema, key))
             for key, one in value.items()
             if one is not None or _field(schema, key).get("nullable")
         }
@@ -102,7 +102,7 @@ def _kept(value: Any, stored: Any, schema: Schema) -> Any:
     if isinstance(value, list):
         keys, items = schema.get(LIST_KEYS), schema.get("items", {})
         twins = {_identity(one, keys): one for one in stored or () if isinstance(one, dict)} if keys else {}
-        return [_kept(one, twins.get(_identity(one, keys)) if keys else None, items) for one in value]
+        return [_replacement_value(one, twins.get(_identity(one, keys)) if keys else None, items) for one in value]
     return value
 
 

@@ -14,7 +14,7 @@ from pydantic_core import PydanticOmit, SchemaValidator, core_schema
 from opkit._core.crd.factories import constant_result
 from opkit._core.crd.markers import RULES, JsonSchema, rules_of
 from opkit._core.crd.models import adapter, has_secret
-from opkit._core.crd.string_types import written_span
+from opkit._core.crd.string_types import format_duration
 
 NOTE = "x-opkit-note"
 PROBLEM = "x-opkit-problem"
@@ -80,7 +80,7 @@ class _Generator(GenerateJsonSchema):
         found = super().decimal_schema(schema)
         for one in found.get("anyOf", ()):
             # pydantic's own pattern, which the user can't change.
-            if not reads_in_go(one.get("pattern", "")):
+            if not is_valid_re2(one.get("pattern", "")):
                 del one["pattern"]
         return found if _BOUND_NAMES.isdisjoint(schema) else {**found, NOTE: _BOUNDS}
 
@@ -95,7 +95,7 @@ class _Generator(GenerateJsonSchema):
             # Every user of a cluster can read a CRD's defaults. pydantic fills this one in when an object is read.
             return self.generate_inner(schema["schema"])
         if isinstance(default := schema.get("default"), datetime.timedelta) and NOTE not in found:
-            found["default"] = written_span(default)  # defaults appear in users' objects, so use Go's format
+            found["default"] = format_duration(default)  # defaults appear in users' objects, so use Go's format
         return found
 
     def definitions_schema(self, schema: Any) -> JsonSchema:
@@ -142,7 +142,7 @@ def _read_as(alias: Any) -> Any:
     return next((way[0] for way in ways if len(way) == 1), ways[0])
 
 
-def reads_in_go(pattern: str) -> bool:
+def is_valid_re2(pattern: str) -> bool:
     """Return whether a pattern is valid in RE2, which the API server uses and which lacks lookarounds."""
     options = re2.Options()
     options.log_errors = False

@@ -54,7 +54,7 @@ _HOLDS = {"list": "items_schema", "dict": "values_schema", "set": "items_schema"
 
 
 @functools.cache
-def may_share(type_: Any) -> bool:
+def may_alias_input(type_: Any) -> bool:
     """Return whether validating against this type may return mutable parts of the input uncopied, as `Any` does."""
     return not all(map(_is_made, _schemas(adapter(type_).core_schema)))
 
@@ -91,7 +91,7 @@ def _is_made(schema: dict[str, Any]) -> bool:
     return kind in _MADE and _HOLDS.get(kind, "type") in schema and not is_open
 
 
-class Mismatch(ValueError):
+class ModelValidationError(ValueError):
     """Report a validation failure. `errors` holds pairs of path and message."""
 
     def __init__(self, errors: tuple[tuple[str, str], ...]) -> None:
@@ -103,20 +103,20 @@ def read(type_: Any, value: Any, path: str) -> Any:
     """
     Validate decoded JSON as this type. The result shares no mutable data with the input.
 
-    Raises `Mismatch` with paths that start with `path`.
+    Raises `ModelValidationError` with paths that start with `path`.
     """
     try:
         if _is_strict(type_):
             # From Python objects, strict mode would accept only instances for enums, times, tuples and the like.
             return adapter(type_).validate_json(json.dumps(value))
-        return adapter(type_).validate_python(clone(value) if may_share(type_) else value)
+        return adapter(type_).validate_python(clone(value) if may_alias_input(type_) else value)
     except pydantic.ValidationError as error:
         # Omit the input, which may be secret: the message is widely visible.
         found = error.errors(include_url=False, include_context=False, include_input=False)
-        raise Mismatch(tuple((_path(path, one["loc"]), one["msg"]) for one in found)) from None
+        raise ModelValidationError(tuple((_path(path, one["loc"]), one["msg"]) for one in found)) from None
     except Exception as error:
         # A user's validator may raise anything, which must not count as an internal error.
-        raise Mismatch(((path, describe(error)),)) from error
+        raise ModelValidationError(((path, describe(error)),)) from error
 
 
 def _path(path: str, steps: tuple[int | str, ...]) -> str:
@@ -131,7 +131,7 @@ def written(type_: Any, value: Any) -> Any:
     """
     one = adapter(type_)
     found = one.dump_python(value, mode="json", by_alias=True, warnings=False)
-    return _settled(found, one.dump_python(value, by_alias=True, warnings=False))
+    return _normalize_output(found, one.dump_python(value, by_alias=True, warnings=False))
 
 
 def given(type_: Any, value: Any) -> dict[str, Any]:
@@ -144,7 +144,7 @@ def given(type_: Any, value: Any) -> dict[str, Any]:
     return found
 
 
-def revealed(secret: Any) -> Any:
+def reveal_secret(secret: Any) -> Any:
     """Return the value of a pydantic secret as decoded JSON. Raises `ValueError` for bytes that are not UTF-8."""
     value = secret.get_secret_value()
     if not isinstance(value, bytes):
@@ -167,7 +167,7 @@ def has_secret(value: Any) -> bool:
     return isinstance(value, SECRETS)
 
 
-def _settled(found: Any, plain: Any) -> Any:
+def _normalize_output(found: Any, plain: Any) -> Any:
     """
     Sort the sets and reveal the secrets in pydantic's JSON output, using `plain`, its Python-mode output.
 
@@ -175,15 +175,17 @@ def _settled(found: Any, plain: Any) -> Any:
     change.
     """
     if isinstance(plain, SECRETS):
-        return revealed(plain)
+        return reveal_secret(plain)
     if isinstance(plain, datetime.datetime) and plain.tzinfo is None:
         raise ValueError(f"{plain} has no time zone: use the handler's `now` argument, or set tzinfo")
     if isinstance(plain, (set, frozenset)):
         if any(isinstance(one, SECRETS) for one in plain):
-            found = [revealed(one) if isinstance(one, SECRETS) else written(Any, one) for one in plain]
+            found = [reveal_secret(one) if isinstance(one, SECRETS) else written(Any, one) for one in plain]
         return sorted(found, key=lambda one: json.dumps(one, sort_keys=True))
     if isinstance(plain, dict) and isinstance(found, dict) and len(plain) == len(found):
-        return {key: _settled(one, other) for (key, one), other in zip(found.items(), plain.values(), strict=True)}
+        return {
+            key: _normalize_output(one, other) for (key, one), other in zip(found.items(), plain.values(), strict=True)
+        }
     if isinstance(plain, (list, tuple, collections.deque)) and isinstance(found, list):
-        return [_settled(one, other) for one, other in zip(found, plain, strict=True)]
+        return [_normalize_output(one, other) for one, other in zip(found, plain, strict=True)]
     return found

@@ -144,7 +144,7 @@ def as_json(value: Any, *, nulls: bool = False) -> Any:
     from opkit._core.crd import models
 
     if is_secret:
-        return models.revealed(value)
+        return models.reveal_secret(value)
     found = models.written(type(value), value)
     return found if nulls else without_nulls(found)
 
@@ -174,7 +174,7 @@ class ObjectField:
             found = typing.get_type_hints(holder, *self.scope, include_extras=True)[self.name]
         except NameError as error:
             raise TypeError(f"{self.name} is annotated with {error.name}, which is not defined") from None
-        return _applied(found, self._arguments)
+        return _substitute_type_vars(found, self._arguments)
 
     @property
     def has_default(self) -> bool:
@@ -202,7 +202,7 @@ class ObjectField:
         return read(self.form, value, self.name)
 
 
-def _applied(annotation: Any, arguments: Mapping[Any, Any]) -> Any:
+def _substitute_type_vars(annotation: Any, arguments: Mapping[Any, Any]) -> Any:
     """Substitute the type variables in an annotation."""
     if isinstance(annotation, TypeVar):
         return arguments.get(annotation, annotation)
@@ -216,7 +216,7 @@ def read(type_: Any, value: Any, path: str) -> Any:
 
     try:
         return models.read(type_, value, path)
-    except models.Mismatch as error:
+    except models.ModelValidationError as error:
         raise InvalidObject(error.errors) from error.__cause__
 
 
@@ -277,10 +277,10 @@ def _annotations(cls: type) -> Mapping[str, Any]:
         found = annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)
     else:
         found = inspect.get_annotations(cls)
-    return {name: one for name, one in found.items() if not name.startswith("_") and not _is_of_class(one)}
+    return {name: one for name, one in found.items() if not name.startswith("_") and not _is_class_var(one)}
 
 
-def _is_of_class(annotation: Any) -> bool:
+def _is_class_var(annotation: Any) -> bool:
     """Return whether an annotation is a `ClassVar`."""
     if isinstance(annotation, str):
         return annotation.partition("[")[0].rpartition(".")[2] == "ClassVar"

@@ -33,20 +33,22 @@ _QUANTITY = (
 )
 
 
-class _GoSpan:
+class _GoDuration:
     """Parse and format a `timedelta` in Go's syntax. pydantic's own formats, such as seconds, are also accepted."""
 
     def __get_pydantic_core_schema__(self, source: Any, handler: Any) -> Any:
         from pydantic_core import core_schema
 
-        written = core_schema.plain_serializer_function_ser_schema(written_span, return_schema=core_schema.str_schema())
+        written = core_schema.plain_serializer_function_ser_schema(
+            format_duration, return_schema=core_schema.str_schema()
+        )
         return core_schema.no_info_before_validator_function(_read_if_text, handler(source), serialization=written)
 
     def __get_pydantic_json_schema__(self, core_schema: Any, handler: Any) -> JsonSchema:
         return {"type": "string", "format": "duration"}
 
 
-Duration: TypeAlias = Annotated[datetime.timedelta, _GoSpan()]
+Duration: TypeAlias = Annotated[datetime.timedelta, _GoDuration()]
 """
 A `datetime.timedelta` that is written in Go's syntax in manifests, such as `1h30m`.
 
@@ -74,7 +76,7 @@ def _read_if_text(value: Any) -> Any:
         raise ValueError(f"a duration may be at most {datetime.timedelta.max.days} days") from None
 
 
-def written_span(span: datetime.timedelta) -> str:
+def format_duration(span: datetime.timedelta) -> str:
     """Format a duration in Go's syntax, omitting zero units: `1h30m`, `1.5s`, `0s`."""
     rest, text = abs(span) // datetime.timedelta(microseconds=1), ""
     for unit in ("h", "m"):

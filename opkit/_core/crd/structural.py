@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from opkit._core.crd.json_schemas import NOTE, PROBLEM, reads_in_go
+from opkit._core.crd.json_schemas import NOTE, PROBLEM, is_valid_re2
 from opkit._core.crd.markers import (
     ATOMIC,
     EMBEDDED,
@@ -184,7 +184,7 @@ class StructuralSchema:
         # An empty dict is not a valid default for an embedded resource.
         is_lacking = default in (_MISSING, None) or (EMBEDDED in made and not default)
         if self._has_defaults and not is_lacking and not found.get(NO_DEFAULT):
-            made["default"] = _fitting(default, made)
+            made["default"] = _normalize_default(default, made)
         return {key: made[key] for key in sorted(made)}
 
     def _resolved(self, found: Schema, within: tuple[str, ...]) -> tuple[Schema, bool, tuple[str, ...]]:
@@ -271,7 +271,7 @@ class StructuralSchema:
         if "const" in found:
             made["enum"] = [found["const"]]
         if (pattern := found.get("pattern")) is not None:
-            if reads_in_go(pattern):
+            if is_valid_re2(pattern):
                 made["pattern"] = pattern
             else:
                 self._problem(
@@ -339,18 +339,18 @@ class StructuralSchema:
         return made
 
 
-def costly(schema: Schema, path: str) -> Iterator[str]:
+def unbounded_rules(schema: Schema, path: str) -> Iterator[str]:
     """Yield the paths of CEL rules that iterate over unbounded data, which may exceed the server's cost limit."""
     for one in schema.get(RULES, ()):
         if any(loop in one["rule"] for loop in _LOOPS) and _is_unbounded(schema):
             yield path
             break
     for name, field in schema.get("properties", {}).items():
-        yield from costly(field, f"{path}.{name}")
+        yield from unbounded_rules(field, f"{path}.{name}")
     if "items" in schema:
-        yield from costly(schema["items"], f"{path}[]")
+        yield from unbounded_rules(schema["items"], f"{path}[]")
     if "additionalProperties" in schema:
-        yield from costly(schema["additionalProperties"], f"{path}.*")
+        yield from unbounded_rules(schema["additionalProperties"], f"{path}.*")
 
 
 def _is_unbounded(schema: Schema) -> bool:
@@ -400,16 +400,16 @@ def _bounds(found: Schema) -> Schema:
     return made
 
 
-def _fitting(default: Any, made: Schema) -> Any:
+def _normalize_default(default: Any, made: Schema) -> Any:
     """Normalize a default for the CRD: drop nulls that the server would prune, and sort sets."""
     if isinstance(default, dict):
         fields = made.get("properties", {})
         return {
-            key: _fitting(value, fields.get(key, {}))
+            key: _normalize_default(value, fields.get(key, {}))
             for key, value in default.items()
             if value is not None or fields.get(key, {}).get("nullable")
         }
     if isinstance(default, list):
-        items: list[Any] = [_fitting(one, made.get("items", {})) for one in default]
+        items: list[Any] = [_normalize_default(one, made.get("items", {})) for one in default]
         return sorted(items, key=str) if made.get(LIST_TYPE) == "set" else items
     return default

@@ -206,7 +206,7 @@ class _Reader:
     def _copied(self, value: Any, depth: int) -> Any:
         self._alias_values += 1
         if self._alias_values > limits.ALIAS_VALUES:
-            raise _too_much(f"{limits.ALIAS_VALUES:,} values")
+            raise _alias_limit_error(f"{limits.ALIAS_VALUES:,} values")
         if not isinstance(value, (dict, list)):
             return self._counted(value) if isinstance(value, str) else value
         if depth >= limits.DEPTH:
@@ -218,11 +218,11 @@ class _Reader:
     def _counted(self, text: str) -> str:
         self._alias_bytes += len(text.encode())
         if self._alias_bytes > limits.ALIAS_BYTES:
-            raise _too_much(f"{limits.ALIAS_BYTES // limits.MIB} MiB")
+            raise _alias_limit_error(f"{limits.ALIAS_BYTES // limits.MIB} MiB")
         return text
 
 
-def _too_much(limit: str) -> limits.LimitError:
+def _alias_limit_error(limit: str) -> limits.LimitError:
     return limits.LimitError(f"aliases expand to too much: the limit is {limit}; use fewer aliases, or split the file")
 
 
@@ -289,7 +289,7 @@ def _plain(text: str) -> Any:
             return number
         return float(number) if abs(number) <= sys.float_info.max else text
     if _FLOAT.fullmatch(digits) and math.isfinite(fraction := float(digits)):
-        return _whole_if_it_is(fraction)
+        return _int_if_integral(fraction)
     return text
 
 
@@ -311,10 +311,10 @@ def _of_float(text: str) -> int | float:
     number = float(text)
     if not math.isfinite(number):
         raise ValueError(f"{text} is out of range")
-    return _whole_if_it_is(number)
+    return _int_if_integral(number)
 
 
-def _whole_if_it_is(number: float) -> int | float:
+def _int_if_integral(number: float) -> int | float:
     """Convert an integral float to `int`, because JSON does not distinguish `1.0` from `1`."""
     return int(number) if number.is_integer() and int(number) in _WHOLE else number
 

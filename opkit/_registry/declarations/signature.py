@@ -37,9 +37,9 @@ def client_library(annotation: Any) -> tuple[str | None, str | None]:
     The library is `"kubernetes"` or `"pykube"`. Naming any class of these libraries other than its client class is an
     error.
     """
-    for choice in _choices(annotation):
+    for choice in _union_members(annotation):
         if isinstance(choice, str):
-            library, name = _of_text(choice)
+            library, name = _client_from_string(choice)
         elif inspect.isclass(choice):
             library, name = choice.__module__.partition(".")[0], choice.__name__
         else:
@@ -69,11 +69,11 @@ def evaluated(annotation: Any, function: Any, local: Mapping[str, Any]) -> Any:
         return text
 
 
-def _choices(annotation: Any) -> list[Any]:
+def _union_members(annotation: Any) -> list[Any]:
     """Return the members of a union annotation, even if it is written as a string, or else the annotation itself."""
     origin = typing.get_origin(annotation)
     if origin is typing.Annotated:
-        return _choices(typing.get_args(annotation)[0])
+        return _union_members(typing.get_args(annotation)[0])
     if origin in (typing.Union, types.UnionType):
         return list(typing.get_args(annotation))
     if isinstance(annotation, str):
@@ -81,7 +81,7 @@ def _choices(annotation: Any) -> list[Any]:
     return [annotation]
 
 
-def _of_text(text: str) -> tuple[str, str]:
+def _client_from_string(text: str) -> tuple[str, str]:
     """Guess the client library and the class name from a string annotation such as `pykube.HTTPClient`."""
     first, _, name = text.strip("'\"").rpartition(".")
     for library, (wanted, _) in _CLIENTS.items():
@@ -140,7 +140,7 @@ def typed_argument(
             raise AnnotationError(f"annotated with {wanted.__name__}, but is called for objects of {cls.__name__}")
         found = TypedArgument(parameter, "", wanted, wanted, is_lenient, has_none)
     elif (part := _part(parameter, cls)) is not None and (cls is not None or is_model(wanted)):
-        if cls is not None and not _is_for(wanted, cls, part):
+        if cls is not None and not _matches_field(wanted, cls, part):
             _reject_other_model(wanted, cls, part)
             return None
         found = TypedArgument(parameter, part, wanted, cls, is_lenient or part == "status", has_none)
@@ -159,14 +159,14 @@ def typed_argument(
     return found
 
 
-def joined(found: Iterable[TypedArgument]) -> tuple[TypedArgument, ...]:
+def link_to_object_class(found: Iterable[TypedArgument]) -> tuple[TypedArgument, ...]:
     """
     Link a handler's typed `spec` and `status` parameters to its `opkit.Object` parameter, so that they share values.
     """
     found = tuple(found)
     wholes = [one.type for one in found if not one.part]
     return tuple(
-        dataclasses.replace(one, cls=next((cls for cls in wholes if _is_for(one.type, cls, one.part)), None))
+        dataclasses.replace(one, cls=next((cls for cls in wholes if _matches_field(one.type, cls, one.part)), None))
         if one.part and one.cls is None
         else one
         for one in found
@@ -191,7 +191,7 @@ def _part(parameter: str, cls: type[Object] | None) -> str | None:
     return parameter if parameter in _PARTS or (cls is not None and parameter in cls.__opkit_parts__) else None
 
 
-def _is_for(wanted: Any, cls: type[Object], part: str) -> bool:
+def _matches_field(wanted: Any, cls: type[Object], part: str) -> bool:
     """Return whether a parameter's annotation equals that of the field `part` in the `opkit.Object` subclass."""
     if part not in cls.__opkit_parts__:
         return False
@@ -357,7 +357,7 @@ def read_signature(
     if not callable(function):
         return Signature(problems=(f"{function!r} is not a function",))
     name = function_name(function)
-    form = _form(function)
+    form = _unsupported_kind(function)
     problems = [f"{name}() is {form}; a {role.value} must be a plain or an async function"] if form else []
     # Mappers are called inside the watch loop, which must not wait.
     if role is HandlerRole.SECONDARY and is_async(function):
@@ -379,7 +379,7 @@ def read_signature(
         arguments=frozenset(reading.arguments),
         object_argument=reading.others[0] if reading.others and role.has_object else None,
         clients=tuple(reading.clients),
-        typed=joined(reading.typed),
+        typed=link_to_object_class(reading.typed),
         takes_all=reading.takes_all,
         problems=tuple(problems),
     )
@@ -391,8 +391,8 @@ def filter_problems(part: FunctionFilter) -> list[str]:
     call = {FilterKind.UPDATE: "(new, old)", FilterKind.DELETE: "(body) or (body, final_state_unknown)"}.get(
         part.kind, "(body)"
     )
-    if wraps_async(function) or _form(function):
-        what = "async" if wraps_async(function) else _form(function)
+    if wraps_async(function) or _unsupported_kind(function):
+        what = "async" if wraps_async(function) else _unsupported_kind(function)
         return [f"the filter {name} is {what}; filters must be synchronous functions"]
     try:
         signature = inspect.signature(function)
@@ -406,7 +406,7 @@ def filter_problems(part: FunctionFilter) -> list[str]:
 
 def is_async(function: Any) -> bool:
     """Return whether calling the function returns a coroutine."""
-    plain = _plain(function)
+    plain = _unwrap(function)
     return inspect.iscoroutinefunction(plain) or inspect.iscoroutinefunction(type(plain).__call__)
 
 
@@ -418,7 +418,7 @@ def wraps_async(function: Any) -> bool:
 def _layers(function: Any) -> Iterator[Any]:
     """Yield a function and each function that it wraps, through decorators, partials and callable objects."""
     for _ in range(_MAX_LAYERS):
-        yield (function := _plain(function))
+        yield (function := _unwrap(function))
         if hasattr(function, "__wrapped__"):
             function = function.__wrapped__
         elif inspect.isfunction(call := type(function).__call__):
@@ -427,7 +427,7 @@ def _layers(function: Any) -> Iterator[Any]:
             return
 
 
-def _plain(function: Any) -> Any:
+def _unwrap(function: Any) -> Any:
     """Unwrap partials, static methods and bound methods."""
     while True:
         if isinstance(function, functools.partial):
@@ -440,14 +440,14 @@ def _plain(function: Any) -> Any:
 
 def source_of(function: Any) -> tuple[str, int] | None:
     """Return a function's file and first line, including decorators, or `None` if it has no source."""
-    plain = inspect.unwrap(_plain(function))
+    plain = inspect.unwrap(_unwrap(function))
     code = getattr(plain, "__code__", None) or getattr(type(plain).__call__, "__code__", None)
     return (code.co_filename, code.co_firstlineno) if code is not None else None
 
 
-def _form(function: Any) -> str | None:
+def _unsupported_kind(function: Any) -> str | None:
     """Return `"a class"` or `"a generator"` for a callable that is one, or `None` for an ordinary function."""
-    plain = _plain(function)
+    plain = _unwrap(function)
     if inspect.isclass(plain):
         return "a class"
     if inspect.isgeneratorfunction(plain) or inspect.isasyncgenfunction(plain):

@@ -72,7 +72,7 @@ def run(sources: Sequence[Path | str], load: Load) -> tuple[Registry, list[str]]
         with load.alone(), Registry().as_default() as registry:
             before = dict(sys.modules)
             names = [_run_file(one, load) if isinstance(one, Path) else _run_module(one, load) for one in sources]
-            load.take_since(before, {declaration.place.file for declaration in registry.declarations})
+            load.add_imported_since(before, {declaration.place.file for declaration in registry.declarations})
     except BaseException:
         load.drop()
         raise
@@ -85,7 +85,7 @@ def _run_file(file: Path, load: Load) -> str:
     for name, module in load.modules.items():
         if file_of(module) == str(file):
             return name  # already imported by another handler file
-    with load.looking_into(folder), as_load_error(str(file)):
+    with load.searching(folder), as_load_error(str(file)):
         name = _free_name(stem, load)
         loader = SourceFileLoader(name, str(file))
         spec = importlib.util.spec_from_file_location(name, file, loader=loader)
@@ -110,7 +110,7 @@ def _run_module(name: str, load: Load) -> str:
         raise LoadError(
             Problem("", 0, f"use the module's full name, as in package.module, not {name!r}"), is_usage=True
         )
-    with load.looking_into(Path.cwd(), package=name.partition(".")[0]), as_load_error(name):
+    with load.searching(Path.cwd(), package=name.partition(".")[0]), as_load_error(name):
         try:
             importlib.import_module(name)
         except ModuleNotFoundError as error:

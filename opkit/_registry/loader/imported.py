@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator
 from types import ModuleType
 
 from opkit._registry.declarations.declarations import Declaration
-from opkit._registry.loader.source_files import file_of, is_own, source_of
+from opkit._registry.loader.source_files import file_of, is_user_module, source_of
 from opkit._registry.registry import Registry, default_registry
 
 # A module that uses these imports dynamically, so all loaded modules of its package are included.
@@ -28,7 +28,7 @@ def reached(roots: Iterable[str]) -> dict[str, ModuleType]:
             module = sys.modules.get(name)
             # The user's own package may be installed in site-packages.
             is_of_package = name.partition(".")[0] == root.partition(".")[0]
-            if isinstance(module, ModuleType) and name not in found and (is_of_package or is_own(module)):
+            if isinstance(module, ModuleType) and name not in found and (is_of_package or is_user_module(module)):
                 found[name] = module
                 waiting += [name.rpartition(".")[0], *_imported(module)]
     return found

@@ -15,10 +15,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from types import ModuleType
 
-from opkit._registry.loader.source_files import file_of, is_own, lies_in
+from opkit._registry.loader.source_files import file_of, is_inside, is_user_module
 
 # The module sets that are currently in `sys.modules`. For duplicate names, the last set wins.
-_shown: list[Load] = []
+_active: list[Load] = []
 
 
 class Load:
@@ -30,29 +30,29 @@ class Load:
         self._packages: set[str] = set()
         # Modules that were removed from `sys.modules` because of a name clash.
         self._hidden: dict[str, ModuleType] = {}
-        _show([*_shown, self])
+        _activate([*_active, self])
 
     def drop(self) -> None:
         """Remove these handler modules from `sys.modules`, and restore the modules that they shadowed."""
-        _show([load for load in _shown if load is not self])
+        _activate([load for load in _active if load is not self])
 
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
         """
         Hide all other sets of handler modules within a `with` block, and add the modules that it imports to this set.
         """
-        others = list(_shown)
-        _show([self])
+        others = list(_active)
+        _activate([self])
         before = dict(sys.modules)
         try:
             yield
         finally:
             if sys.modules != before:  # fast path: the injector enters this for every event
-                self.take_since(before)
-            _show(others)
+                self.add_imported_since(before)
+            _activate(others)
 
     @contextlib.contextmanager
-    def looking_into(self, folder: Path, package: str = "") -> Iterator[None]:
+    def searching(self, folder: Path, package: str = "") -> Iterator[None]:
         """Search a directory first for imports within the block. `package` restricts this to one package."""
         with self.alone():
             if package:
@@ -62,7 +62,7 @@ class Load:
                 self._put_first(folder)
             yield
 
-    def take_since(self, before: Mapping[str, ModuleType], declaring: Collection[str | None] = ()) -> None:
+    def add_imported_since(self, before: Mapping[str, ModuleType], declaring: Collection[str | None] = ()) -> None:
         """
         Add the handler modules imported since `before`, a snapshot of `sys.modules`, to this set of modules.
 
@@ -71,7 +71,7 @@ class Load:
         """
         for name, module in list(sys.modules.items()):
             if before.get(name) is not module and (
-                name.partition(".")[0] in self._packages or is_own(module) or file_of(module) in declaring
+                name.partition(".")[0] in self._packages or is_user_module(module) or file_of(module) in declaring
             ):
                 self.modules[name] = module
         for name, module in self.modules.items():
@@ -115,11 +115,11 @@ def import_library(name: str) -> None:
     kopf tries to import optional libraries, and must not run a `kubernetes.py` that lies beside the handlers.
     """
     before = list(sys.path)
-    for folder in (folder for load in _shown for folder in load._folders):
+    for folder in (folder for load in _active for folder in load._folders):
         with contextlib.suppress(ValueError):  # the handlers have removed it
             sys.path.remove(str(folder))
     # aiohttp needs the standard `http` package even if the handlers have imported their own http.py.
-    shadows = {key: one for load in _shown for key, one in load.modules.items() if key in sys.stdlib_module_names}
+    shadows = {key: one for load in _active for key, one in load.modules.items() if key in sys.stdlib_module_names}
     for key, module in shadows.items():
         take_out(key, module)
     try:
@@ -129,12 +129,12 @@ def import_library(name: str) -> None:
         sys.modules.update(shadows)
 
 
-def _show(loads: Sequence[Load]) -> None:
+def _activate(loads: Sequence[Load]) -> None:
     """Make exactly these sets of handler modules visible in `sys.modules`. For duplicate names, the last set wins."""
-    if loads != _shown:
-        for load in reversed(_shown):
+    if loads != _active:
+        for load in reversed(_active):
             load._leave()
-        _shown[:] = loads
+        _active[:] = loads
         for load in loads:
             load._enter()
 
@@ -161,5 +161,5 @@ def shadowing_modules(folder: Path) -> dict[str, ModuleType]:
     """Return the imported user modules from other directories that would shadow a module in this directory."""
     files = os.listdir(folder) if folder.is_dir() else ()
     names = {name.removesuffix(".py") for name in files} & sys.modules.keys() - {"__main__", "conftest"}
-    tops = {name for name in names if is_own(sys.modules[name]) and not lies_in(sys.modules[name], folder)}
+    tops = {name for name in names if is_user_module(sys.modules[name]) and not is_inside(sys.modules[name], folder)}
     return {name: module for name, module in list(sys.modules.items()) if name.partition(".")[0] in tops}

@@ -62,7 +62,7 @@ def source_of(module: object) -> ast.Module:
         return ast.Module([], [])
 
 
-def is_own(module: object) -> bool:
+def is_user_module(module: object) -> bool:
     """Return whether a module is user code: Python source outside opkit and installed libraries."""
     # A virtual environment may be inside the project, and other environments may be on `sys.path`.
     places = _places(module)
@@ -71,7 +71,7 @@ def is_own(module: object) -> bool:
     )
 
 
-def lies_in(module: object, folder: Path) -> bool:
+def is_inside(module: object, folder: Path) -> bool:
     """Return whether a module is entirely inside a directory."""
     return all(Path(place).is_relative_to(folder) for place in _places(module))
 

@@ -17,7 +17,7 @@ MODELS_MISSING = "typed resources need pydantic: run `pip install pydantic`, or 
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Definitions:
+class GeneratedCrds:
     """Store the CRD manifests in declaration order, and warnings about model features that a CRD can't express."""
 
     bodies: tuple[dict[str, Any], ...] = ()
@@ -44,25 +44,25 @@ def declared_classes(declarations: Iterable[Declaration]) -> list[ClassDeclarati
     return list(found.values())
 
 
-def compile_definitions(declarations: Sequence[ClassDeclaration], problems: Problems) -> Definitions:
+def compile_definitions(declarations: Sequence[ClassDeclaration], problems: Problems) -> GeneratedCrds:
     """Generate the CRDs of all classes decorated with `@opkit.resource`."""
     if not declarations:
-        return Definitions()
+        return GeneratedCrds()
     if not has_models():
         problems.add(declarations[0].place, MODELS_MISSING)
-        return Definitions()
+        return GeneratedCrds()
     found: dict[tuple[str, str], list[ClassDeclaration]] = {}
     for declaration in declarations:
         if (named := problems.attempt(declaration.place, _named, declaration)) is not None:
             found.setdefault((str(named.group), named.name), []).append(declaration)
     kinds: dict[tuple[str, str], str] = {}
     for (group, plural), (first, *_) in found.items():
-        kind = str(_shared(first, "kind"))
+        kind = str(_common_option(first, "kind"))
         if (other := kinds.setdefault((group, kind), plural)) != plural:
             problems.add(first.place, f"{other} in {group} already use the kind {kind}: choose another one with kind=")
-    made = [_definition(group, plural, classes, problems) for (group, plural), classes in found.items()]
+    made = [_compile_crd(group, plural, classes, problems) for (group, plural), classes in found.items()]
     notes = tuple(dict.fromkeys(note for one in made for note in one.notes))
-    return Definitions(tuple(body for one in made for body in one.bodies), notes)
+    return GeneratedCrds(tuple(body for one in made for body in one.bodies), notes)
 
 
 def _named(declaration: ClassDeclaration) -> ResourceSelector:
@@ -80,20 +80,20 @@ def _named(declaration: ClassDeclaration) -> ResourceSelector:
     return named
 
 
-def _definition(group: str, plural: str, classes: Sequence[ClassDeclaration], problems: Problems) -> Definitions:
+def _compile_crd(group: str, plural: str, classes: Sequence[ClassDeclaration], problems: Problems) -> GeneratedCrds:
     """Generate the CRD of one resource, with one version per class."""
     # Imported lazily, because it imports pydantic.
     from opkit._core.crd import builder
 
-    _compare(plural, classes, problems)
+    _check_versions(plural, classes, problems)
     first = classes[0]
     names = builder.CrdNames(
         group=group,
         plural=plural,
-        kind=str(_shared(first, "kind")),
-        singular=str(_shared(first, "singular")),
-        short_names=_all(first, "short_names", str, problems),
-        categories=_all(first, "categories", str, problems),
+        kind=str(_common_option(first, "kind")),
+        singular=str(_common_option(first, "singular")),
+        short_names=_list_option(first, "short_names", str, problems),
+        categories=_list_option(first, "categories", str, problems),
         namespaced=problems.attempt(first.place, options.flag, first.namespaced, "namespaced") is not False,
     )
     versions, notes = [], []
@@ -103,12 +103,12 @@ def _definition(group: str, plural: str, classes: Sequence[ClassDeclaration], pr
             problems.add(one.place, problem)
         notes += outline.notes
         version = _version(one, builder.CrdVersion, problems)
-        lost = [path for path in _paths(version) if builder.leads_nowhere(outline.schema, path)]
+        lost = [path for path in _paths(version) if builder.names_missing_field(outline.schema, path)]
         notes += [
             f"{one.function.__name__}: the JSONPath {path} shows nothing, since there is no such field" for path in lost
         ]
         versions.append((version, outline.schema))
-    return Definitions((builder.body(names, versions),), tuple(notes))
+    return GeneratedCrds((builder.body(names, versions),), tuple(notes))
 
 
 def _paths(version: Any) -> Iterator[str]:
@@ -133,13 +133,13 @@ def _version(one: ClassDeclaration, make: Callable[..., Any], problems: Problems
         served=flag("served"),
         storage=flag("storage"),
         deprecated=one.deprecated,
-        columns=_all(one, "columns", Column, problems),
+        columns=_list_option(one, "columns", Column, problems),
         scale=one.scale if isinstance(one.scale, Scale) else None,
-        selectable=_all(one, "selectable", str, problems),
+        selectable=_list_option(one, "selectable", str, problems),
     )
 
 
-def _all(one: ClassDeclaration, option: str, type_: type, problems: Problems) -> tuple[Any, ...]:
+def _list_option(one: ClassDeclaration, option: str, type_: type, problems: Problems) -> tuple[Any, ...]:
     """Return an `@opkit.resource` option as a tuple, or record a problem if it is not a list of `type_`."""
     value = one.options[option]
     given = tuple(value) if isinstance(value, Iterable) and not isinstance(value, str) else (value,)
@@ -151,7 +151,7 @@ def _all(one: ClassDeclaration, option: str, type_: type, problems: Problems) ->
     return given
 
 
-def _compare(plural: str, classes: Sequence[ClassDeclaration], problems: Problems) -> None:
+def _check_versions(plural: str, classes: Sequence[ClassDeclaration], problems: Problems) -> None:
     """Report conflicts between the versions of a resource."""
     first, seen = classes[0], dict[str, ClassDeclaration]()
     for one in classes:
@@ -161,7 +161,7 @@ def _compare(plural: str, classes: Sequence[ClassDeclaration], problems: Problem
                 one.place, f"{plural} {version} is already declared by {other.function.__name__} ({other.place})"
             )
         for option in ("kind", "singular", "namespaced", "short_names", "categories"):
-            if _shared(one, option) != _shared(first, option):
+            if _common_option(one, option) != _common_option(first, option):
                 problems.add(one.place, f"versions of {plural} differ in {option}: set {option}= as at {first.place}")
     if len([one for one in classes if one.storage]) != 1:
         problems.add(
@@ -170,7 +170,7 @@ def _compare(plural: str, classes: Sequence[ClassDeclaration], problems: Problem
         )
 
 
-def _shared(one: ClassDeclaration, option: str) -> Any:
+def _common_option(one: ClassDeclaration, option: str) -> Any:
     """Return a class's value, or the default, for a CRD option that must be the same in all API versions."""
     kind = one.kind or one.function.__name__
     match option:

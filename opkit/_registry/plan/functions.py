@@ -26,7 +26,7 @@ from opkit._registry.plan import options, resources
 from opkit._registry.plan.crds import MODELS_MISSING, has_models
 from opkit._registry.plan.parts import Filters, Handler, globals_of
 from opkit._registry.plan.problems import Problems
-from opkit._registry.plan.resource_names import natural, parameter_names
+from opkit._registry.plan.resource_names import object_parameter_name, parameter_names
 from opkit._registry.predicates.expressions import Filter, FilterKind, function_name
 
 # The decorator option for each kind of filter.
@@ -72,7 +72,10 @@ def _object_names(declaration: Declaration) -> ObjectNames | None:
         return None  # the invalid resource is reported elsewhere
     cls = named[0] if isinstance(named, tuple) and len(named) == 1 else named
     return ObjectNames(
-        str(selector), parameter_names(selector), natural(selector), cls if isinstance(cls, type) else None
+        str(selector),
+        parameter_names(selector),
+        object_parameter_name(selector),
+        cls if isinstance(cls, type) else None,
     )
 
 

@@ -58,7 +58,7 @@ class ResourceGroup:
     def plan(self) -> ResourcePlan:
         """Compile this resource's declarations into its plan, recording any problems."""
         names = [self._name(declaration) for declaration in self.reconciles]
-        filters = [one for one in self.filters if self._knows(one, f"filter.{one.kind}", names)]
+        filters = [one for one in self.filters if self._check_controller_name(one, f"filter.{one.kind}", names)]
         for one in self.filters:
             # Also check filters that name an unknown controller, to report their own problems.
             declared_filter(one, self.problems)
@@ -87,7 +87,9 @@ class ResourceGroup:
             return default
         return self.problems.attempt(declaration.place, options.text, declaration.controller, "controller") or default
 
-    def _knows(self, declaration: FilterDeclaration | DeleteDeclaration, what: str, names: list[str]) -> bool:
+    def _check_controller_name(
+        self, declaration: FilterDeclaration | DeleteDeclaration, what: str, names: list[str]
+    ) -> bool:
         """
         Return whether a declaration's `controller=` names an existing controller, and record a problem if not.
 
@@ -109,7 +111,7 @@ class ResourceGroup:
         for declaration in self.deletes:
             handler = compile_handler(declaration, HandlerRole.DELETE, self.problems)
             # A missing or unknown controller has already been reported.
-            if not names or not self._knows(declaration, "delete", names):
+            if not names or not self._check_controller_name(declaration, "delete", names):
                 continue
             if declaration.controller is None and len(names) > 1:
                 self.problems.add(

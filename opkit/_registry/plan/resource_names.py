@@ -100,7 +100,7 @@ def parameter_names(selector: ResourceSelector) -> frozenset[str]:
     return frozenset(word for word in words if word)
 
 
-def natural(selector: ResourceSelector) -> str:
+def object_parameter_name(selector: ResourceSelector) -> str:
     """Return the likely singular of a resource's name, to suggest as the name of a handler's object parameter."""
     name = plain(selector.name)
     for kinds in _WELL_KNOWN.values():

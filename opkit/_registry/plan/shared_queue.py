@@ -15,17 +15,17 @@ def find_problems(resources: Iterable[ResourcePlan], settings: Settings) -> Iter
     """
     resources = list(resources)
     if settings.queue.is_shared:
-        yield from _of_versions(resources)
+        yield from _version_problems(resources)
     elif settings.queue.strategy not in tuple(QueueStrategy):
-        yield from _of_custom_queue(resources)
+        yield from _custom_queue_problems(resources)
     if settings.queue.role is Role.ALL:
         return
     for resource in resources:
         for controller in resource.controllers:
-            yield from _of_controller(controller, settings)
+            yield from _worker_problems(controller, settings)
 
 
-def _of_custom_queue(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
+def _custom_queue_problems(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
     """
     Report every controller after the first, because one custom queue instance can't serve several controllers.
 
@@ -44,7 +44,7 @@ def _of_custom_queue(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
         )
 
 
-def _of_controller(controller: ControllerPlan, settings: Settings) -> Iterator[Problem]:
+def _worker_problems(controller: ControllerPlan, settings: Settings) -> Iterator[Problem]:
     handler = controller.reconcile
     if (controller.strategy or settings.reconcile.strategy) is ReconcileStrategy.BY_RESOURCE_VERSION:
         yield _problem(
@@ -65,7 +65,7 @@ def _problem(handler: Handler, message: str) -> Problem:
     return Problem(handler.file, handler.line, f"settings.queue.role: {message}")
 
 
-def _of_versions(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
+def _version_problems(resources: Sequence[ResourcePlan]) -> Iterator[Problem]:
     """
     Reject controllers of the same name for two API versions of a kind, because their shared-queue keys would collide.
     """

@@ -98,7 +98,7 @@ class Filter(abc.ABC):
         """Evaluate the filter without raising, and return the result with the subexpression that decided it."""
         try:
             return self._decide(args)
-        except _PartRaised as raised:
+        except _FilterFunctionError as raised:
             return FilterDecision(True, raised.part, raised.error)
 
     def __call__(self, *args: Any) -> bool:
@@ -153,7 +153,7 @@ class FunctionFilter(Filter):
             raise
         except BaseException as error:
             # Nothing is awaited here, so even CancelledError or SystemExit comes from the function itself.
-            raise _PartRaised(self, error) from error
+            raise _FilterFunctionError(self, error) from error
 
     def __str__(self) -> str:
         return self.name
@@ -234,7 +234,7 @@ class Not(Filter):
         return f"~({self.part})" if isinstance(self.part, (AllOf, AnyOf)) else f"~{self.part}"
 
 
-class _PartRaised(Exception):
+class _FilterFunctionError(Exception):
     """Wrap an exception from a filter function, so that `Filter.decide` can report which function raised it."""
 
     def __init__(self, part: FunctionFilter, error: BaseException) -> None:

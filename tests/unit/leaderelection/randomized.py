@@ -3,21 +3,21 @@
 import sys
 
 from opkit._core.sharding import ShardLayout
-from opkit._leaderelection.elector import Times
+from opkit._leaderelection.elector import ElectionTimings
 from opkit._leaderelection.lease_lock import LeaseLock
-from opkit._leaderelection.lease_metadata import RING
-from opkit._leaderelection.ring import Ring
+from opkit._leaderelection.lease_metadata import GROUP_LABEL
+from opkit._leaderelection.shard_elector import ShardElector
 from tests.unit.leaderelection.world import World
 
 SLOTS = 16
 
 
-def lease_locks(times, place=None):
+def lease_locks(times, container_id=None):
     """Return a factory for electors that compete for one Lease."""
 
     def make(chance):
         name = f"pod_{chance.getrandbits(40):010x}"
-        return LeaseLock("op", "default", name, times=times, random=chance, place=place or name)
+        return LeaseLock("op", "default", name, times=times, random=chance, container_id=container_id or name)
 
     return make
 
@@ -27,7 +27,7 @@ def members(times, slots=SLOTS):
 
     def make(chance):
         pod = f"pod-{chance.getrandbits(24):06x}"
-        return Ring(
+        return ShardElector(
             "op",
             "default",
             pod,
@@ -35,14 +35,14 @@ def members(times, slots=SLOTS):
             times=times,
             random=chance,
             layout=ShardLayout(slots=slots),
-            place=pod,
+            container_id=pod,
         )
 
     return make
 
 
 def is_of_ring(body):
-    return RING in (body["metadata"].get("labels") or {})
+    return GROUP_LABEL in (body["metadata"].get("labels") or {})
 
 
 class History:
@@ -51,7 +51,7 @@ class History:
     def __init__(self, seed, *, ring, drift=0.15, seconds=300.0, times=None):
         self.world = World(seed, drift=drift)
         self._ring = ring
-        self._make = (members if ring else lease_locks)(times or Times())
+        self._make = (members if ring else lease_locks)(times or ElectionTimings())
         self._chance = self.world.random
         self._until = seconds
         for _ in range(4 if ring else 3):

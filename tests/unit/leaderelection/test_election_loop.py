@@ -12,14 +12,14 @@ from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import Store
 from opkit._core.api.protocol import EventType
 from opkit._leaderelection.election_loop import ElectionLoop, LeaseClient
-from opkit._leaderelection.elector import ElectionState, Times
+from opkit._leaderelection.elector import ElectionState, ElectionTimings
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.permissions import review
 from opkit.errors import ApiError, StartupError
 from opkit.testing._process import VirtualClock
 from opkit.testing._virtual_time import VirtualLoop
 
-TIMES = Times()
+TIMES = ElectionTimings()
 START = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
 
 

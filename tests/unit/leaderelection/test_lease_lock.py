@@ -4,20 +4,20 @@ import itertools
 
 import pytest
 
-from opkit._leaderelection.elector import ElectionState, Times
+from opkit._leaderelection.elector import ElectionState, ElectionTimings
 from opkit.errors import ApiError
 from tests.unit.leaderelection.randomized import lease_locks
 from tests.unit.leaderelection.world import START, World
 
-TIMES = Times()
+TIMES = ElectionTimings()
 
 
 class Replicas(World):
     """Simulate replicas on a reliable network, with the first one as leader."""
 
-    def __init__(self, number=2, place=None):
+    def __init__(self, number=2, container_id=None):
         super().__init__(slow=0)
-        self.make = lease_locks(TIMES, place)
+        self.make = lease_locks(TIMES, container_id)
         self.join(self.make)
         self.run(20)
         for _ in range(number - 1):
@@ -169,14 +169,14 @@ def test_takeover_waits_for_the_duration_in_the_record(replica_group):
 
 
 def test_restarted_container_reacquires_immediately():
-    replica_group = Replicas(1, place="uid-of-a-pod/operator")
+    replica_group = Replicas(1, container_id="uid-of-a-pod/operator")
     replica_group.leader.kill()
     replica_group.join(replica_group.make)
     assert replica_group.wait_for(lambda: replica_group.leader) < 0.3
 
 
 def test_other_pod_waits_for_the_whole_duration():
-    replica_group = Replicas(1, place="uid-of-a-pod/operator")
+    replica_group = Replicas(1, container_id="uid-of-a-pod/operator")
     replica_group.leader.kill()
     replica_group.join(lease_locks(TIMES, "uid-of-another-pod/operator"))
     assert replica_group.wait_for(lambda: replica_group.leader) >= TIMES.duration
@@ -238,7 +238,7 @@ def test_late_create_does_not_grant_leadership():
     lock.listed([], 0)
     (request,) = lock.tick(due := lock.due(), START)
     lock.on_response(request, ApiError.of(0), due + 5)
-    lock.saw("ADDED", {**request.body, "metadata": {"name": "op", "resourceVersion": "9"}}, due + 6)
+    lock.on_watch_event("ADDED", {**request.body, "metadata": {"name": "op", "resourceVersion": "9"}}, due + 6)
     assert lock.status(due + 6).state is ElectionState.STANDBY
     assert lock.due() >= due + 6 + TIMES.duration
 

@@ -7,12 +7,12 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from opkit._leaderelection.elector import ElectionState, Times
+from opkit._leaderelection.elector import ElectionState, ElectionTimings
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit.errors import ApiError
 from tests.unit.leaderelection.world import START, Leases
 
-TIMES = Times()
+TIMES = ElectionTimings()
 
 # More requests than this at one instant indicate a busy loop.
 MOST_AT_ONCE = 8
@@ -112,7 +112,7 @@ class Fates(RuleBasedStateMachine):
         type_, body = self.server.log[self.shown]
         self.shown += 1
         self.learn(body)
-        self.lock.saw(type_, body, self.now)
+        self.lock.on_watch_event(type_, body, self.now)
 
     @rule()
     def relist(self):

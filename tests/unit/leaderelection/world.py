@@ -313,4 +313,4 @@ class Process:
     def _see(self, news):
         for type_, body in news:
             if self.shows(body):
-                self.elector.saw(type_, body, self.now)
+                self.elector.on_watch_event(type_, body, self.now)

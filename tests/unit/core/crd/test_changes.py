@@ -15,7 +15,7 @@ import opkit
 from opkit import schema
 from opkit._apiserver.merging.patches import merge
 from opkit._core.crd.changes import changes
-from opkit._core.crd.models import may_share, read
+from opkit._core.crd.models import may_alias_input, read
 
 
 class Port(BaseModel):
@@ -191,7 +191,7 @@ def test_round_trip_patches_only_the_changed_field(data):
 )
 def test_may_share_detects_types_that_alias_the_stored_object(type_, is_shared):
     """For these types, the stored object must be copied before pydantic reads it."""
-    assert may_share(type_) is is_shared
+    assert may_alias_input(type_) is is_shared
 
 
 @dataclasses.dataclass

@@ -16,7 +16,7 @@ from pydantic.alias_generators import to_camel
 from opkit import schema
 from opkit._core.crd.changes import changes
 from opkit._core.crd.json_schemas import json_schema
-from opkit._core.crd.structural import StructuralSchema, costly
+from opkit._core.crd.structural import StructuralSchema, unbounded_rules
 
 INTEGER = {"format": "int64", "type": "integer"}
 TEXT = {"type": "string"}
@@ -300,4 +300,4 @@ def test_schema_uses_field_aliases():
 def test_cel_rules_over_unbounded_values_are_reported_as_costly(type_, rule, is_costly):
     """The API server estimates the cost from the maximum size of a value."""
     found = field(Annotated[type_, schema.rule(rule)]).schema
-    assert list(costly(found, "Spec")) == (["Spec.f"] if is_costly else [])
+    assert list(unbounded_rules(found, "Spec")) == (["Spec.f"] if is_costly else [])

@@ -5,11 +5,11 @@ import json
 import pytest
 
 from opkit._core.sharding import read
-from opkit._leaderelection.elector import ElectionState, Times
+from opkit._leaderelection.elector import ElectionState, ElectionTimings
 from tests.unit.leaderelection.randomized import SLOTS, is_of_ring, lease_locks, members
 from tests.unit.leaderelection.world import World
 
-TIMES = Times()
+TIMES = ElectionTimings()
 
 
 class Replicas(World):

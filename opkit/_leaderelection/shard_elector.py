@@ -1,5 +1,5 @@
 """
-Divide shards among an operator's replicas, without a leader. The code calls such a group of replicas a *ring*.
+Divide shards among an operator's replicas, without a leader.
 
 Each replica holds its own Lease, and one more Lease stores the shard map, which assigns shards to replicas. Any replica
 that finds the map outdated writes the next one, and the API server accepts one such write per resourceVersion. All
@@ -40,10 +40,10 @@ from opkit._core.sharding import (
     written,
 )
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.elector import NEVER, ElectionStatus, Request, Shares, Times
+from opkit._leaderelection.elector import NEVER, ElectionStatus, ElectionTimings, LeaseRequest, ShardsByResource
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.observed_lease import ObservedLease
-from opkit._leaderelection.record import MAP, LeaseRecord, empty_lease, note_of, stamp
+from opkit._leaderelection.record import SHARD_MAP_ANNOTATION, LeaseRecord, annotation_of, empty_lease, stamp
 from opkit._leaderelection.state import ElectionState
 from opkit.errors import ApiError
 
@@ -51,7 +51,7 @@ from opkit.errors import ApiError
 class Membership:
     """Track the Leases of an operator's sharded replicas, and the Lease that assigns shards to those replicas."""
 
-    def __init__(self, name: str, layout: ShardLayout, times: Times, random: random.Random) -> None:
+    def __init__(self, name: str, layout: ShardLayout, times: ElectionTimings, random: random.Random) -> None:
         self.name = name
         self.members: dict[str, ObservedLease] = {}
         """The observed Lease of each replica by Lease name, including missing Leases that the shard map still lists."""
@@ -75,13 +75,13 @@ class Membership:
         """Process a complete list of the Leases of the sharded replicas."""
         found = {metadata(body)["name"]: body for body in bodies}
         for observed in (self.lease, *self.members.values()):
-            observed.regain_sight(now)
+            observed.mark_observable(now)
         for name in (*sorted((found.keys() | self.members.keys()) - {self.name}), self.name):
             self.see(name, found.get(name), now)
 
-    def lose_sight(self) -> None:
+    def mark_unobservable(self) -> None:
         for observed in (self.lease, *self.members.values()):
-            observed.lose_sight()
+            observed.mark_unobservable()
 
     def see(self, name: str, body: Raw | None, now: float) -> bool:
         """Record the current state of a Lease, and return false if the change can't affect the assignment of shards."""
@@ -90,7 +90,7 @@ class Membership:
             return True
         if body is None and not self._is_mapped(name):
             return self.members.pop(name, None) is not None
-        seen = self.members.get(name) or self._meet(name)
+        seen = self.members.get(name) or self._track(name)
         known = seen.record.holder, metadata(seen.body or {}).get("annotations")
         seen.see(body, now)
         # Nearly all events are plain renewals.
@@ -99,7 +99,7 @@ class Membership:
     def _is_mapped(self, name: str) -> bool:
         return self.map is not None and name in self.map.members
 
-    def _meet(self, name: str) -> ObservedLease:
+    def _track(self, name: str) -> ObservedLease:
         self.members[name] = ObservedLease(self._times, self._random)
         return self.members[name]
 
@@ -109,7 +109,7 @@ class Membership:
         if version == self.version:
             return
         self.version, self.is_usable, self.unknown_format = version, False, None
-        text = note_of(body, MAP)
+        text = annotation_of(body, SHARD_MAP_ANNOTATION)
         if text is None:
             return
         try:
@@ -119,7 +119,7 @@ class Membership:
             return  # the next map is built from the last valid one
         self.is_usable = True
         for name in sorted(self.map.members.keys() - self.members.keys()):
-            self._meet(name).miss(now)
+            self._track(name).restart_absence_wait(now)
         for name in [name for name, seen in self.members.items() if seen.body is None and not self._is_mapped(name)]:
             del self.members[name]
 
@@ -142,16 +142,16 @@ class Membership:
         Return whether a replica has acknowledged the current shard map, and so starts no reconciles in lost shards.
         """
         seen = self.members[name]
-        return seen.record.holder == member.process and lease_metadata.seen_map_of(seen.body) == self.version
+        return seen.record.holder == member.process and lease_metadata.acknowledged_map_of(seen.body) == self.version
 
-    def kept(self, besides: str) -> frozenset[int]:
+    def draining_shards(self, besides: str) -> frozenset[int]:
         """Return the reassigned shards whose objects their previous replicas are still reconciling."""
         known = self.map.members if self.map is not None else {}
         return frozenset().union(
-            *(lease_metadata.keeps_of(self.members[name].body) for name in known if name != besides)
+            *(lease_metadata.draining_shards_of(self.members[name].body) for name in known if name != besides)
         )
 
-    def wanted(self) -> tuple[dict[str, ShardMember], set[str]]:
+    def desired_members(self) -> tuple[dict[str, ShardMember], set[str]]:
         """
         Return the replicas that belong in the shard map, with their current shards, and the names of those shutting
         down.
@@ -171,12 +171,12 @@ class Membership:
                     leaving.add(name)
         return members, leaving
 
-    def is_for_others(self) -> bool:
+    def has_other_layout(self) -> bool:
         """
         Return whether live replicas use another shard count or shard key, so that this replica must wait for them.
         """
         try:
-            layout: str | None = str(read(note_of(self.lease.body, MAP) or "").layout)
+            layout: str | None = str(read(annotation_of(self.lease.body, SHARD_MAP_ANNOTATION) or "").layout)
         except UnknownFormat:
             layout = None
         except InvalidShardMap:
@@ -187,7 +187,7 @@ class Membership:
         return any(one == layout if layout is not None else one != str(self._layout) for one in theirs)
 
 
-RANK = 0.5
+WRITE_STAGGER = 0.5
 """Seconds between the replicas' turns to write a shared Lease, in name order, so that their writes rarely conflict."""
 
 # Batch joins for this many seconds after the last and after the first one, because each map costs every replica a
@@ -204,7 +204,7 @@ class ShardMapWriter:
         namespace: str,
         membership: Membership,
         layout: ShardLayout,
-        times: Times,
+        times: ElectionTimings,
         random: random.Random,
     ) -> None:
         self.due = math.inf
@@ -215,80 +215,87 @@ class ShardMapWriter:
         self._layout = layout
         self._times = times
         self._random = random
-        self._misfit: object = None
-        self._misfit_since = 0.0
+        self._mismatch: object = None
+        self._mismatch_since = 0.0
         # A Lease without a shard map lacks the label that the watch selects. Read it, to wait only if it has a holder.
         self._must_read, self._is_foreign = True, False
 
     def evaluate(self, now: float) -> None:
         """Check whether the shard map matches the live replicas, and schedule this replica's update of it if not."""
-        wanted, leaving = self._membership.wanted()
-        if self._fits(wanted, leaving):
-            self._misfit, self.due = None, math.inf
+        desired_members, leaving = self._membership.desired_members()
+        if self._fits(desired_members, leaving):
+            self._mismatch, self.due = None, math.inf
             return
-        misfit = (self._membership.version, frozenset(wanted.items()), frozenset(leaving))
-        if misfit == self._misfit:
+        mismatch = (self._membership.version, frozenset(desired_members.items()), frozenset(leaving))
+        if mismatch == self._mismatch:
             return
-        if self._misfit is None:
-            self._misfit_since = now
-        self._misfit = misfit
-        at = now if self._loses_member(wanted, leaving) else min(now + _JOINS, self._misfit_since + _ALL_JOINS)
-        self.due = at + RANK * self._membership.rank(self._member)
+        if self._mismatch is None:
+            self._mismatch_since = now
+        self._mismatch = mismatch
+        at = (
+            now
+            if self._loses_member(desired_members, leaving)
+            else min(now + _JOINS, self._mismatch_since + _ALL_JOINS)
+        )
+        self.due = at + WRITE_STAGGER * self._membership.rank(self._member)
 
-    def _fits(self, wanted: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
-        if not wanted:
+    def _fits(self, desired_members: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
+        if not desired_members:
             return True
         map = self._membership.map
         if not self._membership.is_usable or map is None or map.layout != self._layout:
             return False
-        return wanted == map.members and not any(wanted[name].slots for name in leaving)
+        return desired_members == map.members and not any(desired_members[name].slots for name in leaving)
 
-    def _loses_member(self, wanted: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
+    def _loses_member(self, desired_members: Mapping[str, ShardMember], leaving: Collection[str]) -> bool:
         """Return whether a replica in the shard map is gone or shutting down, so that its shards need a new owner."""
         map = self._membership.map
         before = map.members if map is not None and self._membership.is_usable else {}
-        gone = any(name not in wanted or wanted[name].process != member.process for name, member in before.items())
+        gone = any(
+            name not in desired_members or desired_members[name].process != member.process
+            for name, member in before.items()
+        )
         return gone or any(name in before and before[name].slots for name in leaving)
 
-    def write(self, now: float, *, may_write: bool) -> Request | None:
+    def write(self, now: float, *, may_write: bool) -> LeaseRequest | None:
         """
         Return the API request that writes the next shard map or reads its Lease, or `None` if this replica must wait.
         """
-        self.due = now + self._times.next_try(self._random)
+        self.due = now + self._times.retry_delay(self._random)
         lease = self._membership.lease
         if (self._must_read and lease.body is None) or (self._is_foreign and now < lease.free_at):
-            return Request("get", self._membership.name, timeout=self._times.timeout)
+            return LeaseRequest("get", self._membership.name, timeout=self._times.timeout)
         if not may_write or not self._is_ours(now):
             return None
-        wanted, leaving = self._membership.wanted()
+        desired_members, leaving = self._membership.desired_members()
         epoch = self._membership.map.epoch + 1 if self._membership.map is not None else 1
-        return self._put(written(balanced(wanted, self._layout, leaving, epoch)))
+        return self._put(written(balanced(desired_members, self._layout, leaving, epoch)))
 
     def _is_ours(self, now: float) -> bool:
         lease = self._membership.lease
-        if note_of(lease.body, MAP) is None:
+        if annotation_of(lease.body, SHARD_MAP_ANNOTATION) is None:
             # Members that know the last map may recreate it at once. The others wait for the expiry.
             return (lease.body is None and self._membership.map is not None) or now >= lease.free_at
-        return not self._membership.is_for_others()
+        return not self._membership.has_other_layout()
 
-    def erase(self) -> Request | None:
+    def erase(self) -> LeaseRequest | None:
         """
         Return the API request that removes the shard map from its Lease, so that a single leader can use the Lease.
 
         Returns `None` if the Lease has no shard map.
         """
-        return self._put(None) if note_of(self._membership.lease.body, MAP) is not None else None
+        return self._put(None) if annotation_of(self._membership.lease.body, SHARD_MAP_ANNOTATION) is not None else None
 
-    def _put(self, text: str | None) -> Request:
+    def _put(self, text: str | None) -> LeaseRequest:
         known = self._membership.lease.body
         body = lease_metadata.noted(
             known or empty_lease(self._membership.name, self._namespace),
-            {MAP: text},
+            {SHARD_MAP_ANNOTATION: text},
             lease_metadata.labels(self._membership.name),
         )
-        return Request("update" if known else "create", self._membership.name, body, self._times.timeout)
+        return LeaseRequest("update" if known else "create", self._membership.name, body, self._times.timeout)
 
-    def on_response(self, request: Request, response: Raw | ApiError, now: float) -> bool:
+    def on_response(self, request: LeaseRequest, response: Raw | ApiError, now: float) -> bool:
         """
         Process a response about the shard map's Lease, and return whether the shard assignment must be reevaluated.
         """
@@ -303,7 +310,7 @@ class ShardMapWriter:
             return is_gone
         if request.verb != "get":
             return False  # wait for the watch event, so that all changes are seen in order
-        self._must_read, self._is_foreign = False, note_of(response, MAP) is None
+        self._must_read, self._is_foreign = False, annotation_of(response, SHARD_MAP_ANNOTATION) is None
         if self._is_foreign:
             self._membership.lease.see(response, now)
         return self._is_foreign
@@ -317,7 +324,7 @@ class LeaseReaper:
     """Clear the holder of other sharded replicas' expired Leases, and later delete those Leases."""
 
     def __init__(
-        self, member: str, namespace: str, membership: Membership, times: Times, random: random.Random
+        self, member: str, namespace: str, membership: Membership, times: ElectionTimings, random: random.Random
     ) -> None:
         self.due = math.inf
         """The earliest monotonic time at which another replica's Lease may have to be cleared or deleted."""
@@ -326,7 +333,7 @@ class LeaseReaper:
         self._membership = membership
         self._times = times
         self._random = random
-        self._next: dict[str, float] = {}
+        self._retry_at: dict[str, float] = {}
         """The earliest time at which to retry clearing or deleting each Lease, by Lease name."""
 
     def plan(self) -> None:
@@ -334,46 +341,46 @@ class LeaseReaper:
         self.due = min((at for _, at in self._dues()), default=math.inf)
 
     def _dues(self) -> Iterator[tuple[str, float]]:
-        stagger = RANK * self._membership.rank(self._member)
+        stagger = WRITE_STAGGER * self._membership.rank(self._member)
         known = self._membership.map.members if self._membership.map is not None else {}
         for name, seen in self._membership.members.items():
             if name == self._member:
                 continue
             if seen.record.holder or (seen.body is None and name in known):
-                yield name, max(seen.free_at + stagger, self._next.get(name, NEVER))
+                yield name, max(seen.free_at + stagger, self._retry_at.get(name, NEVER))
             elif seen.body is not None:
-                yield name, max(seen.free_at + _TOMBSTONE + stagger, self._next.get(name, NEVER))
+                yield name, max(seen.free_at + _TOMBSTONE + stagger, self._retry_at.get(name, NEVER))
 
-    def hold(self, now: float, wall: datetime.datetime) -> list[Request]:
+    def reap_due(self, now: float, wall: datetime.datetime) -> list[LeaseRequest]:
         """Return the API requests that clear the holder of expired Leases, and delete Leases cleared an hour ago."""
         found = [name for name, at in self._dues() if at <= now]
         for name in found:
-            self._next[name] = math.inf
+            self._retry_at[name] = math.inf
         self.plan()
         return [self._reap(name, wall) for name in found]
 
     def on_response(self, name: str, now: float) -> None:
         """Schedule another attempt to clear or delete a Lease, in case the request that just ended had no effect."""
-        self._next[name] = now + self._times.next_try(self._random)
+        self._retry_at[name] = now + self._times.retry_delay(self._random)
         self.plan()
 
-    def _reap(self, name: str, wall: datetime.datetime) -> Request:
+    def _reap(self, name: str, wall: datetime.datetime) -> LeaseRequest:
         seen = self._membership.members[name]
         if seen.body is not None and not seen.record.holder:
-            return Request("delete", name, timeout=self._times.timeout)
+            return LeaseRequest("delete", name, timeout=self._times.timeout)
         # Recreate a deleted Lease without a holder, so that its former holder notices the loss.
         empty = LeaseRecord("", stamp(wall), stamp(wall), seen.record.transitions, duration=1.0)
         body = lease_metadata.noted(
             seen.body or empty_lease(name, self._namespace), {}, lease_metadata.labels(self._membership.name)
         )
-        return Request("update" if seen.body else "create", name, empty.put_into(body), self._times.timeout)
+        return LeaseRequest("update" if seen.body else "create", name, empty.put_into(body), self._times.timeout)
 
 
 # Seconds for which the last members wait for each other when leaving, so that one of them can remove the map.
-_LAST = 1.0
+_SHUTDOWN_WAIT = 1.0
 
 
-class Ring:
+class ShardElector:
     """Take part in sharding as one replica: renew its Lease, and follow and update the shard map."""
 
     def __init__(
@@ -383,11 +390,11 @@ class Ring:
         pod: str,
         identify: Callable[[], str],
         *,
-        times: Times,
+        times: ElectionTimings,
         random: random.Random,
         layout: ShardLayout,
         serves: Collection[str] = (),
-        place: str | None = None,
+        container_id: str | None = None,
         address: str | None = None,
     ) -> None:
         """
@@ -405,9 +412,9 @@ class Ring:
             identify(),
             times=times,
             random=random,
-            place=place,
+            container_id=container_id,
             labels=lease_metadata.labels(name),
-            notes=self._annotations,
+            annotations_source=self._annotations,
         )
         self._lock.may_take = False
         self._membership = Membership(name, layout, times, random)
@@ -415,44 +422,44 @@ class Ring:
         self._reaper = LeaseReaper(self.member, namespace, self._membership, times, random)
         self._version: str | None = None
         """The resourceVersion of the shard map that this replica last applied."""
-        self._given: Shares = {}
+        self._assigned: ShardsByResource = {}
         """The shards that the shard map assigns to this replica, by resource, including those not yet handed over."""
-        self._held: Shares = {}
+        self._held: ShardsByResource = {}
         """
         The shards that this replica may reconcile, by resource: assigned to it and released by their previous owners.
         """
-        self._acted_on: str | None = None
+        self._acknowledged_version: str | None = None
         """The resourceVersion of the last shard map that this replica has acknowledged in its Lease."""
-        self._keeps: frozenset[int] = frozenset()
+        self._draining: frozenset[int] = frozenset()
         self._state = ElectionState.STANDBY
         self._known_as = self._lock.identity
-        self._is_leaving = self._is_ready = self._is_sighted = False
+        self._is_leaving = self._is_ready = self._is_observable = False
         self._stops_at: float | None = None
         """During shutdown, the time until which this replica waits for other replicas that are also shutting down."""
         self._is_over = False
         self._is_dirty = True
         """Whether a watch event, response or acknowledgement has arrived that may change this replica's shards."""
-        self._sending: set[Request] = set()
+        self._sending: set[LeaseRequest] = set()
         """The API requests in flight for the shard map's Lease and for the Leases of other replicas."""
 
     def listed(self, bodies: Sequence[Raw], now: float) -> None:
         self._lock.listed(bodies, now)
         self._membership.listed(bodies, now)
-        self._is_dirty = self._is_sighted = True
+        self._is_dirty = self._is_observable = True
         self._join(now)
-        self._follow(now)
+        self._update_shards(now)
 
-    def saw(self, type: str, body: Raw, now: float) -> None:
-        self._lock.saw(type, body, now)
+    def on_watch_event(self, type: str, body: Raw, now: float) -> None:
+        self._lock.on_watch_event(type, body, now)
         self._is_dirty |= self._membership.see(metadata(body)["name"], None if type == "DELETED" else body, now)
-        self._follow(now)
+        self._update_shards(now)
 
     def on_watch_error(self, now: float) -> None:
-        self._is_sighted = False
+        self._is_observable = False
         self._lock.on_watch_error(now)
-        self._membership.lose_sight()
+        self._membership.mark_unobservable()
 
-    def on_response(self, request: Request, response: Raw | ApiError, now: float) -> None:
+    def on_response(self, request: LeaseRequest, response: Raw | ApiError, now: float) -> None:
         if request not in self._sending:
             self._lock.on_response(request, response, now)
         else:
@@ -463,41 +470,41 @@ class Ring:
                 self._is_dirty |= self._map_writer.on_response(request, response, now)
             else:
                 self._reaper.on_response(request.name, now)
-        self._follow(now)
+        self._update_shards(now)
 
-    def _follow(self, now: float) -> None:
+    def _update_shards(self, now: float) -> None:
         """Update this replica's shards and its scheduled Lease writes from the observed Leases."""
         state, identity = self._lock.state(now), self._lock.identity
         if identity != self._known_as or (state is ElectionState.STANDBY and self._state is not ElectionState.STANDBY):
             # Our previous identity has lost its shards, even if the map still lists it.
-            self._known_as, self._held, self._acted_on = identity, {}, None
+            self._known_as, self._held, self._acknowledged_version = identity, {}, None
             self._version, self._is_dirty = None, True
         if self._is_dirty or state is not self._state:
             self._is_dirty, self._state = False, state
             if self._membership.version != self._version:
-                self._give_up()
+                self._apply_new_map()
             if self._may_take():
                 self._take()
             self._map_writer.evaluate(now)
             self._reaper.plan()
 
-    def _give_up(self) -> None:
+    def _apply_new_map(self) -> None:
         """Apply a new shard map, and release the shards that it assigns to other replicas."""
-        self._version, self._acted_on = self._membership.version, None
+        self._version, self._acknowledged_version = self._membership.version, None
         map = self._membership.map
         if not self._membership.is_usable or map is None:
             return  # without a valid map, no shard changes owner
         mine = map.members.get(self.member)
         is_in = mine is not None and mine.process == self._lock.identity and map.layout == self._layout
-        self._given = {name: map.share(self.member, name) for name in self._serves} if is_in else {}
-        self._held = {name: slots & self._given.get(name, frozenset()) for name, slots in self._held.items()}
+        self._assigned = {name: map.share(self.member, name) for name in self._serves} if is_in else {}
+        self._held = {name: slots & self._assigned.get(name, frozenset()) for name, slots in self._held.items()}
 
     def _may_take(self) -> bool:
         """
         Return whether this replica may start on its new shards: all replicas must have acknowledged the shard map.
         """
         map = self._membership.map
-        if not self._membership.is_usable or map is None or self._acted_on != self._version:
+        if not self._membership.is_usable or map is None or self._acknowledged_version != self._version:
             return False
         if self._is_leaving or self._state is not ElectionState.LEADING:
             return False
@@ -505,8 +512,11 @@ class Ring:
         return all(self._membership.has_acknowledged(name, member) for name, member in others)
 
     def _take(self) -> None:
-        kept = self._keeps | self._membership.kept(besides=self.member)
-        self._held = {name: self._held.get(name, frozenset()) | (slots - kept) for name, slots in self._given.items()}
+        draining_shards = self._draining | self._membership.draining_shards(besides=self.member)
+        self._held = {
+            name: self._held.get(name, frozenset()) | (slots - draining_shards)
+            for name, slots in self._assigned.items()
+        }
 
     def due(self) -> float:
         if self._stops_at is not None:
@@ -518,32 +528,32 @@ class Ring:
         """
         Return whether this replica knows the current state of the others: its Lease is renewed and its watch works.
         """
-        return self._state is ElectionState.LEADING and self._is_sighted
+        return self._state is ElectionState.LEADING and self._is_observable
 
-    def tick(self, now: float, wall: datetime.datetime) -> Sequence[Request]:
+    def tick(self, now: float, wall: datetime.datetime) -> Sequence[LeaseRequest]:
         if self._state is ElectionState.STANDBY and self._lock.due() <= now:
             # Use a new identity, because others may have added the previous one to the map and then cleared its Lease.
             self._lock.identity = self._identify()
         requests = [*self._lock.tick(now, wall)]
-        self._follow(now)
+        self._update_shards(now)
         if self._state is ElectionState.STOPPED:
-            return self._end(now)
+            return self._remove_map_if_last(now)
         if self._has_current_view():
-            others = self._reaper.hold(now, wall) if self._reaper.due <= now else []
+            others = self._reaper.reap_due(now, wall) if self._reaper.due <= now else []
             if self._map_writer.due <= now:
                 others += filter(None, [self._map_writer.write(now, may_write=not self._is_leaving)])
             self._sending.update(others)
             requests += others
         return requests
 
-    def _end(self, now: float) -> Sequence[Request]:
+    def _remove_map_if_last(self, now: float) -> Sequence[LeaseRequest]:
         """
         Remove the shard map from its Lease when the last replica stops, or a single leader could never use that Lease.
 
         If all replicas shut down at once, each still sees the others, so they wait briefly for each other.
         """
         if self._stops_at is None:
-            self._stops_at = now + _LAST
+            self._stops_at = now + _SHUTDOWN_WAIT
             self._sending.clear()
         if self._is_over or self._sending:
             return ()
@@ -573,27 +583,32 @@ class Ring:
         """
         Start acquiring this replica's Lease, once its caches are synced and the other replicas' Leases are listed.
         """
-        if self._lock.may_take or self._is_leaving or not (self._is_ready and self._is_sighted):
+        if self._lock.may_take or self._is_leaving or not (self._is_ready and self._is_observable):
             return
         self._lock.may_take = True
         if self._membership.map is None or self.member not in self._membership.map.members:
             self._lock.trust_absence(now)  # a previous holder would be in the map
 
-    def gave_up(self, map: str | None, keeps: Collection[int], now: float) -> None:
+    def gave_up(self, map: str | None, draining: Collection[int], now: float) -> None:
         """
         Acknowledge version `map` of the shard map in this replica's Lease.
 
-        `keeps` are the shards that moved to another replica but whose objects are still being reconciled here.
+        `draining` are the shards that moved to another replica but whose objects are still being reconciled here.
         """
-        if map != self._version or (map == self._acted_on and self._keeps == frozenset(keeps)):
+        if map != self._version or (map == self._acknowledged_version and self._draining == frozenset(draining)):
             return
-        self._acted_on, self._keeps, self._is_dirty = map, frozenset(keeps), True
+        self._acknowledged_version, self._draining, self._is_dirty = map, frozenset(draining), True
         self._lock.renew_soon()
-        self._follow(now)
+        self._update_shards(now)
 
     def _annotations(self) -> Mapping[str, str | None]:
         return lease_metadata.of_member(
-            self._layout, self._serves, self._acted_on, self._keeps, is_leaving=self._is_leaving, address=self._address
+            self._layout,
+            self._serves,
+            self._acknowledged_version,
+            self._draining,
+            is_leaving=self._is_leaving,
+            address=self._address,
         )
 
     def leave(self) -> None:
@@ -624,7 +639,7 @@ class Ring:
         )
 
     def _problem(self) -> str | None:
-        if self._membership.unknown_format is None or not self._membership.is_for_others():
+        if self._membership.unknown_format is None or not self._membership.has_other_layout():
             return None
         return (
             f"the shard map in the Lease {self.name} can't be read: {self._membership.unknown_format}; upgrade this "
