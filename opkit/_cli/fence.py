@@ -57,7 +57,7 @@ def fence(lease: str, lease_namespace: str | None, account: str, mode: str) -> N
             raise click.UsageError(
                 f"{option} {value!r} is not a valid name: use up to 120 lower-case letters, digits, '-' and '.'"
             )
-    found = Fence(lease, namespace, account, is_ring=mode == "scoped")
+    found = Fence(lease, namespace, account, is_sharded=mode == "scoped")
     click.echo(written(found), nl=False)
 
 
@@ -65,10 +65,10 @@ def written(fence: Fence) -> str:
     """Return the policy and its binding as YAML, with their limitations in a comment."""
     where = f"{fence.namespace}/{fence.lease}"
     limits = _LIMITS.format(
-        lease=f"the ring {where}" if fence.is_ring else f"the Lease {where}",
+        lease=f"the ring {where}" if fence.is_sharded else f"the Lease {where}",
         account=fence.account,
-        without="whose Lease in the ring is empty" if fence.is_ring else "that does not hold the Lease",
-        missing="a pod has no Lease in the ring" if fence.is_ring else "the Lease does not exist",
+        without="whose Lease in the ring is empty" if fence.is_sharded else "that does not hold the Lease",
+        missing="a pod has no Lease in the ring" if fence.is_sharded else "the Lease does not exist",
         name=fence.name,
     )
     return limits + yaml.safe_dump_all(fence.bodies(), sort_keys=False, width=1000)

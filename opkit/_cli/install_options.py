@@ -23,7 +23,7 @@ from opkit._core.api.names import DNS_LABEL, bounded
 from opkit._core.config.operator_name import lease_name
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._registry.loader import checked_plan, load
-from opkit._registry.loader.source_files import handlers_here
+from opkit._registry.loader.source_files import default_handlers_file
 from opkit._registry.plan.plan import Plan
 from opkit._registry.plan.resource_names import singular_of
 
@@ -77,7 +77,7 @@ def installation_options(function: Callable[..., Any]) -> Callable[..., Any]:
         if lease is not None and mode is None:
             mode = LeaderElectionMode.SINGLE.value
         with report_errors(debug=debug):
-            places = paths or (() if modules else (str(handlers_here()),))
+            places = paths or (() if modules else (str(default_handlers_file()),))
             plan = checked_plan(load(places, modules))
             source = BuildContext.of(places, modules)
             name = _checked("--name", name or _name_of(plan))

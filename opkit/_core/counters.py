@@ -216,13 +216,13 @@ class LeaseCounters:
     def __init__(self) -> None:
         self.renewals = Histogram(REQUEST_BOUNDS)
         """The latency of Lease renewals, in seconds."""
-        self.looks = 0
+        self.get_requests = 0
         """
         The number of GET requests for a Lease, which are needed after a write conflict or without a working watch.
         """
         self.transitions = 0
         """The number of times that this replica became the leader."""
-        self.doubts = 0
+        self.overdue_renewals = 0
         """The number of times that this replica paused reconciling because it could not renew its Lease."""
         self.handovers = Histogram(REQUEST_BOUNDS)
         """The seconds that this replica waited for other replicas to release its new shards, per rebalance."""

@@ -168,7 +168,7 @@ class CustomElection:
     def serve(self, kinds: Collection[str]) -> None:
         """Ignore the cache sync, which only an election with shards waits for."""
 
-    def gave_up(self, map: str | None, draining: Collection[int]) -> None:
+    def acknowledge_map(self, map: str | None, draining: Collection[int]) -> None:
         """Ignore the acknowledgement of a shard map, because a custom election has no shards."""
 
     def leave(self) -> None:

@@ -25,7 +25,7 @@ from opkit._leaderelection.elector import ElectionTimings, LeaseElector, LeaseRe
 from opkit._leaderelection.lease_lock import LeaseLock
 from opkit._leaderelection.lease_metadata import selector
 from opkit._leaderelection.loops import ElectionHost
-from opkit._leaderelection.permissions import NEEDED, NEEDED_TO_SHARE, review
+from opkit._leaderelection.permissions import NEEDED, NEEDED_FOR_SHARDING, review
 from opkit._leaderelection.pod_identity import PodIdentity
 from opkit._leaderelection.shard_elector import ShardElector
 from opkit._leaderelection.shard_ownership import Shards
@@ -68,7 +68,7 @@ class Election(Protocol):
     def serve(self, kinds: Collection[str]) -> None:
         """Report that the caches of these kinds are synced, so that this replica can be assigned shards."""
 
-    def gave_up(self, map: str | None, draining: Collection[int]) -> None:
+    def acknowledge_map(self, map: str | None, draining: Collection[int]) -> None:
         """
         Acknowledge version `map` of the shard map, which assigns shards to replicas.
 
@@ -130,7 +130,7 @@ class LeaseElection:
 
     def _count(self, request: LeaseRequest, seconds: float) -> None:
         if request.verb == "get":
-            self._candidate.stats.looks += 1
+            self._candidate.stats.get_requests += 1
         else:
             self._candidate.stats.renewals.observe(seconds)
 
@@ -141,7 +141,7 @@ class LeaseElection:
 
     def _elector(self, namespace: str) -> LeaseElector:
         candidate = self._candidate
-        lease, container_id, name = candidate.lease, candidate.pod_identity.place, candidate.settings.identity
+        lease, container_id, name = candidate.lease, candidate.pod_identity.container_id, candidate.settings.identity
         identify = functools.partial(candidate.pod_identity.identity, candidate.random, name)
         if candidate.shards is None:
             return LeaseLock(
@@ -164,7 +164,7 @@ class LeaseElection:
         while True:
             try:
                 if self._candidate.shards is not None:
-                    return await review(cluster, None, namespace, NEEDED_TO_SHARE)
+                    return await review(cluster, None, namespace, NEEDED_FOR_SHARDING)
                 return await review(cluster, self._candidate.lease, namespace, NEEDED)
             except ApiError as error:
                 logger.debug("Failed to check the RBAC permissions on Leases; will retry: %s", error)
@@ -175,8 +175,8 @@ class LeaseElection:
     def serve(self, kinds: Collection[str]) -> None:
         self._submit(lambda elector, now: elector.serve(kinds, now))
 
-    def gave_up(self, map: str | None, draining: Collection[int]) -> None:
-        self._submit(lambda elector, now: elector.gave_up(map, draining, now))
+    def acknowledge_map(self, map: str | None, draining: Collection[int]) -> None:
+        self._submit(lambda elector, now: elector.acknowledge_map(map, draining, now))
 
     def leave(self) -> None:
         self._submit(lambda elector, now: elector.leave())

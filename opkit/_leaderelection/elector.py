@@ -75,7 +75,7 @@ class ElectionStatus:
     """The shards that this process owns, by resource; `None` without sharding."""
     map: str | None = None
     """The resourceVersion of the Lease that stores the shard map, with which this replica acknowledges that map."""
-    ring: ShardMap | None = None
+    shard_map: ShardMap | None = None
     """The current assignment of shards to replicas; `None` without sharding or without a valid shard map."""
     problem: str | None = None
     """The reason why this process can't take part in the election until an administrator acts, with the fix."""
@@ -83,9 +83,9 @@ class ElectionStatus:
     @property
     def awaited(self) -> frozenset[int]:
         """Return the shards that are assigned to this process, but that their previous owner has not released."""
-        if self.ring is None or self.shares is None:
+        if self.shard_map is None or self.shares is None:
             return frozenset()
-        mine = next((one.slots for one in self.ring.members.values() if one.process == self.identity), frozenset())
+        mine = next((one.slots for one in self.shard_map.members.values() if one.process == self.identity), frozenset())
         return mine.difference(*self.shares.values())
 
 
@@ -132,7 +132,7 @@ class LeaseElector(Protocol):
     def serve(self, resources: Collection[str], now: float) -> None:
         """Record that the caches of these resources are synced. A sharded replica requests shards only after that."""
 
-    def gave_up(self, map: str | None, draining: Collection[int], now: float) -> None:
+    def acknowledge_map(self, map: str | None, draining: Collection[int], now: float) -> None:
         """
         Acknowledge version `map` of the shard map, which assigns shards to replicas.
 

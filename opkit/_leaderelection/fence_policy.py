@@ -41,7 +41,7 @@ class Fence:
     """The namespace of the Lease."""
     account: str
     """The service account of the operator, as NAMESPACE/NAME."""
-    is_ring: bool = False
+    is_sharded: bool = False
     """Whether the replicas are sharded, as opposed to having a single leader."""
 
     @property
@@ -90,7 +90,7 @@ class Fence:
         }
 
     def _validation(self) -> dict[str, str]:
-        if not self.is_ring:
+        if not self.is_sharded:
             return _validation(_HOLDS, f"this pod does not hold the Lease {self.namespace}/{self.lease}")
         # The expression is evaluated for each Lease of the sharded replicas, and must be true for all.
         other = f"params.metadata.name != {json.dumps(f'{self.lease}-')} + variables.pod"
@@ -101,7 +101,9 @@ class Fence:
 
     def _binding(self) -> dict[str, Any]:
         leases = (
-            {"selector": {"matchLabels": lease_metadata.labels(self.lease)}} if self.is_ring else {"name": self.lease}
+            {"selector": {"matchLabels": lease_metadata.labels(self.lease)}}
+            if self.is_sharded
+            else {"name": self.lease}
         )
         return {
             "policyName": self.name,

@@ -115,7 +115,7 @@ class LeaderState:
     def interrupt(self) -> None:
         """Record that the Lease renewal is overdue. Reconciles and polls pause, but the work queue is kept."""
         self._works.clear()
-        self._stats.doubts += 1
+        self._stats.overdue_renewals += 1
 
     def resume(self) -> None:
         """Record that the Lease was renewed, so that paused work can continue."""

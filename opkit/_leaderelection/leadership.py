@@ -74,7 +74,7 @@ class Leadership:
 
 def _sharding_fields(status: ElectionStatus) -> dict[str, Any]:
     """Return the `Leadership` fields that apply only to sharded replicas, or nothing without a shard map."""
-    map, shares = status.ring, status.shares
+    map, shares = status.shard_map, status.shares
     if map is None or shares is None:
         return {}
     held: frozenset[int] = frozenset().union(*shares.values())

@@ -25,7 +25,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from opkit._core.api.body import Raw, metadata
 from opkit._leaderelection.elector import NEVER, ElectionStatus, ElectionTimings, LeaseRequest
-from opkit._leaderelection.lease_metadata import noted
+from opkit._leaderelection.lease_metadata import with_metadata
 from opkit._leaderelection.observed_lease import ObservedLease
 from opkit._leaderelection.record import HOLDER_ANNOTATION, LeaseRecord, empty_lease, stamp, version_of
 from opkit._leaderelection.state import ElectionState
@@ -299,7 +299,7 @@ class LeaseLock:
         self._must_renew = False
         known = self._seen.body or empty_lease(self.name, self._namespace)
         body = record.put_into(
-            noted(known, {HOLDER_ANNOTATION: self._container_id, **self._annotations_source()}, self._labels)
+            with_metadata(known, {HOLDER_ANNOTATION: self._container_id, **self._annotations_source()}, self._labels)
         )
         return self._send(
             LeaseRequest("update" if self._seen.body else "create", self.name, body, self._times.timeout), now
@@ -315,7 +315,7 @@ class LeaseLock:
     def serve(self, resources: Collection[str], now: float) -> None:
         """Ignore the cache sync, because a single leader acquires its Lease without waiting for its caches."""
 
-    def gave_up(self, map: str | None, draining: Collection[int], now: float) -> None:
+    def acknowledge_map(self, map: str | None, draining: Collection[int], now: float) -> None:
         """Ignore the acknowledgement of a shard map, because a single leader has no shards."""
 
     def leave(self) -> None:

@@ -32,7 +32,7 @@ def selector(election: str) -> str:
     return ",".join(f"{key}={value}" for key, value in labels(election).items())
 
 
-def noted(body: Raw, notes: Mapping[str, str | None], labels: Mapping[str, str]) -> Raw:
+def with_metadata(body: Raw, notes: Mapping[str, str | None], labels: Mapping[str, str]) -> Raw:
     """Return a Lease with these annotations and labels merged in. The value `None` removes an annotation."""
     meta = metadata(body)
     given = {**(meta.get("annotations") or {}), **notes}
@@ -43,7 +43,7 @@ def noted(body: Raw, notes: Mapping[str, str | None], labels: Mapping[str, str])
     }
 
 
-def of_member(
+def replica_annotations(
     layout: ShardLayout,
     serves: Collection[str],
     seen: str | None,

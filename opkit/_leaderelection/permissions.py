@@ -12,10 +12,10 @@ from opkit.errors import ApiError, StartupError
 NEEDED = ("get", "create", "update")
 """The verbs that a replica needs on its Lease to become the leader."""
 
-NEEDED_TO_SHARE = (*NEEDED, "delete", "list", "watch")
+NEEDED_FOR_SHARDING = (*NEEDED, "delete", "list", "watch")
 """The verbs that sharded replicas need on all Leases in the namespace."""
 
-WANTED = ("list", "watch")
+RECOMMENDED = ("list", "watch")
 """The optional RBAC verbs that let a replica watch its Lease instead of polling it."""
 
 
@@ -32,7 +32,7 @@ async def review(cluster: ClusterApi, name: str | None, namespace: str, needed: 
             f"leader election lacks the RBAC permission to {', '.join(missing)} {what}; add this rule to "
             f"a Role in the namespace {namespace}: "
             f"{{apiGroups: [{LEASES.group}], resources: [{LEASES.plural}], "
-            f"verbs: [{', '.join(dict.fromkeys((*needed, *WANTED)))}]}}"
+            f"verbs: [{', '.join(dict.fromkeys((*needed, *RECOMMENDED)))}]}}"
         )
 
 

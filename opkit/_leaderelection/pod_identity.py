@@ -18,7 +18,7 @@ class PodIdentity:
 
     pod: str
     """The pod name, or the host name outside Kubernetes."""
-    place: str | None = None
+    container_id: str | None = None
     """The pod UID and container name, by which a restarted container recognizes a Lease that it held before."""
     namespace: str | None = None
     address: str | None = None
@@ -36,7 +36,7 @@ class PodIdentity:
         host = f"[{ip}]" if ip and ":" in ip else ip
         return cls(
             pod=environment.get("POD_NAME") or socket.gethostname(),
-            place=f"{uid}/{container}" if uid and container else None,
+            container_id=f"{uid}/{container}" if uid and container else None,
             namespace=environment.get("POD_NAMESPACE") or None,
             address=f"{host}:{port}" if host and port else None,
         )

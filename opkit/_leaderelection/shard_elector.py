@@ -288,7 +288,7 @@ class ShardMapWriter:
 
     def _put(self, text: str | None) -> LeaseRequest:
         known = self._membership.lease.body
-        body = lease_metadata.noted(
+        body = lease_metadata.with_metadata(
             known or empty_lease(self._membership.name, self._namespace),
             {SHARD_MAP_ANNOTATION: text},
             lease_metadata.labels(self._membership.name),
@@ -370,7 +370,7 @@ class LeaseReaper:
             return LeaseRequest("delete", name, timeout=self._times.timeout)
         # Recreate a deleted Lease without a holder, so that its former holder notices the loss.
         empty = LeaseRecord("", stamp(wall), stamp(wall), seen.record.transitions, duration=1.0)
-        body = lease_metadata.noted(
+        body = lease_metadata.with_metadata(
             seen.body or empty_lease(name, self._namespace), {}, lease_metadata.labels(self._membership.name)
         )
         return LeaseRequest("update" if seen.body else "create", name, empty.put_into(body), self._times.timeout)
@@ -589,7 +589,7 @@ class ShardElector:
         if self._membership.map is None or self.member not in self._membership.map.members:
             self._lock.trust_absence(now)  # a previous holder would be in the map
 
-    def gave_up(self, map: str | None, draining: Collection[int], now: float) -> None:
+    def acknowledge_map(self, map: str | None, draining: Collection[int], now: float) -> None:
         """
         Acknowledge version `map` of the shard map in this replica's Lease.
 
@@ -602,7 +602,7 @@ class ShardElector:
         self._update_shards(now)
 
     def _annotations(self) -> Mapping[str, str | None]:
-        return lease_metadata.of_member(
+        return lease_metadata.replica_annotations(
             self._layout,
             self._serves,
             self._acknowledged_version,
@@ -634,7 +634,7 @@ class ShardElector:
             mine.holder,
             shares=self._held,
             map=self._version if is_usable else None,
-            ring=self._membership.map if is_usable else None,
+            shard_map=self._membership.map if is_usable else None,
             problem=self._problem(),
         )
 

@@ -127,7 +127,7 @@ class ShardOwnership(Protocol):
         """
 
 
-class Slots:
+class ShardMapOwnership:
     """
     Determine which objects this replica owns, by hashing them to shards and looking those up in the shard map.
 
@@ -174,13 +174,13 @@ def _assigned_shards(status: ElectionStatus) -> Mapping[str, frozenset[int]] | N
 
     Return `None` if this replica is not in the shard map. The replica is then joining or leaving, and keeps its caches.
     """
-    ring = status.ring
-    if ring is None:
+    shard_map = status.shard_map
+    if shard_map is None:
         return None
-    name = next((name for name, one in ring.members.items() if one.process == status.identity), None)
+    name = next((name for name, one in shard_map.members.items() if one.process == status.identity), None)
     if name is None:
         return None
-    return {kind: ring.share(name, kind) for kind in ring.members[name].serves}
+    return {kind: shard_map.share(name, kind) for kind in shard_map.members[name].serves}
 
 
 class ScopeOwnership:

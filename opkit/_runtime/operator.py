@@ -22,7 +22,7 @@ from opkit._core.config.settings import LeaderElectionMode, Settings
 from opkit._core.counters import Counters
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
-from opkit._core.timing.clock import Clock, LoopClock, WakefulClock, moment, time_of
+from opkit._core.timing.clock import Clock, LoopClock, SuspendAwareClock, moment, time_of
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._leaderelection.leadership import Leadership
 from opkit._registry.declarations.binding import protect_bound
@@ -155,7 +155,7 @@ class Connections:
         return LeaseElection(candidate, place, lambda: self._open_for_leases(settings), self._clock)
 
     def _clock(self) -> Clock:
-        return self._given.clock or WakefulClock()
+        return self._given.clock or SuspendAwareClock()
 
     @contextlib.asynccontextmanager
     async def _open_for_leases(self, settings: Settings) -> AsyncIterator[tuple[ClusterApi, str | None]]:

@@ -15,7 +15,7 @@ from types import ModuleType
 from typing import Any
 
 from opkit._registry.loader.errors import as_load_error
-from opkit._registry.loader.isolation import put_in, shadowing_modules, take_out
+from opkit._registry.loader.isolation import register_module, shadowing_modules, unregister_module
 from opkit._registry.loader.source_files import file_of
 from opkit._registry.registry import Registry
 from opkit.testing._patches import carry_over, patches_of, without_patches
@@ -25,7 +25,7 @@ def run_again(modules: Mapping[str, ModuleType]) -> Registry:
     """Execute the modules again, and return their declarations. On `LoadError`, they are left partly executed."""
     modules = {name: module for name, module in modules.items() if file_of(module) is not None}
     for name, module in modules.items():
-        take_out(name, module)
+        unregister_module(name, module)
     finder = _Finder(modules)
     sys.meta_path.insert(0, finder)
     try:
@@ -37,7 +37,7 @@ def run_again(modules: Mapping[str, ModuleType]) -> Registry:
         sys.meta_path.remove(finder)
         for name, module in [*modules.items(), *sys.modules.items()]:
             if name in modules or name.rpartition(".")[0] in modules:  # also restore the package's submodule attributes
-                put_in(name, module)
+                register_module(name, module)
     return registry
 
 
@@ -50,7 +50,7 @@ def _beside(name: str, module: ModuleType) -> Iterator[None]:
     folder = Path(str(file_of(module))).parent
     aside = shadowing_modules(folder)
     for one, shadowed in aside.items():
-        take_out(one, shadowed)
+        unregister_module(one, shadowed)
     sys.path.insert(0, str(folder))
     try:
         yield
@@ -59,7 +59,7 @@ def _beside(name: str, module: ModuleType) -> Iterator[None]:
             sys.path.remove(str(folder))
         for one, shadowed in aside.items():
             if one not in sys.modules:
-                put_in(one, shadowed)
+                register_module(one, shadowed)
 
 
 class _Finder(MetaPathFinder):

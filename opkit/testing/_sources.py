@@ -16,7 +16,7 @@ from types import ModuleType
 from typing import Any
 
 from opkit._registry.loader.arguments import run
-from opkit._registry.loader.errors import OURS, nothing_in
+from opkit._registry.loader.errors import OURS, no_handlers_error
 from opkit._registry.loader.imported import declared_by, reached
 from opkit._registry.loader.isolation import Load
 from opkit._registry.loader.source_files import file_of, files_of
@@ -79,7 +79,7 @@ class Code:
         for mistake in fresh.mistakes:
             registry.add_mistake(mistake)
         if not registry.declarations and not registry.mistakes:
-            raise nothing_in(missing)
+            raise no_handlers_error(missing)
         return cls(registry, roots, load, collectors)
 
     @property

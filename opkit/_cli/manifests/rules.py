@@ -16,7 +16,7 @@ from opkit._cli.manifests.usage import Usage
 from opkit._core.api.resource import ResourceSelector
 from opkit._core.config.settings import LeaderElectionMode
 from opkit._leaderelection.election_loop import LEASES
-from opkit._leaderelection.permissions import NEEDED, NEEDED_TO_SHARE, WANTED
+from opkit._leaderelection.permissions import NEEDED, NEEDED_FOR_SHARDING, RECOMMENDED
 from opkit._registry.plan.parts import Handler, ResourcePlan
 from opkit._registry.plan.plan import Plan
 from opkit.errors import Problem, RegistrationError
@@ -174,5 +174,5 @@ def _add_installation(rules: Rules, installation: Installation) -> None:
         rules.add("", "namespaces", ("list", "watch"), at=(None,))
     if installation.is_elected:
         is_shared = installation.election is LeaderElectionMode.SCOPED
-        verbs = NEEDED_TO_SHARE if is_shared else (*NEEDED, *WANTED)
+        verbs = NEEDED_FOR_SHARDING if is_shared else (*NEEDED, *RECOMMENDED)
         rules.add(LEASES.group, LEASES.plural, verbs, at=(installation.lease_home,))

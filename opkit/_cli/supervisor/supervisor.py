@@ -134,7 +134,7 @@ def _place() -> str:
     """Return an ID that no other running supervisor has. With a process number, it identifies one live child."""
     # If the supervisor is PID 1, its children die with it before the container restarts, so the container's ID is safe
     # to reuse. Otherwise they may outlive it, and the next supervisor must wait for their Leases to expire.
-    container = PodIdentity.here().place if os.getpid() == 1 else None
+    container = PodIdentity.here().container_id if os.getpid() == 1 else None
     return container or secrets.token_hex(8)
 
 

@@ -45,7 +45,7 @@ class WorkerInfo:
     def pod_identity(self) -> PodIdentity:
         """Return this process's identity for leader election."""
         here = PodIdentity.here(port=self.port)
-        return dataclasses.replace(here, pod=f"{here.pod}-{self.number}", place=self.place)
+        return dataclasses.replace(here, pod=f"{here.pod}-{self.number}", container_id=self.place)
 
     @property
     def lock(self) -> LogLock:

@@ -24,7 +24,7 @@ def would_change(body: Any, patch: Any) -> bool:
     return False
 
 
-def sets_in_vain(body: Any, operations: Sequence[Mapping[str, Any]]) -> bool:
+def is_safe_to_resend(body: Any, operations: Sequence[Mapping[str, Any]]) -> bool:
     """
     Return whether a JSON patch can safely be sent again because none of its values appear in the object.
 
@@ -50,7 +50,7 @@ def differing_paths(old: Any, new: Any, path: str = "") -> Iterator[str]:
         yield path
 
 
-def explains(write: Any, old: Any, new: Any) -> bool:
+def accounts_for_changes(write: Any, old: Any, new: Any) -> bool:
     """
     Return whether every difference between two bodies is in a field that `write` sets.
 

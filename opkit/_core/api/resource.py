@@ -86,7 +86,7 @@ class Resource:
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class ServedAs:
+class TrackedResource:
     """
     Track the current discovery data of a resource, whose CRD may change at runtime.
 

@@ -76,7 +76,7 @@ class LoopClock:
         await asyncio.sleep(seconds)
 
 
-class WakefulClock(LoopClock):
+class SuspendAwareClock(LoopClock):
     """Implement `Clock` with a monotonic clock that keeps counting during system suspend, for Lease deadlines."""
 
     def __init__(self) -> None:

@@ -185,10 +185,10 @@ def _election(operator: Operator) -> Iterator[_Reading]:
         return
     name = (settings.leader_election.lease_name or settings.name,)
     yield "leader_election_master_status", name, int(operator.leads)
-    yield "leader_election_slowpath_total", name, stats.looks
+    yield "leader_election_slowpath_total", name, stats.get_requests
     yield "opkit_lease_renew_seconds", (), _buckets(stats.renewals)
     yield "opkit_lease_transitions_total", (), stats.transitions
-    yield "opkit_lease_suspect_total", (), stats.doubts
+    yield "opkit_lease_suspect_total", (), stats.overdue_renewals
     yield "opkit_writes_fenced_total", (), stats.fenced
     if not settings.leader_election.warm:
         sharing = collections.Counter(stream.shards for stream in operator.streams())

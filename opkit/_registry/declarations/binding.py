@@ -24,7 +24,7 @@ _OVERRIDE_SAME_TYPE: dict[str, type] = {"now": datetime.datetime, "term": int, "
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Kept:
+class PreservedArguments:
     """
     List the handler parameters that keep the user's own value, so opkit must not pass them, even through `**kwargs`.
     """
@@ -34,10 +34,10 @@ class Kept:
     """The parameters that keep their default only when the value that opkit would pass is `None`."""
 
 
-def kept_arguments(function: Callable[..., Any]) -> Kept:
+def preserved_arguments(function: Callable[..., Any]) -> PreservedArguments:
     """Return the parameters of a handler that opkit must not fill, because a partial or a default supplies them."""
     optional = [one for one in parameters_of(function) or () if one.default is not one.empty]
-    return Kept(
+    return PreservedArguments(
         always=bound_names(function) | {one.name for one in optional if keeps_default(one)},
         without_value=frozenset(
             one.name for one in optional if one.name in _OVERRIDE_SAME_TYPE and one.default is not None

@@ -109,7 +109,7 @@ class TypedArgument:
     """The model class that the parameter's value is validated against."""
     cls: type[Object] | None = None
     """The `opkit.Object` subclass that declares the field, if known."""
-    may_lack: bool = False
+    is_none_if_invalid: bool = False
     """Whether the handler parameter receives `None` if the object fails validation."""
     takes_none: bool = False
     """Whether the handler parameter's annotation allows `None`."""

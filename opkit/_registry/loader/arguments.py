@@ -11,9 +11,9 @@ from importlib.machinery import SourceFileLoader
 from pathlib import Path
 
 from opkit._registry.loader import kopf_handlers
-from opkit._registry.loader.errors import LoadError, as_load_error, nothing_in
+from opkit._registry.loader.errors import LoadError, as_load_error, no_handlers_error
 from opkit._registry.loader.isolation import Load
-from opkit._registry.loader.source_files import file_of, files_of, handlers_here
+from opkit._registry.loader.source_files import default_handlers_file, file_of, files_of
 from opkit._registry.registry import Registry
 from opkit.errors import Problem
 
@@ -32,12 +32,12 @@ def load(paths: Iterable[str | os.PathLike[str]], modules: Iterable[str] = ()) -
     """
     global _last
     sources: list[Path | str] = [*files_of(paths), *modules]  # resolve all paths before running any file
-    sources = sources or [handlers_here()]
+    sources = sources or [default_handlers_file()]
     forget_last()
     _last = Load()
     registry, _ = run(sources, _last)
     if not registry.declarations and not registry.mistakes:
-        raise nothing_in(sources, left_to_kopf())
+        raise no_handlers_error(sources, left_to_kopf())
     return registry
 
 

@@ -32,7 +32,7 @@ class LoadError(OpkitError):
         self.is_usage = is_usage
 
 
-def nothing_in(sources: Iterable[object], instead: str | None = None) -> LoadError:
+def no_handlers_error(sources: Iterable[object], instead: str | None = None) -> LoadError:
     """Return the error for files without opkit handlers. `instead` is a hint about their kopf handlers, if any."""
     if instead is not None:
         return LoadError(Problem("", 0, f"no opkit handlers: {instead}"))

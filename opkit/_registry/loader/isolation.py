@@ -76,20 +76,20 @@ class Load:
                 self.modules[name] = module
         for name, module in self.modules.items():
             if name not in sys.modules:  # hidden for a module of the same name, which was never imported
-                put_in(name, module)
+                register_module(name, module)
 
     def _enter(self) -> None:
         for folder in self._folders:
             self._put_first(folder)
         self._hide({name: sys.modules[name] for name in self.modules if name in sys.modules})
         for name, module in self.modules.items():
-            put_in(name, module)
+            register_module(name, module)
 
     def _leave(self) -> None:
         for name, module in self.modules.items():
-            take_out(name, module)
+            unregister_module(name, module)
         for name, module in self._hidden.items():
-            put_in(name, module)
+            register_module(name, module)
         self._hidden.clear()
         for folder in self._folders:
             with contextlib.suppress(ValueError):  # user code has removed it
@@ -103,7 +103,7 @@ class Load:
 
     def _hide(self, modules: Mapping[str, ModuleType]) -> None:
         for name, module in modules.items():
-            take_out(name, module)
+            unregister_module(name, module)
             if self.modules.get(name) is not module:
                 self._hidden.setdefault(name, module)
 
@@ -121,7 +121,7 @@ def import_library(name: str) -> None:
     # aiohttp needs the standard `http` package even if the handlers have imported their own http.py.
     shadows = {key: one for load in _active for key, one in load.modules.items() if key in sys.stdlib_module_names}
     for key, module in shadows.items():
-        take_out(key, module)
+        unregister_module(key, module)
     try:
         importlib.import_module(name)
     finally:
@@ -139,7 +139,7 @@ def _activate(loads: Sequence[Load]) -> None:
             load._enter()
 
 
-def put_in(name: str, module: ModuleType) -> None:
+def register_module(name: str, module: ModuleType) -> None:
     """Add a module to `sys.modules` and to its parent package."""
     sys.modules[name] = module
     package, _, child = name.rpartition(".")
@@ -147,7 +147,7 @@ def put_in(name: str, module: ModuleType) -> None:
         vars(sys.modules[package]).setdefault(child, module)
 
 
-def take_out(name: str, module: ModuleType) -> None:
+def unregister_module(name: str, module: ModuleType) -> None:
     """Remove a module from `sys.modules` and from its parent package."""
     if sys.modules.get(name) is module:
         del sys.modules[name]

@@ -21,7 +21,7 @@ def files_of(paths: Iterable[str | os.PathLike[str]]) -> list[Path]:
     return [file for path in paths for file in _files(Path(path).absolute())]
 
 
-def handlers_here() -> Path:
+def default_handlers_file() -> Path:
     """Return the path of `./handlers.py`, which is loaded by default. Raises `LoadError` if it does not exist."""
     path = Path("handlers.py").absolute()
     if not path.is_file():

@@ -46,7 +46,7 @@ def by_generation(new: Raw, old: Raw, finalizers: Collection[str] = ()) -> bool:
     # The reconcile restores a missing finalizer.
     if _misses_any(now, finalizers) or _misses_any(before, finalizers):
         return True
-    return moves_deletion(new, old)
+    return advances_deletion(new, old)
 
 
 def ignored_parts(new: Raw, old: Raw) -> tuple[str, ...]:
@@ -58,7 +58,7 @@ def ignored_parts(new: Raw, old: Raw) -> tuple[str, ...]:
     return tuple(parts)
 
 
-def moves_deletion(new: Raw, old: Raw) -> bool:
+def advances_deletion(new: Raw, old: Raw) -> bool:
     """Return whether an update starts or advances an object's deletion."""
     now, before = metadata(new), metadata(old)
     return bool(now.get("deletionTimestamp")) and _deletion(now) != _deletion(before)

@@ -19,7 +19,7 @@ from collections.abc import Callable, Collection
 from opkit._core.api.body import Body, Raw, finalizers, is_deleting, reference
 from opkit._core.config.settings import ReconcileStrategy
 from opkit._registry.plan.parts import Filters, Finalizer
-from opkit._registry.predicates.defaults import default_filter, moves_deletion
+from opkit._registry.predicates.defaults import advances_deletion, default_filter
 from opkit._registry.predicates.expressions import Filter
 from opkit._runtime.cache.store import EVERYONE, Change, ChangeType
 
@@ -126,7 +126,7 @@ class PredicateChain:
                 return _BY_DEFAULT
         if filters.generic is None and filters.update is None:
             return _ACCEPTED
-        if self._is_for_finalizers(new) and moves_deletion(new, old):
+        if self._is_for_finalizers(new) and advances_deletion(new, old):
             return _ACCEPTED
         return self._run_filters((filters.generic, (new,)), (filters.update, (new, old)))
 

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable
 from typing import Protocol
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
-from opkit._core.api.resource import ServedAs
+from opkit._core.api.resource import TrackedResource
 from opkit._core.api.selector import FieldSelector
 from opkit._core.config.settings import QueueStrategy, Role
 from opkit._core.reconcile.report import Outcome, Report, Subject
@@ -51,7 +51,7 @@ _WATCH_LAG = 1.0
 
 
 def make_controller_queue(
-    controller: Controller, serve: Serve, resource: ServedAs, runtime: Runtime, kind: Kind
+    controller: Controller, serve: Serve, resource: TrackedResource, runtime: Runtime, kind: Kind
 ) -> ControllerQueue:
     """Create a controller's work queue. `serve` is the callback that reconciles a cached object."""
     settings, queue_client = runtime.settings.queue, runtime.queue_client
@@ -73,7 +73,9 @@ def make_controller_queue(
 class UncachedReader:
     """Read the object of a shared queue request from the API server when it is not cached."""
 
-    def __init__(self, controller: Controller, serve: Serve, resource: ServedAs, runtime: Runtime, kind: Kind) -> None:
+    def __init__(
+        self, controller: Controller, serve: Serve, resource: TrackedResource, runtime: Runtime, kind: Kind
+    ) -> None:
         self._controller = controller
         self._serve = serve
         self._resource = resource
@@ -164,7 +166,7 @@ class Polls(Protocol):
 class Shared:
     """Store the state that the controllers of one resource share."""
 
-    resource: ServedAs
+    resource: TrackedResource
     runtime: Runtime
     kind: Kind
     finalizers: Finalizers

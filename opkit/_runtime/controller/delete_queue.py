@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from opkit._core.api.body import Raw, reference
-from opkit._core.api.resource import ServedAs
+from opkit._core.api.resource import TrackedResource
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import DeleteReason, Trigger
@@ -70,7 +70,7 @@ class DeleteQueue:
         self,
         controller: DeleteQueueOwner,
         *,
-        resource: ServedAs,
+        resource: TrackedResource,
         runtime: Runtime,
         coordinator: Coordinator,
         reconciler: Reconciler,

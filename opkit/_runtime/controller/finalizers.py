@@ -16,7 +16,7 @@ import asyncio
 from collections.abc import Callable, Collection, Sequence
 
 from opkit._core.api.body import Raw, finalizers, identity, is_deleting
-from opkit._core.api.resource import ServedAs
+from opkit._core.api.resource import TrackedResource
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.writer import ObjectGone, Writer
@@ -57,7 +57,7 @@ class Finalizers:
 
     def __init__(
         self,
-        resource: ServedAs,
+        resource: TrackedResource,
         declared: Collection[Finalizer],
         writer: Writer,
         cleanups: Cleanups | None = None,

@@ -10,7 +10,7 @@ from typing import Any
 
 from opkit._core.api.body import identity
 from opkit._core.api.conditions import Conditions
-from opkit._core.api.resource import Resource, ServedAs
+from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._runtime.controller.failure_events import Failures
 from opkit._runtime.controller.retry_policy import RetryPolicy, is_throttled, logger
@@ -30,7 +30,7 @@ class Results:
         self,
         *,
         controller: str,
-        resource: ServedAs,
+        resource: TrackedResource,
         policy: RetryPolicy,
         writer: Writer,
         manager: str,

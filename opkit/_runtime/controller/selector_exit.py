@@ -12,7 +12,7 @@ from collections.abc import Collection
 from typing import Protocol
 
 from opkit._core.api.body import Raw, identity, is_deleting, reference
-from opkit._core.api.resource import ServedAs
+from opkit._core.api.resource import TrackedResource
 from opkit._core.config.settings import OnLeave
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.triggers import Trigger
@@ -55,7 +55,7 @@ class SelectorExit:
         self,
         controller: SelectorExitOwner,
         *,
-        resource: ServedAs,
+        resource: TrackedResource,
         runtime: Runtime,
         finalizers: Finalizers,
         coordinator: Coordinator,

@@ -15,7 +15,7 @@ from typing import Any, Protocol
 
 from opkit._core.api.body import Raw, identity, is_deleting, metadata, reference
 from opkit._core.api.protocol import Batch, Mark, Topology, WatchScope
-from opkit._core.api.resource import Resource, ServedAs
+from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.api.selector import LabelSelector
 from opkit._core.config.settings import OnLeave, WatchStrategy
 from opkit._core.reconcile.triggers import Trigger
@@ -65,7 +65,7 @@ class ServedResource:
     """Manage the caches and controllers of one watched resource, which may be primary, secondary or both."""
 
     def __init__(self, resource: Resource, plans: Sequence[ResourcePlan], runtime: Runtime, kind: Kind) -> None:
-        self.served_as = ServedAs(resource)
+        self.served_as = TrackedResource(resource)
         self.plans = plans
         self._runtime = runtime
         self.kind = kind

@@ -24,7 +24,7 @@ import types
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar, cast
 
-from opkit._registry.declarations.binding import Kept, kept_arguments
+from opkit._registry.declarations.binding import PreservedArguments, preserved_arguments
 from opkit._registry.declarations.signature import wraps_async
 from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.run import ObjectSource, Run, Source, current_run, typed_values
@@ -174,7 +174,7 @@ class Invoker:
         self.pool = pool
         self._clients = clients
         self._runs: set[Run] = set()
-        self._kept: dict[Handler, Kept] = {}
+        self._kept: dict[Handler, PreservedArguments] = {}
         self._needs_loop: set[Handler] = set()
         """The synchronous wrappers of async handlers that need the running loop, and so are not called in a thread."""
 
@@ -236,7 +236,7 @@ class Invoker:
         """Build the arguments that a function's signature requests."""
         kept = self._kept.get(handler)
         if kept is None:
-            kept = self._kept[handler] = kept_arguments(handler.function)
+            kept = self._kept[handler] = preserved_arguments(handler.function)
         names = handler.arguments
         if handler.takes_all:
             names = frozenset(source.names()) - kept.always

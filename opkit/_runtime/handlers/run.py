@@ -162,7 +162,7 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
             values[one.parameter] = _value(one, source, made)
         except InvalidObject as error:
             values[one.parameter] = None
-            if not one.may_lack:
+            if not one.is_none_if_invalid:
                 errors |= dict.fromkeys(error.errors)
                 cause = error.__cause__ or cause
             elif one.part == "status":

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from opkit._core.api.body import Body, Raw, identity
 from opkit._core.api.conditions import Conditions
-from opkit._core.api.resource import ServedAs
+from opkit._core.api.resource import TrackedResource
 from opkit._core.crd.objects import Object, body_of
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
@@ -44,7 +44,9 @@ class ToolsOwner(Protocol):
 class HandlerTools:
     """Build the arguments of one controller's handlers."""
 
-    def __init__(self, controller: ToolsOwner, resource: ServedAs, runtime: Runtime, memos: dict[str, Memo]) -> None:
+    def __init__(
+        self, controller: ToolsOwner, resource: TrackedResource, runtime: Runtime, memos: dict[str, Memo]
+    ) -> None:
         self._controller = controller
         self._resource = resource
         self._runtime = runtime

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from opkit._core.api.protocol import WatchScope
-from opkit._leaderelection.shard_ownership import Slots
+from opkit._leaderelection.shard_ownership import ShardMapOwnership
 from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.cache.shard_filter import ShardFilter
 from opkit._runtime.cache.sharded_reflector import ShardedReflector
@@ -22,7 +22,7 @@ from opkit._runtime.controller.served_resource import ServedResource
 class CachedShards:
     """Manage the shard filters of all resources."""
 
-    def __init__(self, slots: Slots) -> None:
+    def __init__(self, slots: ShardMapOwnership) -> None:
         self._slots = slots
         slots.known = {}
         self._shard_filters: dict[ServedResource, ShardFilter] = {}

@@ -37,7 +37,7 @@ class ShardHandover:
         shares: ShardOwnership,
         clock: Clock,
         grace: float,
-        gave_up: GaveUp,
+        acknowledge_map: GaveUp,
         stats: LeaseCounters,
         cached_shards: CachedShards | None = None,
     ) -> None:
@@ -50,7 +50,7 @@ class ShardHandover:
         self._awaited_since: float | None = None
         self._clock = clock
         self._grace = grace
-        self._gave_up = gave_up
+        self._gave_up = acknowledge_map
         self._epoch = 0
         self._status = ElectionStatus()
         self._map: str | None = None

@@ -108,7 +108,7 @@ class LeadershipManager:
             self._check_holder(status)
         if self.sharing is not None:
             self.sharing.follow(status, self._watches or ())
-            if status.ring is not None and status.map is not None and status.map.isdigit():
+            if status.shard_map is not None and status.map is not None and status.map.isdigit():
                 self.lead.term = int(status.map)  # increases with every reassignment of shards
 
     def _check_holder(self, status: ElectionStatus) -> None:
@@ -154,10 +154,10 @@ class LeadershipManager:
             from opkit._core.sharding import ShardMember  # lazy: most operators have no election
 
             return ShardMember(status.holder) if status.holder else None
-        if status.ring is None:
+        if status.shard_map is None:
             return None
-        name = status.ring.owner(self.sharing.shares.slot(raw), kind)
-        return status.ring.members[name] if name is not None else None
+        name = status.shard_map.owner(self.sharing.shares.slot(raw), kind)
+        return status.shard_map.members[name] if name is not None else None
 
     async def seek(self, served: ServedResource, name: str, namespace: str | None) -> ShardMember | None:
         """

@@ -334,21 +334,21 @@ class Manager:
 
     def _share(self) -> None:
         """Set up sharding, so that this replica handles only its part of the objects."""
-        from opkit._leaderelection.shard_ownership import ScopeOwnership, Shards, Slots
+        from opkit._leaderelection.shard_ownership import ScopeOwnership, ShardMapOwnership, Shards
         from opkit._runtime.manager.cached_shards import CachedShards
         from opkit._runtime.manager.handover import ShardHandover
 
         settings = self.settings.leader_election
         scope = settings.scope or Shards()
-        self._lead.shares = shares = Slots(scope) if isinstance(scope, Shards) else ScopeOwnership(scope)
+        self._lead.shares = shares = ShardMapOwnership(scope) if isinstance(scope, Shards) else ScopeOwnership(scope)
 
-        def gave_up(map: str | None, keeps: Collection[int]) -> None:
+        def acknowledge_map(map: str | None, keeps: Collection[int]) -> None:
             if self._election is not None:
-                self._election.gave_up(map, keeps)
+                self._election.acknowledge_map(map, keeps)
 
-        cached_shards = CachedShards(shares) if isinstance(shares, Slots) and not settings.warm else None
+        cached_shards = CachedShards(shares) if isinstance(shares, ShardMapOwnership) and not settings.warm else None
         self.leading.sharing = ShardHandover(
-            shares, self.clock, settings.handover_grace, gave_up, self._counters.lease, cached_shards
+            shares, self.clock, settings.handover_grace, acknowledge_map, self._counters.lease, cached_shards
         )
 
     def _on_listed(self, kinds: Collection[str]) -> None:

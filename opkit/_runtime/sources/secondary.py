@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.resource import Resource, ServedAs
+from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.safe_text import safe_repr
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import Change, ChangeType, Origin, Store
@@ -88,7 +88,7 @@ class Dependents:
     def __init__(
         self,
         *,
-        resource: ServedAs,
+        resource: TrackedResource,
         store: Store,
         controller: Controller,
         relate: Relate,

@@ -17,7 +17,7 @@ from typing import Any
 
 from opkit._core.api.body import Raw, metadata, reference, without_nulls
 from opkit._core.api.conditions import Conditions, applied, stored
-from opkit._core.api.patches import sets_in_vain, would_change
+from opkit._core.api.patches import is_safe_to_resend, would_change
 from opkit._core.api.protocol import PatchType
 from opkit._core.api.resource import Resource
 from opkit._core.crd.objects import as_json
@@ -199,7 +199,7 @@ def _parts(response: Raw, patch: Raw | Sequence[Raw]) -> list[str]:
 def _dropped(response: Raw, patch: Raw | Sequence[Raw]) -> Raw | Sequence[Raw] | None:
     """Return the part of a patch to resend if the server accepted it but left the status unchanged."""
     if not isinstance(patch, dict):
-        return patch if sets_in_vain(response, patch) else None
+        return patch if is_safe_to_resend(response, patch) else None
     if "status" not in patch:
         return None
     status = {"status": patch["status"]}

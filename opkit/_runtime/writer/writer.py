@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from opkit._client.transport.retries import has_unknown_outcome, own_conflict
 from opkit._core.api.body import Raw, identity, metadata, reference
-from opkit._core.api.patches import explains, would_change
+from opkit._core.api.patches import accounts_for_changes, would_change
 from opkit._core.api.protocol import ClusterApi, PatchType, Propagation
 from opkit._core.api.resource import Resource, ResourceSelector
 from opkit._core.api.secret_errors import redact_marked
@@ -66,7 +66,7 @@ def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], respo
     for known in bodies:
         # A status patch conditional on the cached version is the only possible change, so skip the comparison.
         is_next = subresource == "status" and made_for is not None and made_for == version_of(known)
-        if identity(known) == identity(response) and not is_next and not explains(patch, known, response):
+        if identity(known) == identity(response) and not is_next and not accounts_for_changes(patch, known, response):
             return False
     return True
 

@@ -285,7 +285,7 @@ class ReplicaGroup(Harness):
             start=self._start,
             namespaces=self._namespaces,
             clients=self._clients,
-            pod_identity=PodIdentity(replica.name, place=f"{replica.name}/main"),
+            pod_identity=PodIdentity(replica.name, container_id=f"{replica.name}/main"),
             give_up=replica.give_up,
         )
         for method in ("gain_lead", "lose_lead") if self._elects else ():

@@ -8,7 +8,7 @@ import yaml
 
 from opkit._core.sharding import ShardLayout, ShardMember, balanced, written
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.record import MAP, LeaseRecord, empty_lease, stamp
+from opkit._leaderelection.record import SHARD_MAP_ANNOTATION, LeaseRecord, empty_lease, stamp
 from opkit.testing._embedded import EmbeddedCluster
 
 HOUR = datetime.timedelta(hours=1)
@@ -18,7 +18,7 @@ def lease(name, holder="", age=0 * HOUR, said=(), labels=(), namespace="default"
     """Return a Lease in the replicas' format. It lasts 600 s, so that it does not expire in a slow test."""
     now = datetime.datetime.now(datetime.UTC)
     record = LeaseRecord(holder, stamp(now - age), stamp(now - 30 * HOUR), 3, 600.0)
-    return lease_metadata.noted(record.put_into(empty_lease(name, namespace)), dict(said), dict(labels))
+    return lease_metadata.with_metadata(record.put_into(empty_lease(name, namespace)), dict(said), dict(labels))
 
 
 @pytest.fixture(scope="module")
@@ -51,8 +51,8 @@ def ring(apply):
         f"ring-{name}": ShardMember(f"{name}_0123456789", frozenset({"configmaps"})) for name in ("web-1", "web-2")
     }
     map = balanced(members, ShardLayout())
-    apply(lease("ring", said={MAP: written(map)}, labels=lease_metadata.labels("ring")))
-    said = lease_metadata.of_member(ShardLayout(), ["configmaps"], None, [], is_leaving=False, address=None)
+    apply(lease("ring", said={SHARD_MAP_ANNOTATION: written(map)}, labels=lease_metadata.labels("ring")))
+    said = lease_metadata.replica_annotations(ShardLayout(), ["configmaps"], None, [], is_leaving=False, address=None)
     for name in ("web-1", "web-2", "web-3"):
         apply(lease(f"ring-{name}", f"{name}_0123456789", said=said, labels=lease_metadata.labels("ring")))
     return map

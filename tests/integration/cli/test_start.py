@@ -53,7 +53,7 @@ OPTIONAL_MODULES = {
     "opkit._leaderelection.elector",
     "opkit._leaderelection.lease_lock",
     "opkit._core.sharding",
-    "opkit._leaderelection.ring",
+    "opkit._leaderelection.shard_elector",
     "opkit._endpoints.metrics",
     "opkit._endpoints.dashboard",
     "opkit._cli.supervisor.worker",

@@ -16,7 +16,7 @@ from opkit._cli.supervisor import merging
 from opkit._endpoints import health
 from opkit._endpoints.health import Phase, readiness
 from opkit._leaderelection import lease_metadata
-from opkit._leaderelection.record import MAP
+from opkit._leaderelection.record import SHARD_MAP_ANNOTATION
 from opkit.testing import FakeEventInjector
 from opkit.testing._virtual_time import VirtualLoop
 
@@ -241,13 +241,13 @@ def test_a_missing_lease_namespace_fails_readiness_until_it_is_created(registry,
 def test_a_shard_map_in_a_newer_format_fails_readiness_while_its_writers_run(registry, replicas, caplog):
     group = replicas(registry, n=0, settings=elected("scoped"))
     labels, newer = lease_metadata.labels("op"), {"holderIdentity": "newer", "leaseDurationSeconds": 3600}
-    group.add("leases", "op", labels=labels, annotations={MAP: '{"format": 2}'})
+    group.add("leases", "op", labels=labels, annotations={SHARD_MAP_ANNOTATION: '{"format": 2}'})
     group.add("leases", "op-newer", labels=labels, spec=newer)
     replica = group.join()
     group.advance(60)
     now = readiness(replica.operator)
-    assert not now.is_ready and "it has the format 2" in now.reason
-    assert caplog.text.count("it has the format 2") == 1
+    assert not now.is_ready and "the shard map has the format 2" in now.reason
+    assert caplog.text.count("the shard map has the format 2") == 1
     group.modify(("leases", "op-newer"), {"spec": {"holderIdentity": ""}})
     group.advance(60)
     assert readiness(replica.operator).phase is Phase.READY

@@ -19,7 +19,7 @@ from opkit._leaderelection.pod_identity import PodIdentity
 def test_pod_identity_is_read_from_the_environment(environment, pod, place, namespace):
     """A StatefulSet reuses Pod names, so only the Pod UID and container name identify a container."""
     here = PodIdentity.here(environment)
-    assert (here.pod, here.place, here.namespace) == (pod, place, namespace)
+    assert (here.pod, here.container_id, here.namespace) == (pod, place, namespace)
 
 
 def test_name_is_not_empty_outside_a_pod():

@@ -251,7 +251,7 @@ class Process:
             self._report()
 
     def _report(self):
-        self.elector.gave_up(self._acted_on, self._running.keys(), self.now)
+        self.elector.acknowledge_map(self._acted_on, self._running.keys(), self.now)
 
     # The network.
 

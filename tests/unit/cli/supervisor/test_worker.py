@@ -15,7 +15,7 @@ def test_pod_identity_includes_the_worker_number(monkeypatch):
     monkeypatch.setenv("POD_NAME", "shop")
     monkeypatch.setenv("POD_IP", "10.0.0.1")
     found = MEMBER.pod_identity
-    assert (found.pod, found.place, found.address) == ("shop-2", "here/2", "10.0.0.1:8090")
+    assert (found.pod, found.container_id, found.address) == ("shop-2", "here/2", "10.0.0.1:8090")
 
 
 def test_subprocesses_do_not_inherit_the_worker_variable_or_descriptors(monkeypatch):

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from opkit._core.api.body import clone
-from opkit._core.api.patches import differing_paths, explains, same, sets_in_vain, would_change
+from opkit._core.api.patches import accounts_for_changes, differing_paths, is_safe_to_resend, same, would_change
 
 KEYS = st.sampled_from(["a", "b", "c", "e.io/x"])
 SCALARS = st.one_of(st.none(), st.booleans(), st.integers(0, 2), st.sampled_from(["", "x"]), st.just(1.0))
@@ -142,12 +142,12 @@ OLD = {"metadata": {"resourceVersion": "1"}, "spec": {"n": 1}, "status": {"phase
     ids=str,
 )
 def test_write_explains_only_changes_to_the_fields_that_it_sets(write, new, expected):
-    assert explains(write, OLD, {**OLD, **new}) is expected
+    assert accounts_for_changes(write, OLD, {**OLD, **new}) is expected
 
 
 @given(BODIES, MAPS)
 def test_merge_patch_explains_its_own_result(body, patch):
-    assert explains(patch, body, apply(body, patch))
+    assert accounts_for_changes(patch, body, apply(body, patch))
 
 
 def named_by(write, path=()):
@@ -184,7 +184,7 @@ def test_equality_shortcut_hides_no_difference(old, write, others, is_twin):
         new = twin(new)
     named = named_by(write)
     are_named = [any(path[:length] in named for length in range(len(path) + 1)) for path in differences(old, new)]
-    assert explains(write, old, new) is all(are_named)
+    assert accounts_for_changes(write, old, new) is all(are_named)
 
 
 @pytest.mark.parametrize(
@@ -215,4 +215,4 @@ def test_equality_shortcut_hides_no_difference(old, write, others, is_twin):
 )
 def test_dropped_json_patch_is_detected_only_if_it_is_safe_to_resend(operations, is_in_vain):
     body = {"status": {"n": 1, "list": ["a", "b"], "a/b": 3}}
-    assert sets_in_vain(body, operations) is is_in_vain
+    assert is_safe_to_resend(body, operations) is is_in_vain

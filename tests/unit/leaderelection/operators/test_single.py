@@ -146,7 +146,7 @@ def test_standby_neither_polls_nor_posts_events_nor_accepts_triggers(led):
         event("Seen", "It was seen.")
 
     @opkit.poll(of=WEBAPPS, interval=10, each=True, registry=registry)
-    async def looks(name):
+    async def get_requests(name):
         polled.append(asyncio.get_running_loop())
 
     replica_group = led(registry, n=3)
@@ -163,9 +163,9 @@ def test_standby_neither_polls_nor_posts_events_nor_accepts_triggers(led):
 def test_standby_sends_no_lease_requests(led):
     replica_group = led()
     stats = other(replica_group, replica_group.leader).operator._internals.counters.lease
-    before = sum(stats.renewals.counts), stats.looks
+    before = sum(stats.renewals.counts), stats.get_requests
     replica_group.advance(300)
-    assert (sum(stats.renewals.counts), stats.looks) == before
+    assert (sum(stats.renewals.counts), stats.get_requests) == before
 
 
 # Failover.
@@ -387,14 +387,14 @@ def test_pending_requeue_keeps_its_due_time(led):
 def test_sync_handler_is_signaled_to_stop(led):
     ended = []
 
-    def looks(stopping, cluster, name):
+    def get_requests(stopping, cluster, name):
         while not stopping:
             try:
                 cluster.get("webapps", name)
             except opkit.ApiError as error:
                 ended.append((bool(stopping), error.reason))
 
-    registry = operator(looks)
+    registry = operator(get_requests)
     replica_group = led(registry)
     replica_group.fail("get", "webapps").delay(1, n=1000)
     leader, process = replica_group.leader, replica_group.leader.process
@@ -559,21 +559,21 @@ def test_resumed_former_leader_calls_no_handler(led):
 
 
 def test_resumed_former_leader_does_not_poll(led):
-    looks, registry = [], operator(copies)
+    get_requests, registry = [], operator(copies)
 
     @opkit.poll(of=WEBAPPS, interval=30, each=True, registry=registry)
     async def look(name):
-        looks.append(name)
+        get_requests.append(name)
 
     replica_group = led(registry)
     first = replica_group.leader
     first.pause()
     until(replica_group, lambda: other(replica_group, first).leads)
     replica_group.advance(31)
-    count = len(looks)
+    count = len(get_requests)
     first.resume()
     replica_group.advance(1)
-    assert count > 1 and len(looks) == count
+    assert count > 1 and len(get_requests) == count
     assert first.operator.leadership().state == "standby"
 
 

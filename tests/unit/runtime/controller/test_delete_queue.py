@@ -6,7 +6,7 @@ import types
 import pytest
 
 import opkit
-from opkit._core.api.resource import ServedAs
+from opkit._core.api.resource import TrackedResource
 from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.timing.clock import LoopClock
@@ -356,7 +356,7 @@ class Harness:
                 note_run=lambda *_: None,
                 note_delete_done=self.over.append,
             ),
-            resource=ServedAs(None),
+            resource=TrackedResource(None),
             runtime=types.SimpleNamespace(clock=clock, lead=LeaderState()),
             coordinator=self.coordinator,
             reconciler=self,

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from opkit._core.api.resource import Resource, ServedAs
+from opkit._core.api.resource import Resource, TrackedResource
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.controller import finalizers as finalizers_module
 from opkit._runtime.controller.finalizers import Cleanups, Finalizers
@@ -54,7 +54,7 @@ class Writer:
 
 def ours(writes, cleanups=None):
     declared = [Finalizer(name, None, None) for name in (FIRST, SECOND)]
-    return Finalizers(ServedAs(WEBAPPS), declared, writes, cleanups)
+    return Finalizers(TrackedResource(WEBAPPS), declared, writes, cleanups)
 
 
 def test_missing_excludes_present_and_unwanted_finalizers():

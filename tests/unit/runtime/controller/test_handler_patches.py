@@ -5,7 +5,7 @@ import types
 
 import pytest
 
-from opkit._core.api.resource import Resource, ServedAs
+from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.reconcile.report import Outcome, Report, Subject
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import Trigger
@@ -43,7 +43,7 @@ def harness():
     writes = Writer()
     results = Results(
         controller="controller",
-        resource=ServedAs(WEBAPPS),
+        resource=TrackedResource(WEBAPPS),
         policy=RetryPolicy(Retry(jitter=0), resync=None),
         writer=writes,
         manager="me",

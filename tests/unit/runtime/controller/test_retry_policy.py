@@ -8,7 +8,7 @@ import kopf
 import pytest
 
 import opkit
-from opkit._core.api.resource import Resource, ServedAs
+from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.reconcile.report import Outcome, Report
 from opkit._core.reconcile.retry import Retry
 from opkit._core.reconcile.triggers import Trigger
@@ -30,7 +30,7 @@ def results():
 def with_resync(resync):
     return Results(
         controller="controller",
-        resource=ServedAs(Resource("example.com", "v1", "webapps")),
+        resource=TrackedResource(Resource("example.com", "v1", "webapps")),
         policy=RetryPolicy(Retry(initial=10, factor=2, maximum=30, attempts=4), resync=resync),
         writer=None,
         manager="me",

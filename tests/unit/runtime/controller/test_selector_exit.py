@@ -7,7 +7,7 @@ import types
 import pytest
 
 from opkit import Settings
-from opkit._core.api.resource import Resource, ServedAs
+from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.config.settings import OnLeave
 from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.retry import Retry
@@ -70,7 +70,7 @@ class Harness:
         )
         self.waiting, self.finalized = [], []
         self.outcome = outcome
-        self.served_as = ServedAs(WEBAPPS)
+        self.served_as = TrackedResource(WEBAPPS)
         self.leaving = SelectorExit(
             self,
             resource=self.served_as,

@@ -5,7 +5,7 @@ import types
 import pytest
 
 import opkit
-from opkit._core.api.resource import Resource, ServedAs
+from opkit._core.api.resource import Resource, TrackedResource
 from opkit._registry.plan.parts import Filters
 from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import Store
@@ -397,7 +397,7 @@ def widgets(store, asked):
     controller = types.SimpleNamespace(full_name="c", name="c", refuse=asked.append, store=Store())
     controller.schedule_for_secondary = lambda uid, *source: asked.append((uid, 0.0, "SECONDARY"))
     return Dependents(
-        resource=ServedAs(Resource("example.com", "v1", "widgets", kind="Widget")),
+        resource=TrackedResource(Resource("example.com", "v1", "widgets", kind="Widget")),
         store=store,
         controller=controller,
         relate=lambda raw: [raw["owner"]] if raw["owner"] else [],
