@@ -1,9 +1,10 @@
 """
-Define the protocol for the backends of a shared queue, such as PostgreSQL and Redis.
+Define `Backlog`, the protocol for storing a work queue that several processes share, as in PostgreSQL or Redis.
 
-Watchers put entries into the queue, and workers claim them. As in a `Queue`, there is at most one entry per object and
-controller. Entries refer to objects and never contain bodies. All times are seconds from the moment of the call,
-measured on the backend's clock, because the clocks of clients may differ by minutes.
+Processes that watch the cluster put entries into the queue. An entry is a reconcile request with a reference to its
+object, never the object's body, and there is at most one per object and controller. Workers claim entries, which
+reserves their objects for a limited time. All times are seconds from the moment of the call, measured on the storage
+server's clock, because the clocks of clients may differ by minutes.
 """
 
 from __future__ import annotations
@@ -18,17 +19,19 @@ from opkit.errors import BacklogUnavailable
 
 MAX_EXPIRIES = 5
 """
-The number of times in a row that workers may fail to finish an entry before it backs off: it may be crashing them.
+The number of workers in a row that may fail to finish a shared-queue entry before it is retried with backoff.
+
+Reconciling the entry's object may be what crashes the workers.
 """
 
 
 class WritesRejectedError(BacklogUnavailable):
-    """Report a backend that responds but does not accept writes, such as a standby."""
+    """Report that the shared queue's database responds but rejects writes, as a read-only standby does."""
 
 
 class Place(NamedTuple):
     """
-    Identify an entry by its resource, controller and object UID.
+    Identify a shared-queue entry by its resource, controller and object UID.
 
     ```python
     place = opkit.backlog.Place("webapps.example.com", "reconcile", "uid-1")
@@ -44,7 +47,7 @@ class Place(NamedTuple):
 @dataclasses.dataclass(slots=True, eq=False)
 class Entry:
     """
-    Represent a run in a shared queue: the reference to its object, and its request.
+    Represent one item of a shared work queue: a reconcile request, and the name and resource of its object.
 
     ```python
     from opkit.queue import Request
@@ -59,9 +62,14 @@ class Entry:
     namespace: str | None
     name: str
     request: Request
-    """The request, without a body. Its key is the object's UID, and `due` and `retry_due` are seconds from now."""
+    """
+    The reconcile request, without an object body. Its key is the UID, and `due` and `retry_due` are seconds from now.
+    """
     returns: int = 0
-    """The number of consecutive claims that expired, because their workers died or lost the connection."""
+    """
+    The number of times in a row that a worker took this entry and never finished it, because it died or was
+    disconnected.
+    """
 
     @property
     def place(self) -> Place:
@@ -70,7 +78,10 @@ class Entry:
     @property
     def priority(self) -> int:
         """
-        Return the priority: 0 (the highest) for a change or explicit request, 1 for a listed object, 2 for a resync.
+        Return this entry's priority in the shared queue, where 0 is the highest.
+
+        It is 0 for a changed object or an explicit request, 1 for an object that a list found, and 2 for a periodic
+        resync.
         """
         if self.request.triggers == RESYNC_ONLY:
             return 2
@@ -79,7 +90,7 @@ class Entry:
 
 def moved(entry: Entry, by: float) -> Entry:
     """
-    Return a copy of an entry, without its body, with `by` seconds added to its times.
+    Return a copy of a shared-queue entry with `by` seconds added to its due times, and without the object's body.
 
     ```python
     def to_absolute(entry, now):
@@ -106,7 +117,7 @@ def moved(entry: Entry, by: float) -> Entry:
 
 def merge_entries(waiting: Entry, arriving: Entry) -> Entry:
     """
-    Merge `arriving` into `waiting`, the queued entry for the same object and controller, and return `waiting`.
+    Merge the shared-queue entry `arriving` into `waiting`, for the same object and controller, and return `waiting`.
 
     ```python
     def put(queued: dict, entry):
@@ -122,10 +133,10 @@ def merge_entries(waiting: Entry, arriving: Entry) -> Entry:
 
 def returned(entry: Entry, delay: Callable[[Entry], float]) -> Entry:
     """
-    Prepare an entry whose claim has expired for requeueing, and return it.
+    Prepare a shared-queue entry for requeueing after a worker failed to finish it in time, and return it.
 
-    It is due at once the first four times. From then on it waits `delay(entry)` seconds, like a failed run, so that a
-    run that kills its process can't take down one worker after another.
+    It is due at once the first four times. From then on it waits `delay(entry)` seconds, like a failed reconcile, so
+    that a handler that kills its process can't take down one worker after another.
 
     ```python
     async def requeue(backlog, expired: opkit.backlog.Hold):
@@ -145,7 +156,7 @@ def returned(entry: Entry, delay: Callable[[Entry], float]) -> Entry:
 @dataclasses.dataclass(frozen=True, slots=True)
 class Hold:
     """
-    Represent a worker's claim on an entry. No other worker gets its object until the claim ends or expires.
+    Represent a worker's temporary claim on a shared-queue entry, which keeps other workers from getting its object.
 
     ```python
     async def keep(backlog, hold: opkit.backlog.Hold) -> bool:
@@ -156,13 +167,13 @@ class Hold:
 
     entry: Entry
     token: int
-    """A fencing token, which is greater than that of every earlier claim on the object."""
+    """A fencing token: a number that is greater than the token of every worker that claimed the same object before."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class End:
     """
-    Describe the end of a run, for `Backlog.done`.
+    Report to `Backlog.done` that a worker has finished reconciling a shared-queue entry, and what to queue next.
 
     ```python
     async def finish(backlog, hold):
@@ -172,13 +183,16 @@ class End:
 
     hold: Hold
     again: Entry | None = None
-    """The entry to queue next, such as a retry. With `None`, the queue keeps only what was enqueued during the run."""
+    """
+    The object's next shared-queue entry, such as a retry. With `None`, only what was queued during the reconcile
+    remains.
+    """
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Taken:
     """
-    Describe the result of `Backlog.take`: the claimed entries, and when the next one is due.
+    Describe the result of `Backlog.take`: the shared-queue entries reserved for the worker, and when the next is due.
 
     ```python
     async def claim(backlog) -> list[str]:
@@ -189,13 +203,17 @@ class Taken:
 
     holds: Sequence[Hold]
     next_in: float | None = None
-    """If fewer than `limit` were claimed: the seconds until the controller's next unclaimed entry is due, or `None`."""
+    """
+    The seconds until the controller's next available queue entry is due.
+
+    This is `None` if there is no such entry, or if `Backlog.take` stopped at its `limit`.
+    """
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Waiting:
     """
-    Describe a queued or claimed entry, as returned by `Backlog.waiting`.
+    Describe a shared-queue entry that is waiting or that a worker is processing, as returned by `Backlog.waiting`.
 
     ```python
     async def running(backlog) -> list[str]:
@@ -205,9 +223,13 @@ class Waiting:
 
     entry: Entry
     holder: str | None = None
-    """The worker that has claimed the entry, if any. Another entry for the same object and controller may be queued."""
+    """
+    The name of the worker that is processing this shared-queue entry, or `None` if the entry is still queued.
+
+    An object that is being processed can also have a queued entry for the same controller.
+    """
     left: float | None = None
-    """The seconds until the claim expires, unless it is extended."""
+    """The seconds until the worker's claim on this shared-queue entry expires, unless the worker extends it."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -222,11 +244,11 @@ class Counts:
     """
 
     due: int = 0
-    """The number of entries that are due."""
+    """The number of shared-queue entries that are due and wait for a worker."""
     scheduled: int = 0
-    """The number of entries that are not due yet."""
+    """The number of shared-queue entries that are not due yet."""
     held: int = 0
-    """The number of entries that workers have claimed."""
+    """The number of shared-queue entries that workers have claimed for processing."""
 
 
 class Backlog(Protocol):
@@ -256,27 +278,31 @@ class Backlog(Protocol):
         """
 
     async def close(self) -> None:
-        """Disconnect. Queued entries stay, and this client's claims are requeued when they expire."""
+        """
+        Disconnect from the shared queue. Its entries stay, and those that this worker has claimed are requeued on
+        expiry.
+        """
 
     async def identity(self) -> str:
         """
-        Return a string that changes whenever entries may have been lost.
+        Return a string that changes whenever the shared queue may have lost entries.
 
-        That is when the backend was emptied, restored, or restarted without all confirmed writes. This is also the
-        readiness check: raise `BacklogUnavailable` while the backend rejects writes.
+        That happens when its storage is emptied, restored, or restarted without all confirmed writes. This method is
+        also the readiness check: raise `BacklogUnavailable` while the storage rejects writes.
         """
 
     async def put(self, entries: Sequence[Entry]) -> None:
         """
-        Add entries durably, merging each into any queued entry for the same object and controller.
+        Add entries to the shared queue durably, merging each into any queued entry for the same object and controller.
 
         A call has at most one entry per object and controller. Each entry is stored atomically, but the call as a whole
-        is not. An entry for an object that a worker has claimed stays queued, so that exactly one more run follows.
+        is not. If a worker is processing the object, the new entry stays queued, so that exactly one more reconcile
+        follows.
         """
 
     async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
         """
-        Claim (reserve for this worker) up to `limit` due entries of a controller, for `hold` seconds.
+        Claim (reserve for the worker `holder`) up to `limit` due entries of a controller's queue, for `hold` seconds.
 
         Entries are chosen by priority and then by due time. An object that is claimed for any controller is never
         returned, and no object is returned twice.
@@ -284,7 +310,7 @@ class Backlog(Protocol):
 
     async def wait(self, resource: str, controller: str, timeout: float) -> None:
         """
-        Wait until `take` may have new work, or for `timeout` seconds. Returning early is allowed.
+        Wait until a controller's shared queue may have new work, or for `timeout` seconds. Returning early is allowed.
 
         New work is any entry that was put, requeued or released since this client's last `take` for the controller
         began. Entries that merely become due don't count: `Taken.next_in` covers those.
@@ -292,31 +318,40 @@ class Backlog(Protocol):
 
     async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
         """
-        Extend a worker's claims on entries to `hold` seconds from now, and return the claims that have already expired.
+        Extend a worker's claims on shared-queue entries to `hold` seconds from now, and return those that already
+        expired.
         """
 
     async def done(self, ends: Sequence[End]) -> Sequence[Hold]:
         """
-        Release the claims of finished runs, and merge each follow-up entry with any entry that was put during the run.
+        Release a worker's claims on shared-queue entries whose reconciles have finished.
 
-        Return the claims that were already lost; nothing is changed for those.
+        Queue each `End.again` (such as a retry), merged with any entry that was put for the object during the
+        reconcile. Return the claims that the worker had already lost; nothing is changed for those.
         """
 
     async def reclaim(self, delay: Callable[[Entry], float]) -> Sequence[Entry]:
         """
-        Requeue the entries whose workers' claims have expired (see `returned`), for all controllers, and return them.
+        Requeue and return the entries, of all controllers, that a worker claimed but did not finish before the claim
+        expired.
+
+        Prepare each entry with `opkit.backlog.returned(entry, delay)`, which adds a backoff after repeated expiries.
         """
 
     async def cancel(self, places: Sequence[Place]) -> None:
-        """Remove queued entries. Entries that workers are running, and their follow-up entries, are unaffected."""
+        """
+        Remove waiting entries from the shared queue. Reconciles in progress, and the retries they queue, are
+        unaffected.
+        """
 
     async def waiting(
         self, resource: str | None = None, uid: str | None = None, limit: int = 1000
     ) -> Sequence[Waiting]:
         """
-        Return the entries that workers have claimed, then the queued ones by due time. `resource` and `uid` filter
-        them.
+        List the shared queue: first the entries that workers are processing, then the waiting ones by due time.
+
+        `resource` and `uid` restrict the list to one resource or one object.
         """
 
     async def counts(self) -> Mapping[tuple[str, str], Counts]:
-        """Return the numbers of entries, by resource and controller."""
+        """Return the numbers of due, scheduled and claimed entries in the shared queue, by resource and controller."""

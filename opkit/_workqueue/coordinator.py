@@ -1,8 +1,8 @@
 """
-Start the runs of all controllers of one kind, within its concurrency limit.
+Start the reconciles of all controllers of one kind, within the kind's concurrency limit.
 
-A request gets a concurrency slot and its object's lock together, so no slot is wasted on waiting for a lock. When the
-run ends, the coordinator queues its follow-up request.
+A reconcile request gets a concurrency slot and its object's lock together, so no slot is wasted on waiting for a lock.
+When the reconcile ends, the coordinator queues the object's next request, such as a retry.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from opkit._workqueue.requests import RESYNC_ONLY, Request
 logger = logging.getLogger("opkit.coordinator")
 
 Serve = Callable[[Request], Awaitable[Request | None]]
-"""A function that runs a request, and returns the object's next request or `None`."""
+"""A function that processes a reconcile request, and returns the object's next request (such as a retry) or `None`."""
 
 # Seconds before a request is retried after an internal error. The delay prevents a hot loop.
 _AFTER_A_BUG = 30.0
 
-# Seconds for cancelled runs to end. One that swallows its cancellation must not block the exit.
+# Seconds for cancelled reconciles to end. One that swallows its cancellation must not block the exit.
 _CANCEL_TIMEOUT = 3.0
 
 _DELAYED = frozenset({Trigger.RETRY, Trigger.REQUEUE})
@@ -38,31 +38,33 @@ _DELAYED = frozenset({Trigger.RETRY, Trigger.REQUEUE})
 
 @dataclasses.dataclass(eq=False, slots=True)
 class ControllerQueue:
-    """Pair a controller's queue with the function that runs its requests."""
+    """Pair a controller's work queue with the function that processes its reconcile requests."""
 
     name: str
     queue: Queue
     serve: Serve
     urgent: bool = False
-    """Whether this queue's requests start before those of all non-urgent queues."""
+    """Whether this queue's reconcile requests start before those of all non-urgent queues."""
     stats: QueueCounters = dataclasses.field(default_factory=QueueCounters)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class CoordinatorStatistics:
-    """Summarize the coordinator's active, queued and discarded runs."""
+    """Summarize the active, queued and discarded reconciles of one kind."""
 
     limit: int
     running: int
     most_running: int
-    """The highest number of concurrent runs so far."""
+    """The highest number of concurrent reconciles so far."""
     waiting: int
     discarded: int
-    """The number of requests that `ConflictStrategy.DISCARD` dropped."""
+    """
+    The number of reconcile requests that were dropped, under `ConflictStrategy.DISCARD`, because their object was busy.
+    """
 
 
 class Coordinator:
-    """Manage the concurrency slots and object locks that all controllers of one kind share."""
+    """Start the reconciles of all controllers of one kind, with a shared concurrency limit and one lock per object."""
 
     def __init__(
         self,
@@ -99,7 +101,7 @@ class Coordinator:
         self._idle.set()
 
     def join(self, controller_queue: ControllerQueue) -> None:
-        """Register a controller queue."""
+        """Register a controller's work queue, so that its reconcile requests are started when they are due."""
         controller_queue.queue.bind(self.wake)
         # A queue that joins later must respect the existing locks and gates.
         for key in (*self._running, *self._gated):
@@ -109,10 +111,10 @@ class Coordinator:
 
     def add(self, controller_queue: ControllerQueue, request: Request) -> Added | None:
         """
-        Queue a request and return the result, or `None` if `ConflictStrategy.DISCARD` dropped it.
+        Queue a reconcile request and return the result, or `None` if `ConflictStrategy.DISCARD` dropped the request.
 
-        The conflict strategy applies only to external changes. It never affects retries, explicit requests, the start
-        of a deletion or urgent queues.
+        The conflict strategy decides what happens to an external change while its object is being reconciled. It never
+        affects retries, explicit requests, the start of a deletion or urgent queues.
         """
         if not self._lead.is_open:
             return Added.REFUSED  # the leader sees this change too
@@ -138,13 +140,17 @@ class Coordinator:
         return request.key in self._running and request.is_change and not request.afresh
 
     def wake(self) -> None:
-        """Schedule a check for due requests in the next event loop iteration. Repeated calls are coalesced."""
+        """
+        Schedule a check for due reconcile requests in the next event loop iteration. Repeated calls are coalesced.
+        """
         if not self._awake:
             self._awake = True
             self._loop.call_soon(self._pump)
 
     def _pump(self) -> None:
-        """Start all runs that can start now, and set the timer for the next one."""
+        """
+        Start as many due reconciles as the concurrency limit allows, and set a timer for the next one that becomes due.
+        """
         self._awake = False
         # `None` gates all namespaces. A gate on one namespace holds its objects' keys in the queues instead.
         if self._stopped or self._lead.is_leaving or not self._lead.is_held or None in self._closed:
@@ -158,7 +164,7 @@ class Coordinator:
         self._set_timer()
 
     def _next(self, now: float) -> tuple[ControllerQueue, Request] | None:
-        """Take the next due request: from urgent queues first, then round-robin from the others."""
+        """Take the next due reconcile request: from urgent queues first, then round-robin from the others."""
         for controller_queue in self._urgent:
             if (request := controller_queue.queue.take(now)) is not None:
                 return controller_queue, request
@@ -172,13 +178,13 @@ class Coordinator:
 
     def _set_timer(self) -> None:
         due = None
-        if len(self._running) < self._limit:  # otherwise the end of a run wakes us
+        if len(self._running) < self._limit:  # otherwise the end of a reconcile wakes us
             for controller_queue in self._queues:
                 first = controller_queue.queue.next_due()
                 if first is not None and (due is None or first < due):
                     due = first
         if due == self._timer_due:
-            return  # most runs don't change the next due time
+            return  # most reconciles don't change the next due time
         if self._timer is not None:
             self._timer.cancel()
         self._timer_due = due
@@ -221,10 +227,10 @@ class Coordinator:
 
     def _interrupted(self, request: Request) -> Request | None:
         """
-        Return the request to requeue after opkit has cancelled a run, or `None` if leadership is lost.
+        Return the request to requeue after opkit has cancelled its reconcile, or `None` if leadership is lost.
 
-        If leadership is only uncertain, the request must be kept. During shutdown, an in-memory queue is closed and
-        rejects it, and a shared queue passes it to another worker.
+        If the Lease merely can't be renewed for now, the request must be kept. During shutdown, an in-memory queue is
+        closed and rejects it, and a shared queue passes it to another worker.
         """
         if not self._lead.is_open:
             return None
@@ -239,7 +245,9 @@ class Coordinator:
         return request
 
     def _finish(self, controller_queue: ControllerQueue, key: str, again: Request | None) -> None:
-        """Queue the follow-up request of a finished run, and release its lock."""
+        """
+        Queue an object's next request (such as a retry) after its reconcile has ended, and release the object's lock.
+        """
         del self._running[key]
         self._cancelled.discard(key)
         # Requeue before releasing the lock, so that the object never appears idle in between.
@@ -255,12 +263,12 @@ class Coordinator:
         self.wake()
 
     async def wait_idle(self, within: float) -> None:
-        """Wait up to `within` seconds until no run is active."""
+        """Wait up to `within` seconds until no reconcile is active."""
         try:
             async with asyncio.timeout(within):
                 while not self._idle.is_set():
                     await self._idle.wait()
-                    await asyncio.sleep(0)  # the next run starts one loop iteration after a run ends
+                    await asyncio.sleep(0)  # the next reconcile starts one loop iteration after a reconcile ends
         except TimeoutError:
             pass
 
@@ -268,19 +276,19 @@ class Coordinator:
         return key in self._running
 
     def running(self) -> Iterable[tuple[str, str]]:
-        """Return the queue name and key of each active run."""
+        """Return the queue name and object UID of each active reconcile."""
         return [(controller_queue.name, key) for key, (controller_queue, _, _) in self._running.items()]
 
     def running_requests(self) -> Iterable[tuple[ControllerQueue, Request]]:
-        """Return the queue and request of each active run."""
+        """Return the work queue and the `Request` of each active reconcile."""
         return [(controller_queue, request) for controller_queue, _, request in self._running.values()]
 
     def running_tasks(self) -> Iterable[tuple[Request, asyncio.Task[None]]]:
-        """Return the request and task of each active run."""
+        """Return the `Request` and the asyncio task of each active reconcile."""
         return [(request, task) for _, task, request in self._running.values()]
 
     def waiting(self) -> Iterable[tuple[str, Request]]:
-        """Return each queued request with the name of its queue."""
+        """Return each queued reconcile request with the name of its queue."""
         return [
             (controller_queue.name, request)
             for controller_queue in self._queues
@@ -289,7 +297,9 @@ class Coordinator:
 
     def next_due(self, ignore: Callable[[Request], bool]) -> float | None:
         """
-        Return the earliest due time of the requests that `ignore` does not match, even if their objects are running.
+        Return the earliest due time of the queued reconcile requests, except for those that `ignore` matches.
+
+        Requests count even if their objects are being reconciled.
         """
         dues = (
             request.due
@@ -300,21 +310,21 @@ class Coordinator:
         return min(dues, default=None)
 
     def queues(self) -> Iterable[ControllerQueue]:
-        """Return all controller queues, in the order of their registration."""
+        """Return the work queues of all controllers, in the order of their registration."""
         return list(self._queues)
 
     def held(self) -> list[str]:
         """
-        Return the keys that can't start even if due, because they are running or their namespace awaits a cache sync.
+        Return the UIDs of the locked objects: those being reconciled, and those whose namespace awaits a cache sync.
         """
         return [*self._running, *self._gated]
 
     def set_gates(self, closed: frozenset[str | None]) -> None:
         """
-        Block new runs in the namespaces in `closed`, and unblock all others. A `None` in the set blocks every
-        namespace.
+        Block new reconciles in the namespaces in `closed` (all, if it contains `None`), and unblock the other
+        namespaces.
 
-        Requests in a blocked namespace are still queued and merged.
+        Reconcile requests in a blocked namespace are still queued and merged.
         """
         self._closed = closed
         for key in [key for key, namespace in self._gated.items() if namespace not in closed]:
@@ -324,22 +334,22 @@ class Coordinator:
         self.wake()
 
     def interrupt(self) -> None:
-        """Cancel and requeue the active runs, because leadership is uncertain."""
+        """Cancel and requeue the active reconciles, because another replica may soon take over their objects."""
         self.cancel_runs(self._running)
 
     def suspend(self) -> None:
         """
-        Clear the queues and cancel the active runs, because leadership is lost.
+        Clear the work queues and cancel the active reconciles, because leadership is lost.
 
-        Runs in threads can't be cancelled, and keep their locks until they end. A custom queue may keep its requests:
-        nothing is taken from it on a standby.
+        Handlers in threads can't be cancelled, and keep their objects locked until they end. A custom queue may keep
+        its requests, because a standby takes nothing from it.
         """
         for controller_queue in self._queues:
             controller_queue.queue.clear()
         self.cancel_runs(self._running)
 
     def close(self) -> None:
-        """Reject new requests and stop starting runs. Active runs continue."""
+        """Reject new reconcile requests, and stop starting queued ones. Active reconciles continue."""
         self._stopped = True
         for controller_queue in self._queues:
             controller_queue.queue.close()
@@ -348,9 +358,9 @@ class Coordinator:
 
     async def drain(self, grace: float) -> list[tuple[str, str]]:
         """
-        Wait up to `grace` seconds for the active runs, then cancel them. Call `close` first.
+        Wait up to `grace` seconds for the active reconciles, then cancel them. Call `close` first.
 
-        Return the queue name and key of each cancelled run.
+        Return the queue name and object UID of each cancelled reconcile.
         """
         await self.wait_idle(grace)
         unfinished = list(self.running())
@@ -361,7 +371,7 @@ class Coordinator:
         return unfinished
 
     def cancel_runs(self, keys: Iterable[str]) -> list[asyncio.Task[None]]:
-        """Cancel the runs of these keys, unless already cancelled, and return their tasks."""
+        """Cancel the reconciles of the objects with these UIDs, unless already cancelled, and return their tasks."""
         running = [(key, *self._running[key]) for key in keys if key not in self._cancelled]
         self._cancelled.update(key for key, *_ in running)
         for key, controller_queue, task, request in running:
@@ -373,7 +383,7 @@ class Coordinator:
         return [task for _, _, task, _ in running]
 
     def is_cancelling(self, key: str) -> bool:
-        """Return whether opkit, and not the handler itself, is cancelling the run with this key."""
+        """Return whether opkit, and not the handler itself, is cancelling the reconcile of the object with this UID."""
         return key in self._cancelled
 
     def statistics(self) -> CoordinatorStatistics:
@@ -387,7 +397,7 @@ class Coordinator:
 
 
 def _hand_over(controller_queue: ControllerQueue, request: Request) -> Added:
-    """Add a request other than a plain resync to its queue, and count it."""
+    """Add a reconcile request to a controller's queue, and update the queue's metrics. Periodic resyncs bypass this."""
     waiting, stats = controller_queue.queue.get(request.key), controller_queue.stats
     added = controller_queue.queue.add(request)
     if added is Added.REFUSED:

@@ -1,8 +1,9 @@
 """
-Buffer entries, cancellations and finished runs, and send them to the shared queue in batches.
+Buffer the updates that a process sends to the shared work queue, and send them in batches.
 
-The next batch accumulates while one is in flight, so single items are not delayed and many are cheap. During an outage,
-everything stays buffered, and entries for the same object are merged.
+The updates are new queue entries, cancellations and reports of finished reconciles. The next batch accumulates while
+one is in flight, so a single update is not delayed and many are cheap. During an outage, everything stays buffered, and
+entries for the same object are merged.
 """
 
 from __future__ import annotations
@@ -18,13 +19,13 @@ from opkit._workqueue.queue import Added
 _BATCH = 500
 
 
-# Minimum seconds between calls, so that batches form under load. Finished runs can wait longer, because they only block
-# the next run of the same object.
+# Minimum seconds between calls, so that batches form under load. Finished reconciles can wait longer, because they only
+# block the next reconcile of the same object.
 _PUTS, _ENDS = 0.01, 0.02
 
 
 class _Pace:
-    """Enforce a minimum interval between calls, without delaying the first."""
+    """Rate-limit the calls to the shared queue to one per `pause` seconds. The first call is not delayed."""
 
     def __init__(self, clock: Clock, pause: float) -> None:
         self._clock = clock
@@ -41,7 +42,7 @@ class Outbox:
     """Buffer the entries and cancellations that a process sends to a shared queue. Times are on the loop's clock."""
 
     def __init__(self, backlog: Backlog, clock: Clock, limit: int) -> None:
-        """Create the outbox. It keeps at most `limit` entries while the backend is unavailable."""
+        """Create the send buffer. It keeps at most `limit` entries while the shared queue is unavailable."""
         self._backlog = backlog
         self._clock = clock
         self._limit = limit
@@ -50,22 +51,31 @@ class Outbox:
         self._cancelled: dict[Place, None] = {}
         self._news = asyncio.Event()
         self._next: asyncio.Future[None] | None = None
-        """A future for the delivery of the buffered items, if a caller waits for it."""
+        """
+        A future that completes when the shared queue has stored the buffered updates; `None` if no caller waits for
+        that.
+        """
         self._current: asyncio.Future[None] | None = None
-        """A future for the delivery of the batch in flight."""
+        """A future that completes when the shared queue has stored the batch that is being sent."""
         self.is_unavailable = True
         self.has_refused = False
-        """Whether an entry was rejected, so that all cached objects must be queued again."""
+        """
+        Whether the buffer overflowed during an outage and dropped an entry, so that all cached objects must be queued
+        again.
+        """
 
     def __len__(self) -> int:
         return len(self._entries)
 
     def get(self, place: Place) -> Entry | None:
-        """Return the unsent entry for an object and controller, if any."""
+        """Return the buffered entry for an object and controller that was not yet sent to the shared queue, if any."""
         return self._entries.get(place)
 
     def put(self, entry: Entry) -> Added:
-        """Buffer an entry, or merge it into the unsent entry for the same object and controller."""
+        """
+        Buffer an entry for sending to the shared queue, merging it into any unsent one for the same object and
+        controller.
+        """
         waiting = self._entries.get(entry.place)
         if waiting is not None:
             before = waiting.request.due
@@ -79,14 +89,19 @@ class Outbox:
         return Added.SCHEDULED
 
     def cancel(self, place: Place, *, everywhere: bool = True) -> Entry | None:
-        """Remove and return an object's unsent entry. With `everywhere`, also remove its entry from the backend."""
+        """
+        Remove and return an object's unsent queue entry. With `everywhere`, also remove its entry from the shared
+        queue.
+        """
         if everywhere:
             self._cancelled[place] = None
             self._news.set()
         return self._entries.pop(place, None)
 
     async def stored(self) -> None:
-        """Wait until the backend has stored the buffered items. Raises `BacklogUnavailable` if it is unreachable."""
+        """
+        Wait until the shared queue has stored all buffered updates. Raises `BacklogUnavailable` if it is unreachable.
+        """
         if self._entries or self._cancelled:
             self._next = self._next or asyncio.get_running_loop().create_future()
             await asyncio.shield(self._next)
@@ -94,7 +109,11 @@ class Outbox:
             await asyncio.shield(self._current)
 
     async def send(self) -> None:
-        """Wait for items and send them. Raises `BacklogUnavailable`, in which case they stay buffered."""
+        """
+        Wait until queue entries or cancellations are buffered, and send them to the shared queue.
+
+        Raises `BacklogUnavailable`, in which case they stay buffered.
+        """
         await self._news.wait()
         await self._pace.keep()
         self._news.clear()
@@ -132,7 +151,7 @@ class Outbox:
                 self._take_back(left)
 
     def _take_back(self, entries: list[Entry]) -> None:
-        """Return unsent entries to the buffer, ahead of those that arrived in the meantime."""
+        """Put the queue entries of a failed send back into the buffer, ahead of those that arrived in the meantime."""
         later, self._entries = self._entries, {entry.place: entry for entry in entries}
         for entry in later.values():
             waiting = self._entries.get(entry.place)
@@ -140,13 +159,12 @@ class Outbox:
 
 
 class Ends:
-    """
-    Buffer finished runs, and report them to the shared queue in batches, which frees their objects for other workers.
-    """
+    """Report finished reconciles to the shared queue in batches, which frees their objects for other workers."""
 
     def __init__(self, backlog: Backlog, clock: Clock, on_lost: Callable[[End], None]) -> None:
         """
-        Create the buffer. `on_lost` receives each run that ended after the worker's claim on its entry had expired.
+        Create the buffer of finished reconciles. `on_lost` receives each one whose claim on its queue entry had
+        expired.
         """
         self._backlog = backlog
         self._clock = clock
@@ -162,11 +180,15 @@ class Ends:
         self._empty.clear()
 
     async def sent(self) -> None:
-        """Wait until the backend has received all finished runs."""
+        """Wait until all finished reconciles have been reported to the shared queue."""
         await self._empty.wait()
 
     async def send(self) -> None:
-        """Wait for finished runs and send a batch. Raises `BacklogUnavailable`, in which case they stay buffered."""
+        """
+        Wait until a reconcile has finished, and report a batch of finished reconciles to the shared queue.
+
+        Raises `BacklogUnavailable`, in which case the batch stays buffered.
+        """
         await self._news.wait()
         await self._pace.keep()
         ends, now = self._ends[:_BATCH], self._clock.now()

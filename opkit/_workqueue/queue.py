@@ -1,4 +1,6 @@
-"""Define the `Queue` protocol and its in-memory implementation, which order requests by due time, one per key."""
+"""
+Define the `Queue` protocol and its in-memory implementation, which keep one reconcile request per object, by due time.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ from opkit._workqueue.requests import Request, merge
 
 class Added(enum.StrEnum):
     """
-    Enumerate the results of adding a request to a queue.
+    Enumerate the results of adding a reconcile request to a work queue.
 
     ```python
     from opkit.queue import Added
@@ -27,22 +29,22 @@ class Added(enum.StrEnum):
     """
 
     SCHEDULED = "scheduled"
-    """The request was queued."""
+    """The reconcile request was queued, and its object had no other request waiting."""
 
     MERGED_EARLIER = "merged-earlier"
-    """The request was merged into a queued one, which is now due earlier."""
+    """The reconcile request was merged into the object's queued request, which is now due earlier."""
 
     MERGED = "merged"
-    """The request was merged into a queued one, which is not due any earlier."""
+    """The reconcile request was merged into the object's queued request, which is not due any earlier as a result."""
 
     REFUSED = "refused"
-    """The request was rejected, because the operator is stopping or is not the leader."""
+    """The reconcile request was rejected, because the operator is stopping or is not the leader."""
 
 
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class QueueStatistics:
     """
-    Report a queue's current sizes.
+    Report how many reconcile requests a work queue has, and how many of its keys are blocked.
 
     ```python
     from opkit.queue import InMemoryQueue
@@ -53,18 +55,19 @@ class QueueStatistics:
 
     waiting: int
     held: int
-    """The number of keys that `hold` has blocked, such as those being reconciled."""
+    """The number of keys (object UIDs) that `Queue.hold` has blocked, such as those of objects being reconciled."""
     closed: bool
     stale: int
-    """The number of obsolete internal entries that have not been removed yet."""
+    """The number of heap entries that rescheduled or cancelled requests have left behind, and that await removal."""
 
 
 class Queue(Protocol):
     """
-    Queue the requests of a controller. An operator with one controller can set its own as `settings.queue.strategy`.
+    Queue a controller's reconcile requests. An operator with one controller can supply its own implementation as
+    `settings.queue.strategy`.
 
-    opkit calls `add` any number of times, and `take` to get the next due request. It holds the request's key during the
-    run, and releases it afterwards.
+    opkit calls `add` any number of times, and `take` to get the next due request. It calls `hold` on the request's key
+    (the object's UID) during the reconcile, and `release` afterwards.
 
     An implementation must keep at most one request per key, merging them with `opkit.queue.merge`. It must never return
     a held key from `take`. An accepted request that is not cancelled or cleared must be taken exactly once after its
@@ -87,43 +90,49 @@ class Queue(Protocol):
     """
 
     def add(self, request: Request) -> Added:
-        """Add a request, or merge it into the queued request with the same key."""
+        """Add a reconcile request, or merge it into the queued request with the same key (object UID)."""
 
     def take(self, now: float) -> Request | None:
-        """Remove and return the request that has been due the longest, or `None`. Skip keys that `hold` has blocked."""
+        """
+        Remove and return the reconcile request that has been due the longest, or `None`. Skip keys blocked by `hold`.
+        """
 
     def next_due(self) -> float | None:
-        """Return the earliest due time of the requests whose keys `hold` has not blocked, or `None`."""
+        """
+        Return the time when the next reconcile request is due, or `None` if there is none. Skip keys blocked by `hold`.
+        """
 
     def hold(self, key: str) -> None:
-        """Block a key, for example while its object is being reconciled: `take` skips it until `release` is called."""
+        """
+        Block a key (object UID), for example while its object is being reconciled. `take` skips it until `release`.
+        """
 
     def release(self, key: str) -> None:
-        """Unblock a key after `hold`, so that its request can be taken again."""
+        """Unblock a key (object UID) that `hold` has blocked, so that `take` can return its reconcile request again."""
 
     def get(self, key: str) -> Request | None:
-        """Return the queued request with this key, even if `hold` has blocked the key."""
+        """Return the queued reconcile request with this key (object UID), even if `hold` has blocked the key."""
 
     def cancel(self, key: str) -> Request | None:
-        """Remove and return the queued request with this key."""
+        """Remove and return the queued reconcile request with this key (object UID), if any."""
 
     def waiting(self) -> Iterator[Request]:
-        """Return all queued requests in any order, including those whose keys `hold` has blocked."""
+        """Return all queued reconcile requests in any order, including those whose keys `hold` has blocked."""
 
     def clear(self) -> None:
-        """Remove all queued requests. Keys that `hold` has blocked stay blocked."""
+        """Remove all queued reconcile requests. Keys that `hold` has blocked stay blocked."""
 
     def close(self) -> None:
-        """Reject further additions. Queued requests stay."""
+        """Make the queue reject new reconcile requests. Those that are already queued stay."""
 
     def open(self) -> None:
-        """Accept additions again."""
+        """Make the queue accept new reconcile requests again after `close`."""
 
     def bind(self, wake: Callable[[], None]) -> None:
-        """Store a callback to call when a request becomes available by other means than `add`."""
+        """Store the callback `wake`. Call it when the queue gets a reconcile request from elsewhere than `add`."""
 
     def __len__(self) -> int:
-        """Return the number of queued requests, including those whose keys `hold` has blocked."""
+        """Return the number of queued reconcile requests, including those whose keys `hold` has blocked."""
 
 
 _Entry = tuple[float, int, Request]
@@ -135,7 +144,7 @@ _SMALL = 64
 
 class InMemoryQueue:
     """
-    Keep requests in memory, ordered by due time. This is the default queue.
+    Keep reconcile requests in memory, ordered by due time. This is the default queue.
 
     New entries go into a heap. Once the heap outgrows the sorted list beside it, both are merged into that list, from
     which `take` costs the same at any size. A rescheduled or cancelled request leaves a stale entry, and stale entries
@@ -152,7 +161,7 @@ class InMemoryQueue:
     """
 
     def __init__(self, *, keeps_bodies: bool = True) -> None:
-        """Create an empty queue. Unless it `keeps_bodies`, it drops the bodies of requests to save memory."""
+        """Create an empty queue. With `keeps_bodies=False`, it drops the object body of each request to save memory."""
         self._keeps_bodies = keeps_bodies
         self._requests: dict[str, Request] = {}
         self._heap: list[_Entry] = []
@@ -179,7 +188,7 @@ class InMemoryQueue:
         return Added.MERGED_EARLIER if earlier else Added.MERGED
 
     def _enter(self, request: Request) -> None:
-        """Add a request to the heap, unless `hold` has blocked its key; `release` then adds it later."""
+        """Push a reconcile request onto the heap. If its key is blocked, do nothing: `release` pushes it later."""
         if request.key in self._held:
             return
         entry = request.entry = (request.due, next(self._sequence), request)
@@ -189,7 +198,8 @@ class InMemoryQueue:
 
     def _sort(self) -> None:
         """
-        Merge the heap into the sorted list, and drop stale entries.
+        Merge the heap into the sorted list, and drop the stale entries that rescheduled or cancelled requests left
+        behind.
 
         This happens only when the heap outgrows the list or most entries are stale, so the cost per request stays low.
         """
@@ -218,7 +228,10 @@ class InMemoryQueue:
         return entry[0]
 
     def _head(self) -> _Entry | None:
-        """Return the earliest entry that is not stale."""
+        """
+        Return the entry of the reconcile request that is due first, skipping those of rescheduled or cancelled
+        requests.
+        """
         if len(self._heap) > len(self._sorted) + _SMALL:
             self._sort()
         heap, line = self._heap, self._sorted
@@ -253,7 +266,9 @@ class InMemoryQueue:
         return iter(list(self._requests.values()))
 
     def due(self, now: float) -> list[Request]:
-        """Return the requests that could be taken now, in any order. The cost depends only on their number."""
+        """
+        Return the reconcile requests that are due and not blocked, in any order, without scanning the whole queue.
+        """
         found = []
         for entry in reversed(self._sorted):
             if entry[0] > now:
@@ -281,7 +296,10 @@ class InMemoryQueue:
         self._closed = False
 
     def bind(self, wake: Callable[[], None]) -> None:
-        """Do nothing, because requests become available only through `add` and the passage of time."""
+        """
+        Ignore the wake-up callback. This queue gets reconcile requests only through `add`, so it never needs to call
+        it.
+        """
 
     def __len__(self) -> int:
         return len(self._requests)

@@ -1,8 +1,8 @@
 """
-Connect one process to a shared queue: send its entries, claim entries to run, and extend those claims.
+Connect one process to the shared work queue: add entries, claim entries to reconcile, and extend those claims.
 
-A claim reserves an object for one worker until it expires. If claims can't be extended in time, writes are rejected and
-runs are cancelled before another worker can take over.
+A claim reserves an object for one worker until it expires. If claims can't be extended in time, API writes are rejected
+and reconciles are cancelled before another worker can take over.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from opkit.errors import BacklogError, BacklogUnavailable
 
 logger = logging.getLogger("opkit.backlog")
 
-# Fractions of the claim duration: when unextended runs are cancelled, and when they must have ended.
+# Fractions of the claim duration: when unextended reconciles are cancelled, and when they must have ended.
 _SURE, _LAST = 0.8, 0.95
 
-# Seconds for cancelled runs to end.
+# Seconds for cancelled reconciles to end.
 _MOMENT = 1.0
 
 # Seconds between maintenance rounds, which extend claims and check the backend.
@@ -42,31 +42,39 @@ _WARNING_INTERVAL = 60.0
 T = TypeVar("T")
 
 Step = Callable[[], Awaitable[None]]
-"""One iteration of a background loop. It may raise `BacklogError`."""
+"""A function that performs one iteration of a background loop of the queue client. It may raise `BacklogError`."""
 
 # Seconds between retries during an outage, and for the final flush at shutdown.
 _PAUSE, _FLUSH_TIMEOUT = 0.5, 5.0
 
 
 class QueueClientListener(Protocol):
-    """Define how the queue client controls the operator."""
+    """
+    Define the callbacks with which the shared queue's client pauses, cancels and requeues the operator's reconciles.
+    """
 
     def requeue_all(self) -> None:
-        """Queue every cached object again, because entries may have been lost."""
+        """Queue a reconcile of every cached object, because the shared queue may have lost entries."""
 
     def pause(self) -> None:
         """
-        Cancel the active runs and start no new ones, because this worker's claims on their entries are about to expire.
+        Cancel the active reconciles and start no new ones, because this worker's shared-queue claims are about to
+        expire.
         """
 
     def unpause(self) -> None:
-        """Resume after `pause`."""
+        """Start reconciling again after `pause`, because the shared queue has extended this worker's claims."""
 
     def handle_stuck_runs(self) -> None:
-        """Handle runs that are still active just before another worker may take over their objects."""
+        """
+        Log, or end the process, if cancelled reconciles are still active when another worker may take over their
+        objects.
+        """
 
     def cancel(self, resource: str, uid: str) -> None:
-        """Cancel an object's run, because this worker's claim on it was lost and another worker may be running it."""
+        """
+        Cancel an object's reconcile, because this worker lost its shared-queue claim and another may have taken over.
+        """
 
 
 class QueueClient:
@@ -87,10 +95,11 @@ class QueueClient:
         watches: bool = True,
     ) -> None:
         """
-        Create the client. `hold` is the seconds for which a claim reserves an entry for this worker.
+        Create the client. `hold` is the seconds for which a claim reserves a shared-queue entry for this worker.
 
         `limit` is the number of entries to buffer during an outage. `delay` returns the backoff in seconds for a number
-        of failures. With `watches`, this process puts objects into the queue, and counts its entries for metrics.
+        of failures. `watches` means that this process watches the cluster, so it fills the queue and reports its size
+        as metrics.
         """
         self._backlog = backlog
         self._clock = clock
@@ -119,7 +128,11 @@ class QueueClient:
         self._failed_senders: set[Step] = set()
 
     async def run(self) -> None:
-        """Connect and run the background loops until cancelled. Raises `BacklogError` if the configuration is wrong."""
+        """
+        Connect to the shared queue, and keep sending updates and extending claims until cancelled.
+
+        Raises `BacklogError` if the configuration is wrong.
+        """
         await self._when_available(self._backlog.open)
         self._identity = await self._when_available(self._backlog.identity)
         self._answered()
@@ -136,7 +149,9 @@ class QueueClient:
 
     async def _send(self, sender: Step) -> None:
         """
-        Send one batch to the backend, and record a failure, so that successful reads alone don't count as recovery.
+        Call `sender` to send one batch of updates to the shared queue, and remember whether it failed.
+
+        An outage counts as over only when each failed sender has succeeded again, and not as soon as reads work.
         """
         try:
             await sender()
@@ -149,9 +164,9 @@ class QueueClient:
 
     def serve(self, fill: Step) -> None:
         """
-        Start a task that calls `fill`, a controller queue's prefetch function, repeatedly until `leave` is called.
+        Start a task that calls `fill` in a loop, to prefetch a controller's work from the shared queue, until shutdown.
         """
-        self._takers.add(self._loop.create_task(self._repeat(fill), name="taking from the shared queue"))
+        self._takers.add(self._loop.create_task(self._repeat(fill), name="prefetching from the shared queue"))
 
     def begin(self) -> None:
         """Allow taking entries from the shared queue, because the caches are synced."""
@@ -162,7 +177,10 @@ class QueueClient:
         self._leaving.set()
 
     async def finish(self) -> None:
-        """Flush the buffers within a time limit, and disconnect. Call this after all runs have ended."""
+        """
+        Send the buffered updates to the shared queue within a time limit, and disconnect. All reconciles must have
+        ended.
+        """
         self.leave()
         if self._opened.is_set():
             with contextlib.suppress(TimeoutError):
@@ -188,7 +206,10 @@ class QueueClient:
                 await self._clock.sleep(_PAUSE)
 
     async def _repeat(self, step: Step) -> None:
-        """Repeat a step forever, retrying after errors."""
+        """
+        Call `step` in a loop once the shared queue is connected, and retry after errors. Prefetch loops end at
+        shutdown.
+        """
         await self._opened.wait()
         while not (self._leaving.is_set() and asyncio.current_task() in self._takers):
             try:
@@ -200,7 +221,10 @@ class QueueClient:
 
     async def _fail(self, error: BacklogError, unknown: Exception | None = None) -> None:
         """
-        Log an outage once, and at most once a minute if it flaps. An `unknown` error is logged with its traceback.
+        Mark the shared queue as unavailable, log a warning, and sleep before the next attempt.
+
+        Each outage is logged once, and repeated outages at most once a minute. `unknown` is an unexpected exception
+        whose traceback is added to the warning.
         """
         now, cause = self._clock.now(), isinstance(error, WritesRejectedError)
         if not self._logged & {cause, True} and now >= self._next_warning[cause]:
@@ -219,7 +243,7 @@ class QueueClient:
             logger.info("The shared queue has recovered.")
 
     async def take(self, resource: str, controller: str, limit: int) -> Taken:
-        """Claim due entries for this worker, after waiting until it may start runs. Raises `BacklogError`."""
+        """Wait until this worker may reconcile, then claim due entries from the shared queue. Raises `BacklogError`."""
         if not await self._may_take():
             return Taken(())
         sent, started = self._lead.now(), self._clock.now()
@@ -239,7 +263,7 @@ class QueueClient:
         return taken
 
     async def _may_take(self) -> bool:
-        """Wait until this process may start runs. Return `False` if it is shutting down."""
+        """Wait until the caches are synced and this process may reconcile. Return `False` if it is shutting down."""
         if self._begun.is_set() and self._lead.is_held:
             return not self._leaving.is_set()
         await self._or_leave(self._begun.wait())
@@ -248,7 +272,10 @@ class QueueClient:
         return not self._leaving.is_set()
 
     async def news(self, resource: str, controller: str, taken: Taken) -> None:
-        """Wait until there may be new work after the last `take`. Raises `BacklogError`."""
+        """
+        Wait until a controller's shared queue may have new work. `taken` is the last fetch's result. Raises
+        `BacklogError`.
+        """
         timeout = (
             _MAINTENANCE_INTERVAL if taken.next_in is None else min(max(0.0, taken.next_in), _MAINTENANCE_INTERVAL)
         )
@@ -275,14 +302,20 @@ class QueueClient:
         return self._holds.get((hold.entry.resource, hold.entry.request.key)) is hold
 
     def end(self, hold: Hold, again: Entry | None) -> None:
-        """Release the claim on an entry whose run has ended or never started, and queue the follow-up entry `again`."""
+        """
+        Release this worker's claim on a shared-queue entry whose reconcile has ended or never started.
+
+        `again` is the object's next entry to queue, such as a retry.
+        """
         if self.has(hold):
             del self._holds[hold.entry.resource, hold.entry.request.key]
         self._ends.add(End(hold, again))
 
     def _ended_late(self, end: End) -> None:
         """
-        Queue a run's follow-up entry through the outbox, because the claim had expired and the backend ignored it.
+        Queue an object's next entry (such as a retry) separately, after a reconcile that outlasted its claim.
+
+        The shared queue ignores the result of such a reconcile, including that entry.
         """
         if end.again is not None:
             self.outbox.put(end.again)
@@ -311,7 +344,9 @@ class QueueClient:
             self._identity = identity
 
     async def _count(self) -> None:
-        """Count the entries for metrics, then sleep. The sleep is longer if counting was slow."""
+        """
+        Count the shared queue's entries for metrics, then sleep until the next count: longer, if this one was slow.
+        """
         begun = self._clock.now()
         with contextlib.suppress(BacklogUnavailable):  # the other loops log the outage
             counts = await self._backlog.counts()
@@ -331,7 +366,10 @@ class QueueClient:
 
     def _sure_since(self, sent: float) -> None:
         """
-        Restart the expiry timers of this worker's claims from `sent`, the send time of the request that confirmed them.
+        Restart the expiry timer of this worker's shared-queue claims, because the queue has just granted or extended
+        them.
+
+        The timer counts from `sent`, the time when this worker sent that call.
         """
         self._forget_timer()
         if self._holds:
@@ -352,15 +390,17 @@ class QueueClient:
 
     def _doubt(self, last: float) -> None:
         """
-        Cancel the active runs, because their queue entries could not be kept reserved. `last` is their deadline to
-        stop.
+        Cancel the active reconciles, because this worker could not extend its shared-queue claims and they will soon
+        expire.
+
+        `last` is the time by which the reconciles must have ended.
         """
         if self._holds:
-            # A process that was suspended is late, but its runs still need a moment to end.
+            # A process that was suspended is late, but its reconciles still need a moment to end.
             self._timer = self._clock.call_at(max(last, self._clock.now() + _MOMENT), self._call_last)
             self._is_paused = True
             logger.warning(
-                "Failed to extend this worker's claims on shared queue entries; cancelling the active runs "
+                "Failed to extend this worker's claims on shared queue entries; cancelling the active reconciles "
                 "before another worker takes them over."
             )
             self._listener.pause()
@@ -377,7 +417,7 @@ class QueueClient:
         where = f"{entry.namespace}/{entry.name}" if entry.namespace else entry.name
         if entry.returns < MAX_EXPIRIES:
             logger.info(
-                "A worker's claim on %s %s expired before its run ended; requeued the object for another worker.",
+                "A worker's claim on %s %s expired before its reconcile ended; requeued the object for another worker.",
                 entry.resource,
                 where,
             )

@@ -1,4 +1,4 @@
-"""Define the `Request` for an object's next run, and the rule for merging two requests."""
+"""Define `Request`, a queued request to reconcile an object, and the rule for merging two requests for one object."""
 
 from __future__ import annotations
 
@@ -8,10 +8,17 @@ from opkit._core.api.body import Raw
 from opkit._core.reconcile.triggers import Trigger
 
 CHANGES = frozenset({Trigger.ADDED, Trigger.MODIFIED, Trigger.SECONDARY, Trigger.POLL, Trigger.FINALIZER})
-"""The triggers from external events. They can cut a backoff short once; explicit requests always can."""
+"""
+The reconcile triggers that come from external events.
+
+Such an event can cut a retry backoff short only once, whereas a manual trigger or a requeue always can.
+"""
 
 RESYNC_ONLY = frozenset({Trigger.RESYNC})
-"""The triggers of a plain resync. Nearly every object has one queued, so they all share this set."""
+"""
+The trigger set of a periodic resync. Nearly every object has a resync queued, so all share this instance to save
+memory.
+"""
 
 _RETRY = Trigger.RETRY
 
@@ -19,7 +26,7 @@ _RETRY = Trigger.RETRY
 @dataclasses.dataclass(eq=False, slots=True)
 class Request:
     """
-    Request a run of one object. At most one request is queued per object and controller.
+    Request a reconcile of one object. At most one request is queued per object and controller.
 
     Times are in seconds on the monotonic clock.
 
@@ -31,47 +38,62 @@ class Request:
     """
 
     key: str
-    """The object's UID."""
+    """The UID of the object to reconcile, which is the request's key in the work queue."""
     due: float
     triggers: frozenset[Trigger]
     attempt: int = 1
     generation: int | None = None
-    """The newest `metadata.generation` behind this request; `None` for kinds without one."""
+    """
+    The object's newest `metadata.generation` that this reconcile request was made for; `None` for kinds without one.
+    """
     body: Raw | None = None
-    """The newest body at the time of the request. Runs read the cache instead, but a durable queue may need it."""
+    """
+    The object's body when the reconcile was requested. Handlers get the cached body, but a durable queue may need this.
+    """
     retry_due: float | None = None
-    """The due time of the retry that an event brought forward. If the early run fails, that retry is restored."""
+    """
+    The original due time of a retry that an event has brought forward. If the early reconcile fails, this time is
+    restored.
+    """
     overtaken: bool = False
-    """Whether an event has already cut this backoff short. Further events wait for the retry."""
+    """
+    Whether an event has already cut the object's retry backoff short. Further events then wait for the scheduled retry.
+    """
     conflicts: int = 0
-    """The number of consecutive runs that failed with HTTP 409."""
+    """The number of consecutive reconciles of the object that failed with HTTP 409 (Conflict)."""
     afresh: bool = False
-    """Whether to ignore any backoff regardless of the generation, as at the start of a deletion."""
+    """
+    Whether this request resets the object's retry backoff even without a new generation, as the start of a deletion
+    does.
+    """
     listed: bool = False
-    """Whether a list or a resync, not a change, caused the request. Such requests come last in a shared queue."""
+    """
+    Whether the object was queued by a list or a resync, and not by a change. This lowers its priority in a shared
+    queue.
+    """
     entry: object = None
-    """A field for the queue's own bookkeeping."""
+    """A slot for the queue implementation's own use. `InMemoryQueue` keeps the request's heap entry here."""
     started: float = 0.0
-    """The time when the request's run started."""
+    """The monotonic time, in seconds, when the requested reconcile started."""
 
     @property
     def in_backoff(self) -> bool:
-        """Return whether the request is a retry after a failed run."""
+        """Return whether this request is the retry of a failed reconcile."""
         return Trigger.RETRY in self.triggers
 
     @property
     def is_change(self) -> bool:
-        """Return whether all of the request's triggers are external events, such as a watch event or a poll."""
+        """Return whether only external events, such as a watch event or a poll, triggered this reconcile request."""
         return CHANGES.issuperset(self.triggers)
 
 
 def merge(waiting: Request, arriving: Request) -> bool:
     """
-    Merge an arriving request into the queued one with the same key. Return whether that is now due earlier.
+    Merge a new reconcile request into the one already queued for its object. Return whether that is now due earlier.
 
-    The result has the earlier due time, the union of the triggers and the newest body. It keeps the attempt, unless a
-    change with a new generation resets it to 1 (guarantee 4.2). During a backoff, one change without a new generation
-    may run the object early; the attempt and the time of the retry are kept (guarantee 6.4).
+    The result has the earlier due time, the union of the triggers and the newest body. It keeps the attempt number,
+    unless a change with a new generation resets it to 1. During a backoff, one change without a new generation may
+    cause an early reconcile; the attempt number and the time of the retry are kept.
 
     ```python
     from opkit.queue import Request, merge
@@ -98,8 +120,8 @@ def merge(waiting: Request, arriving: Request) -> bool:
     else:
         waiting.due = min(waiting.due, arriving.due)
         waiting.attempt = max(waiting.attempt, arriving.attempt)
-    # A change is always newer than the state that a finished run saw. Don't compare the numbers, because generations
-    # can decrease after an etcd restore (guarantee 4.3).
+    # A change is always newer than the state that a finished reconcile saw. Don't compare the numbers, because
+    # generations can decrease after an etcd restore.
     generation = arriving.generation
     if generation not in (None, waiting.generation) and (
         waiting.generation is None or not arriving.triggers.isdisjoint(CHANGES)
@@ -118,7 +140,9 @@ def merge(waiting: Request, arriving: Request) -> bool:
 
 
 def _starts_afresh(one: Request, other: Request) -> bool:
-    """Return whether either request brings a new generation or a deletion, which resets the other's retry backoff."""
+    """
+    Return whether one reconcile request is for a new generation or a deletion, and so resets the other's retry backoff.
+    """
     return _is_news(one, other) or _is_news(other, one)
 
 
@@ -132,9 +156,10 @@ def _is_news(change: Request, failed: Request) -> bool:
 
 def _revives(one: Request, other: Request) -> bool:
     """
-    Return whether one request is the resync of an object that ran out of retries, and the other resets its attempts.
+    Return whether merging two reconcile requests resets the attempt count of an object that ran out of retries.
 
-    A manual trigger resets the attempts, and so does any change of a kind without generations.
+    That is the case if one is the object's resync, and the other is a manual trigger, or a change of a kind that has no
+    generations.
     """
     for given_up, arriving in ((one, other), (other, one)):
         if given_up.triggers == RESYNC_ONLY:
@@ -143,7 +168,11 @@ def _revives(one: Request, other: Request) -> bool:
 
 
 def _overtake(waiting: Request, arriving: Request) -> None:
-    """Merge a request in backoff with one that is not, in either order of arrival."""
+    """
+    Merge two reconcile requests into `waiting`, when exactly one of them is a retry that waits for its backoff.
+
+    An external event may bring the retry forward once. A manual trigger or a requeue always does.
+    """
     backoff, other = (waiting, arriving) if waiting.in_backoff else (arriving, waiting)
     retry_due = backoff.retry_due if backoff.retry_due is not None else backoff.due
     explicit = not other.is_change

@@ -1,8 +1,8 @@
 """
-Implement a controller's queue on top of a shared queue.
+Implement a controller's work queue on top of the queue that several processes share, in PostgreSQL or Redis.
 
-Added requests are sent to the backend. Taken requests come from a small prefetch buffer, which is sized to last a few
-round trips; a larger one would starve other workers.
+`add` sends a reconcile request to the database. `take` returns one from a small prefetch buffer, which is sized to last
+a few round trips; a larger buffer would starve other workers.
 """
 
 from __future__ import annotations
@@ -29,20 +29,30 @@ _STALE = 0.5
 
 class SharedQueue:
     """
-    Implement `opkit.queue.Queue` on a shared queue. Lookups see only the entries buffered or running in this process.
+    Implement `opkit.queue.Queue` on the queue that several processes share.
+
+    Lookups see only the reconcile requests that this process has buffered or is working on.
     """
 
     def __init__(self, queue_client: QueueClient, clock: Clock, resource: str, controller: str, *, takes: bool) -> None:
-        """Create the queue. Unless it `takes`, this process only adds requests and never runs them."""
+        """
+        Create the queue. With `takes=False`, this process only adds reconcile requests and leaves them to other
+        workers.
+        """
         self._queue_client = queue_client
         self._clock = clock
         self._resource = resource
         self._controller = controller
         self._prefetched: dict[str, tuple[Hold, Entry]] = {}
-        """The prefetched entries by UID, with times on the event loop's clock."""
+        """
+        The shared-queue entries that this worker has claimed but not started, by UID. Times are on the event loop's
+        clock.
+        """
         self._running: dict[str, Hold] = {}
         self._again: dict[str, Request] = {}
-        """The follow-up requests of active runs, which are sent to the backend when the run ends."""
+        """
+        By UID: the next request (such as a retry) of each object being reconciled, sent to the shared queue afterwards.
+        """
         self._held: set[str] = set()
         self._wanted = asyncio.Event()
         self._ahead = 1
@@ -89,7 +99,8 @@ class SharedQueue:
 
     def _next_free(self) -> str | None:
         """
-        Return the first prefetched UID that `hold` has not blocked. Drop the entries that this worker no longer owns.
+        Return the UID of the first prefetched object that is not locked. Drop the entries whose claims this worker has
+        lost.
         """
         while (uid := next((uid for uid in self._prefetched if uid not in self._held), None)) is not None:
             if self._queue_client.has(self._prefetched[uid][0]):
@@ -130,11 +141,17 @@ class SharedQueue:
         return Place(self._resource, self._controller, key)
 
     def waiting(self) -> Iterator[Request]:
-        """Return the requests buffered in this process. `opkit backlog` shows those in the backend."""
+        """
+        Return the reconcile requests that this process has buffered. `opkit backlog` shows the rest of the shared
+        queue.
+        """
         return iter([*self._again.values(), *(entry.request for _, entry in self._prefetched.values())])
 
     def clear(self) -> None:
-        """Return all prefetched entries and active runs to the backend, because leadership is lost."""
+        """
+        Hand the prefetched entries back to the shared queue, and requeue the active reconciles, because leadership is
+        lost.
+        """
         self._give_back()
         for key, hold in self._running.items():
             request = moved(hold.entry, self._clock.now()).request
@@ -157,7 +174,9 @@ class SharedQueue:
 
     def _want(self, now: float) -> None:
         """
-        Request a prefetch. Double the batch size if the last batch was used up quickly, and halve it if that was slow.
+        Ask the background task to prefetch more entries from the shared queue.
+
+        The batch size doubles if the last batch was used up quickly, and halves if that was slow.
         """
         if not self._wanted.is_set():
             took = now - self._filled
@@ -188,7 +207,7 @@ class SharedQueue:
         self._wake()
 
     def _give_back_since(self, filled: float) -> None:
-        """Release the prefetched entries that have not started, so that other workers can run them."""
+        """Hand the entries that were prefetched at time `filled`, and are still not started, back to other workers."""
         if self._prefetched and self._filled == filled:
             self._ahead = 1
             self._give_back()

@@ -1,1 +1,1 @@
-"""Store a shared queue in memory, PostgreSQL or Redis."""
+"""Store a work queue that several processes share, in memory (for tests), PostgreSQL or Redis."""

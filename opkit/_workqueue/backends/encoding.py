@@ -1,8 +1,9 @@
 """
-Encode shared queue entries for storage.
+Encode the entries of a shared work queue for storage in PostgreSQL or Redis.
 
-An entry is a JSON object with short keys, and its times are on the backend's clock. Unknown fields are ignored and
-missing ones have defaults, so that two versions of opkit can share a backend during an upgrade.
+An entry (one object's reconcile request) is a JSON object with short keys, and its times are on the database server's
+clock. Unknown fields are ignored and missing ones have defaults, so that two versions of opkit can share a queue during
+an upgrade.
 """
 
 from __future__ import annotations
@@ -26,13 +27,13 @@ def _triggers_to_text(triggers: frozenset[Trigger]) -> str:
 
 @functools.lru_cache(256)
 def _triggers_from_names(names: tuple[str, ...]) -> frozenset[Trigger]:
-    """Parse trigger names. An unknown name from a newer opkit counts as a manual trigger."""
+    """Convert stored names to `Trigger` values. An unknown name, written by a newer opkit, becomes `Trigger.MANUAL`."""
     return frozenset(_TRIGGERS.get(name, Trigger.MANUAL) for name in names)
 
 
 def to_text(entry: Entry, now: float) -> str:
-    """Encode an entry, except for its key and due time. `now` is the time on the backend's clock."""
-    # Formatted directly, because each run encodes two entries and a JSON encoder takes three times as long.
+    """Encode a shared-queue entry as JSON, without its UID and due time. `now` is on the database server's clock."""
+    # Formatted directly, because each reconcile encodes two entries and a JSON encoder takes three times as long.
     request = entry.request
     text = f'{{"n":{quoted(entry.name)},"t":{_triggers_to_text(request.triggers)}'
     if entry.namespace is not None:
@@ -57,7 +58,7 @@ def to_text(entry: Entry, now: float) -> str:
 
 
 def from_text(text: str, place: Place, due: float, now: float) -> Entry:
-    """Decode an entry. `due` and `now` are times on the backend's clock."""
+    """Decode a shared-queue entry from JSON. `due` and `now` are times on the database server's clock."""
     fields, _ = _read(text)
     get, retry_due = fields.get, fields.get("r")
     request = Request(

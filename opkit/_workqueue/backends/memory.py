@@ -1,7 +1,7 @@
 """
-Keep a shared queue in memory, for tests and as the simplest example of a backend.
+Keep a shared work queue in memory, for tests and as the simplest example of a `Backlog` implementation.
 
-Several clients in one event loop can share the data. It uses the loop's clock, so it works in virtual time.
+Several clients in one event loop can share the data. The queue uses the loop's clock, so it works in virtual time.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Data:
     tokens: Iterator[int] = dataclasses.field(default_factory=lambda: itertools.count(1))
     identity: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)
     news: dict[MemoryBacklog, defaultdict[tuple[str, str], asyncio.Event]] = dataclasses.field(default_factory=dict)
-    """Each client's wake-up events, by resource and controller."""
+    """The events that wake each waiting client when work arrives, by resource and controller."""
 
     def empty(self) -> None:
         """Drop all data, like a backend that restarts without persistence."""
@@ -49,7 +49,9 @@ class Data:
 
 
 class MemoryBacklog:
-    """Implement `Backlog` in memory. Pass another client's `data` to share its queue."""
+    """
+    Implement the shared work queue protocol, `Backlog`, in memory. Pass another instance's `data` to share its queue.
+    """
 
     def __init__(self, data: Data | None = None) -> None:
         self.data = data if data is not None else Data()
@@ -57,7 +59,7 @@ class MemoryBacklog:
         """Whether to simulate an outage for this client."""
 
     def _now(self) -> float:
-        """Return the backend's time. Raises `BacklogUnavailable` during a simulated outage."""
+        """Return the event loop's time. Raises `BacklogUnavailable` during a simulated outage."""
         if self.is_cut:
             raise BacklogUnavailable("the in-memory queue is unavailable")
         return asyncio.get_running_loop().time()
@@ -79,7 +81,7 @@ class MemoryBacklog:
             self._put(entry, now)
 
     def _put(self, entry: Entry, now: float) -> None:
-        """Store an entry, merging it with the queued one if there is one."""
+        """Add an entry to the queue, merging it with any queued entry for the same object and controller."""
         arriving = moved(entry, now)
         waiting = self.data.waiting.get(entry.place)
         self.data.waiting[entry.place] = arriving if waiting is None else merge_entries(waiting, arriving)

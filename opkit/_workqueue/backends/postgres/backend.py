@@ -1,8 +1,8 @@
 """
-Implement `Backlog` on PostgreSQL.
+Implement the shared work queue protocol, `Backlog`, on PostgreSQL.
 
-Entries are merged in Python, with optimistic concurrency: a statement writes a merged entry only if the row is
-unchanged, and otherwise returns the current row.
+Two queue entries for the same object are merged in Python, with optimistic concurrency: a statement writes the merged
+entry only if the row is unchanged, and otherwise returns the current row.
 """
 
 from __future__ import annotations
@@ -27,11 +27,13 @@ T = TypeVar("T")
 _encode = json.JSONEncoder(separators=(",", ":")).encode
 
 BATCH = 1000
-"""The maximum number of entries per statement. Larger batches would block other clients."""
+"""The maximum number of queue entries per SQL statement. Larger batches would block other clients."""
 
 
 _Key = tuple[str, int]
-"""An object's UID, and the token of the worker's claim on it, or 0 if there is no claim."""
+"""
+The key of a queue write: an object's UID, and the fencing token of the worker that has claimed the object (0 if none).
+"""
 
 
 class _Draft(NamedTuple):
@@ -39,16 +41,16 @@ class _Draft(NamedTuple):
 
     entry: Entry | None
     version: str | None = None
-    """The version of the row that the entry was merged with."""
+    """The version (ctid and xmin) of the stored row that `entry` was merged with, or `None` to insert a new row."""
 
 
 class PostgresBacklog:
     """
-    Access the shared queue in the schema `name`. Raises `BacklogError` if the driver is not installed.
+    Store a shared work queue in the PostgreSQL schema `name`. Raises `BacklogError` if asyncpg is not installed.
 
     The role needs permission to create that schema, or all privileges on it if it exists. PgBouncer's transaction mode
-    is unsupported, because LISTEN and settings need a session. With asynchronous replication, a failover can lose
-    claims, and the same object can then run on two workers.
+    is unsupported, because LISTEN and settings need a session. With asynchronous replication, a failover can lose the
+    record of which worker has claimed an object, and two workers can then reconcile that object at once.
     """
 
     def __init__(self, url: str, *, name: str = "opkit") -> None:
@@ -97,7 +99,8 @@ class PostgresBacklog:
 
     def _hear(self, message: str | None) -> None:
         """
-        Wake the controllers that a NOTIFY message concerns. A `message` of `None` means that some may have been missed.
+        Wake the controllers that a NOTIFY message has work for. `None` means that messages may have been missed: wake
+        all.
         """
         try:
             resource, controller, due, is_over = json.loads(message or "")
@@ -121,9 +124,9 @@ class PostgresBacklog:
 
     async def _end(self, ends: Sequence[End], *, is_overdue: bool) -> list[Hold]:
         """
-        Release workers' claims on queue entries, and return the claims that were already lost.
+        Release workers' claims on queue entries, and return the claims that no longer existed.
 
-        With `is_overdue`, only expired claims are released, and the others are returned too.
+        With `is_overdue`, release only the expired claims, and also return those that have not expired.
         """
         lost = []
         for queue, batch in _batches(ends, lambda end: (end.hold.entry.resource, end.hold.entry.controller)):
@@ -135,7 +138,11 @@ class PostgresBacklog:
     async def _write(
         self, statement: str, queue: tuple[str, str], entries: Mapping[_Key, Entry | None], *more: object
     ) -> list[_Key]:
-        """Merge and write entries, retrying on conflicts. Return the keys for which the statement returned no row."""
+        """
+        Write queue entries with an SQL statement. If one conflicts with a stored row, merge the two and retry.
+
+        Return the keys for which the statement returned no row.
+        """
         drafts = {key: _Draft(entry) for key, entry in entries.items()}
         silent: list[_Key] = []
         moment = None
@@ -175,7 +182,7 @@ class PostgresBacklog:
 
 
 class _PostgresWakeup:
-    """Track whether one controller may have new work since its last `take`."""
+    """Track whether a controller's shared queue may have new work since this worker last fetched entries from it."""
 
     def __init__(self) -> None:
         self.is_there = asyncio.Event()
@@ -183,7 +190,9 @@ class _PostgresWakeup:
         self.begin()
 
     def begin(self) -> int:
-        """Start a `take`, and return its sequence number. Only notifications from now on signal new work."""
+        """
+        Reset the wake-up flag before entries are fetched from the queue, and return a sequence number for that fetch.
+        """
         self.is_there.clear()
         self._next, self._is_stuck = math.inf, True
         self._looks += 1
@@ -191,7 +200,10 @@ class _PostgresWakeup:
 
     def end(self, look: int, next_in: float | None, is_stuck: bool) -> None:
         """
-        Record the result of a `take`: when the next entry is due, and whether due entries wait for running objects.
+        Record what the fetch with sequence number `look` left in the queue, unless a newer fetch has begun.
+
+        `next_in` is the seconds until the next entry is due. `is_stuck` means that due entries are blocked, because
+        their objects are being reconciled.
         """
         if look == self._looks:
             self._next = math.inf if next_in is None else time.monotonic() + next_in
@@ -199,7 +211,10 @@ class _PostgresWakeup:
 
     def hear(self, due: float, is_over: bool) -> None:
         """
-        Signal new work if a notification announces an earlier entry, or the end of a run that may have blocked one.
+        Set the wake-up flag if a PostgreSQL notification means new work for this controller.
+
+        That is the case if it announces a queue entry that is due before all known ones, or the end of a reconcile
+        (`is_over`) that may have blocked an entry.
         """
         if time.monotonic() + due < self._next or (is_over and self._is_stuck):
             self.is_there.set()
@@ -240,7 +255,7 @@ def _entry(row: Any, resource: str, controller: str) -> Entry:
 
 
 def _draft(row: Any, queue: tuple[str, str], entries: Mapping[_Key, Entry | None]) -> _Draft:
-    """Return the write to retry after a conflict: the new entry, merged with the row that is stored now."""
+    """Return the queue write to retry after a conflict: the new entry, merged with the row that is stored now."""
     arriving = entries[row["uid"], row["token"]]
     if arriving is None or row["entry"] is None:
         return _Draft(arriving)

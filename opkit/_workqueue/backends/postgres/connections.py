@@ -37,11 +37,11 @@ _TRANSIENT = (
     asyncpg.InternalClientError,
     OSError,
 )
-"""The transient errors."""
+"""The driver and socket errors that count as a temporary outage, and so are retried."""
 
 _ADVICE = {
     asyncpg.InvalidAuthorizationSpecificationError: "correct user and password in the queue's URL",
-    asyncpg.InvalidCatalogNameError: "create it, or correct the queue's URL",
+    asyncpg.InvalidCatalogNameError: "create the database, or correct the queue's URL",
     asyncpg.InsufficientPrivilegeError: "grant the queue's user CREATE on the database, or ALL on the schema",
     ssl.SSLCertVerificationError: "add the CA certificate to the queue's URL: sslrootcert=FILE",
     asyncpg.UndefinedObjectError: "correct the parameters in the queue's URL",
@@ -50,20 +50,20 @@ _ADVICE = {
 _POOLER_ADVICE = {
     "authentication failed": _ADVICE[asyncpg.InvalidAuthorizationSpecificationError],
     "no such user": _ADVICE[asyncpg.InvalidAuthorizationSpecificationError],
-    "no such database": "add it to PgBouncer's [databases], or correct the queue's URL",
-    "unsupported startup parameter": "remove it from the queue's URL, or add it to ignore_startup_parameters",
+    "no such database": "add the database to PgBouncer's [databases], or correct the queue's URL",
+    "unsupported startup parameter": "remove the parameter from the URL, or add it to ignore_startup_parameters",
     "SSL required": "set sslmode=require in the queue's URL",
 }
 
 
 class PostgresConnections:
-    """Manage one client's connections to the schema of one queue."""
+    """Manage a process's connections to the PostgreSQL schema that stores a shared work queue."""
 
     def __init__(self, url: str, name: str, hear: Callable[[str | None], None]) -> None:
         self._target, self._name = postgres_url.parse(url), name
         self._where = self._target.name
         self._hear = hear
-        """The callback for notifications. It receives `None` if some may have been missed."""
+        """The callback for PostgreSQL NOTIFY messages. It receives `None` if messages may have been missed."""
         self._idle: list[Any] = []
         self._is_closed = False
         self._slots = asyncio.Semaphore(MOST)
@@ -118,7 +118,7 @@ class PostgresConnections:
                     await self._make(connection)
 
     async def listen(self) -> None:
-        """Check the listening connection, and reconnect if it is closed."""
+        """Check the connection that listens for PostgreSQL notifications, and reconnect it if it is closed."""
         async with self._mapped_errors(), self._listening:
             if self._listener is not None and not self._listener.is_closed():
                 if time.monotonic() - self._heard < sql.SILENCE:

@@ -19,7 +19,7 @@ _PID = "SELECT pg_backend_pid()"
 
 
 async def connect(target: PostgresTarget, timeout: float, settings: Mapping[str, str]) -> Any:
-    """Return a connection with these settings. `timeout` is shared among the hosts."""
+    """Connect to PostgreSQL, apply the session `settings`, and return the connection. All hosts share the `timeout`."""
     connection = await _first_host(target, timeout)
     try:
         if (version := connection.get_server_version()).major < 13:
@@ -35,9 +35,9 @@ async def connect(target: PostgresTarget, timeout: float, settings: Mapping[str,
 
 async def check_pooler(target: PostgresTarget, timeout: float) -> None:
     """
-    Raise `BacklogError` if a pooler shares server sessions among its clients.
+    Raise `BacklogError` if a connection pooler, such as PgBouncer, shares server sessions among its clients.
 
-    Notifications would be lost there, and the queue's settings would reach other applications.
+    Such a pooler loses notifications, and leaks the queue's session settings to other applications.
     """
     async with contextlib.AsyncExitStack() as stack:
 

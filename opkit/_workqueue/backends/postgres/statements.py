@@ -11,10 +11,10 @@ Each statement is its own transaction, so a stalled client never holds a lock.
 from __future__ import annotations
 
 LAYOUT = 1
-"""The schema version. A higher one was created by a newer opkit."""
+"""The version of the queue's database schema. A database with a higher version was set up by a newer opkit."""
 
 SILENCE = 5.0
-"""The seconds of silence after which the listening connection is checked, because it can break unnoticed."""
+"""The idle time in seconds after which the LISTEN connection is tested, because it can break unnoticed."""
 
 SETTINGS = {
     "default_transaction_isolation": "read committed",
@@ -108,7 +108,7 @@ FROM (SELECT uid, token, false AS is_over FROM arriving WHERE uid NOT IN (SELECT
 """
 
 # Returns the existing claims, and whether each was released; an unmerged row prevents that. The commit can be
-# asynchronous: if it is lost, the claim expires and the object runs once more.
+# asynchronous: if it is lost, the claim expires and the object is reconciled once more.
 END = f"""
 WITH ours AS MATERIALIZED (
     SELECT given.* FROM ({_ARRIVING}) AS given CROSS JOIN LATERAL (

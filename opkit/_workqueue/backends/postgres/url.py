@@ -2,7 +2,7 @@
 Translate a libpq connection URL into arguments for asyncpg.
 
 asyncpg splits URLs differently, and sends the parameters that it does not know to the server, which rejects them.
-Errors never quote a value, because a misplaced character can turn part of the password into any of them.
+Errors never quote a value from the URL, because after a typo any value may contain part of the password.
 """
 
 from __future__ import annotations
@@ -46,10 +46,10 @@ _UNSUPPORTED = {
     "channel_binding": (("disable", "prefer"), _VERIFY),
     "gssencmode": (("disable", "prefer"), _VERIFY),
     "require_auth": ((), _VERIFY),
-    "requirepeer": ((), "restrict access to the socket's directory"),
+    "requirepeer": ((), "restrict access to the directory of PostgreSQL's Unix socket"),
     "sslcrldir": ((), "use sslcrl=FILE"),
     "sslcertmode": (("allow",), "require client certificates in pg_hba.conf"),
-    "sslsni": (("1",), "connect to an IP address, for which no name is sent"),
+    "sslsni": (("1",), "connect to an IP address, so that TLS sends no server name (SNI)"),
     "replication": (("0", "false", "off", "no"), "use a regular connection"),
 }
 _CHOICES = {
@@ -82,7 +82,7 @@ class PostgresTarget:
     """Hosts or socket directories with their ports. None stands for the default socket."""
     shuffle: bool
     dsn: str
-    """The parameters that asyncpg handles, including the password."""
+    """The connection URL for asyncpg, with the parameters that it supports, including the password."""
     startup: dict[str, str]
     """The run-time parameters to send to the server when connecting."""
     connect_timeout: int

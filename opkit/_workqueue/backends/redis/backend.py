@@ -1,7 +1,8 @@
 """
-Implement `Backlog` on Redis 6.2 or newer, or on Valkey.
+Implement the shared work queue protocol, `Backlog`, on Redis 6.2 or newer, or on Valkey.
 
-Redis orders and claims the entries. They are merged in Python, and stored only if the queued entry is unchanged.
+A Lua script orders the queue entries and assigns them to workers. Two entries for the same object are merged in Python,
+and the result is stored only if the queued entry is still unchanged.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ from opkit._workqueue.backlog import Counts, End, Entry, Hold, Place, Taken, Wai
 from opkit.errors import BacklogError
 
 _BATCH = 500
-"""The maximum number of changes per request. A script blocks all other Redis clients."""
+"""The maximum number of queue updates per Lua script call, because a running script blocks all other Redis clients."""
 
 _FURTHEST = 1e9
-"""The limit in seconds to which times are clamped."""
+"""The largest delay in seconds, positive or negative, that is sent to Redis. Larger ones are clamped."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -32,12 +33,16 @@ class _Change:
     hold: Hold | None
     entry: Entry | None
     waiting: str = ""
-    """The encoded entry that Redis is believed to have for the same object and controller."""
+    """
+    The encoded queue entry that Redis last reported for the same object and controller, to merge with; empty if none.
+    """
     since: int = 0
-    """The backend time that the entry's times are relative to; 0 for the time of storing."""
+    """
+    The Redis server time, in microseconds, from which the queue entry's delays count; 0 for the moment it is stored.
+    """
 
     def row(self) -> list[object]:
-        """Return the change as an argument for the Lua script."""
+        """Return this queue update as an argument for the Lua script."""
         held = None if self.hold is None else _held(self.hold)
         entry = self.entry
         if entry is None:
@@ -50,11 +55,13 @@ class _Change:
 
 @dataclasses.dataclass(slots=True)
 class _RedisWakeup:
-    """Track whether one controller may have new work since its last `take`."""
+    """Track whether a controller's shared queue may have new work since this worker last fetched entries from it."""
 
     event: asyncio.Event = dataclasses.field(default_factory=asyncio.Event)
     next_due: float = math.inf
-    """The backend time of the client's next `take`. Entries that are due later need no wake-up."""
+    """
+    The Redis server time, in microseconds, at which this worker next checks the queue. Later work needs no wake-up.
+    """
 
 
 def _microseconds(seconds: float) -> int:
@@ -66,13 +73,13 @@ def _held(hold: Hold) -> list[object]:
 
 
 def _read(place: Place, stored: str, now: int) -> Entry:
-    """Decode a stored entry, with its times relative to `now`."""
+    """Decode a queue entry that was stored in Redis, and make its times relative to the server time `now`."""
     _, since, due, text = stored.split(" ", 3)
     return from_text(text, place, (int(due) - int(since)) / 1e6, (now - int(since)) / 1e6)
 
 
 def _read_hold(resource: str, uid: str, stored: str, now: int) -> Waiting:
-    """Decode the stored record of an entry that a worker has claimed."""
+    """Decode the Redis record of a queue entry that a worker has claimed and is processing."""
     _, until, names, entry = stored.split("\n", 3)
     controller, holder = json.loads(names)
     left = max(0.0, (int(until) - now) / 1e6)
@@ -80,7 +87,9 @@ def _read_hold(resource: str, uid: str, stored: str, now: int) -> Waiting:
 
 
 class RedisBacklog:
-    """Access the shared queue called `name`. Raises `BacklogError` if the driver is not installed."""
+    """
+    Store the shared work queue called `name` in Redis or Valkey. Raises `BacklogError` if redis-py is not installed.
+    """
 
     def __init__(self, url: str, *, name: str = "opkit") -> None:
         try:
@@ -139,7 +148,8 @@ class RedisBacklog:
 
     def _hear(self, message: str | None) -> None:
         """
-        Wake the controller that a notification is for. If `message` is `None`, some may have been missed: wake all.
+        Wake the controller that a pub/sub message has work for. `None` means that messages may have been missed: wake
+        all.
         """
         if message is None:
             for news in self._news.values():

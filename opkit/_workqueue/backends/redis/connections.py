@@ -41,16 +41,16 @@ TIMEOUT = 10.0
 """The seconds after which a server that does not respond counts as unavailable."""
 
 _PAUSE = 0.2
-"""The seconds between attempts to resubscribe."""
+"""The seconds between attempts to resubscribe to the Redis pub/sub channel."""
 
 # Older servers wrap the code of an error in a script in their own text.
 _NO_WRITES: dict[tuple[type[Exception] | tuple[()], str], str] = {
     (ReadOnlyError, "-READONLY"): "connect to the primary",
     (OutOfMemoryError, "-OOM"): "free memory, or raise maxmemory",
-    ((), "MISCONF"): "repair its persistence",
-    ((), "NOREPLICAS"): "restore its replicas, or lower min-replicas-to-write",
+    ((), "MISCONF"): "repair the persistence (RDB or AOF) of Redis",
+    ((), "NOREPLICAS"): "restore the Redis replicas, or lower min-replicas-to-write",
 }
-"""The classes and codes of errors that reject writes, with their fixes."""
+"""The advice to show when Redis rejects writes, by exception class and Redis error code."""
 
 
 def _client(url: str) -> Redis:
@@ -121,7 +121,10 @@ class RedisConnections:
 
     async def _authenticate(self) -> None:
         """
-        Try each interpretation of the URL's credentials, and keep the first that the server accepts, or else the last.
+        Log in to Redis with each possible meaning of the URL's credentials, and keep the first client that is accepted.
+
+        The last client is kept without a check. A URL is ambiguous if it has only one word before the `@`, which may be
+        a password or a user name.
         """
         for client in self._clients:
             self._client, self._script = client, client.register_script(SCRIPT)
@@ -135,7 +138,7 @@ class RedisConnections:
                 await client.aclose()
 
     async def close(self) -> None:
-        """Disconnect."""
+        """Stop listening for notifications, and close the Redis connections."""
         if self._listener is not None:
             while not self._listener.done():  # the driver may mistake a cancellation for its own timeout
                 self._listener.cancel()
@@ -167,7 +170,7 @@ class RedisConnections:
         return f"{mark.decode()}-{started}"
 
     async def hears(self) -> None:
-        """Wait until the subscription is active."""
+        """Wait until the subscription to the Redis pub/sub channel is active."""
         async with self._mapped_errors():
             await self._hears.wait()
 
@@ -197,7 +200,9 @@ class RedisConnections:
             self._notify(None)
 
     async def _hear(self, channel: PubSub) -> None:
-        """Pass on notifications until the connection breaks or a ping gets no response."""
+        """
+        Forward Redis pub/sub messages to the `notify` callback, until the connection breaks or a ping gets no response.
+        """
         is_asked = False
         while True:
             message = await channel.get_message(timeout=TIMEOUT / 2)

@@ -18,10 +18,10 @@ name in braces, so that Redis Cluster keeps them on one node:
 from __future__ import annotations
 
 FORMAT = 1
-"""The version of the keys and values above."""
+"""The version of the queue's storage format in Redis, which the module docstring describes."""
 
 UNKNOWN_FORMAT = "UNKNOWNFORMAT"
-"""The error code with which the script rejects a queue of another version."""
+"""The error code that the Lua script returns if the queue in Redis has another storage format version."""
 
 SCRIPT = f"local FORMAT, UNKNOWN_FORMAT = '{FORMAT}', '{UNKNOWN_FORMAT}'"
 SCRIPT += r"""

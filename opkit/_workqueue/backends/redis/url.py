@@ -24,7 +24,10 @@ def readings(url: str) -> list[str]:
         # redis-cli ends the password at the first @, so it may contain /, ? and #.
         credentials, _, address = rest.partition("@")
         if "@" in address.partition("?")[0] or _LATE_AT.match(address):
-            raise ValueError("the driver would use part of the password as the host name, and show it in errors")
+            raise ValueError(
+                "the end of the password in the Redis URL is ambiguous; redis-py could show part of it as "
+                "the host in errors"
+            )
     else:
         credentials = re.split("[/?#]", rest)[0].rpartition("@")[0]
         address = rest[len(credentials) :].removeprefix("@")
