@@ -24,7 +24,7 @@ class Internals:
     def __init__(self, counters: Counters) -> None:
         self.counters = counters
         self.manager: Manager | None = None
-        """`None` until the operator runs."""
+        """The manager that runs the operator's components, or `None` until `Operator.run` is called."""
 
     @property
     def queue_client(self) -> QueueClient | None:

@@ -1,7 +1,7 @@
 """
-Run an operator from code.
+Provide `Operator`, which runs an operator inside a Python program.
 
-API clients and the election are imported lazily, so that commands that never connect don't load them.
+API clients and leader election are imported lazily, so that commands that never connect don't load them.
 """
 
 from __future__ import annotations
@@ -56,14 +56,14 @@ class Overrides:
     cluster: ClusterApi | None = None
     clock: Clock | None = None
     clients: Mapping[str, Any] | None = None
-    """Third-party clients, by library name."""
+    """The clients to give handlers that take a `kubernetes` or pykube client, by library name."""
     kubeconfig: str | Path | None = None
     context: str | None = None
     pod_identity: PodIdentity | None = None
 
 
 class Connections:
-    """Open an operator's API connections and join its election."""
+    """Open an operator's API connections and join its leader election."""
 
     def __init__(
         self, plan: Plan, given: Overrides, random: random.Random, counters: Counters, on_write: OnWrite
@@ -117,7 +117,10 @@ class Connections:
             await cluster.close()
 
     def client(self, library: str) -> Any:
-        """Return a third-party client. Raises `TypeError` if there is no API server to connect it to."""
+        """
+        Return the client of a library such as `kubernetes` or pykube. Raises `TypeError` if there is no real API
+        server.
+        """
         if library not in self._clients:
             raise TypeError(
                 f"a {library} client needs an API server, and virtual time has none: pass the injector "
@@ -126,7 +129,7 @@ class Connections:
         return self._clients[library]
 
     def elect(self, settings: Settings, leading: LeadershipManager) -> Election:
-        """Join the election that the settings configure. Call it in the operator's event loop."""
+        """Join the leader election that the settings configure. Call it in the operator's event loop."""
         # Imported lazily, because most operators have no election.
         from opkit._leaderelection.custom import CustomElection, ScopeElector
         from opkit._leaderelection.election import Candidate, LeaseElection
@@ -159,7 +162,7 @@ class Connections:
 
     @contextlib.asynccontextmanager
     async def _open_for_leases(self, settings: Settings) -> AsyncIterator[tuple[ClusterApi, str | None]]:
-        """Open a separate connection for Leases. It has no retries, because the election does its own."""
+        """Open a separate API connection for Leases. It has no retries, because leader election does its own."""
         if self._given.cluster is not None:
             yield self._given.cluster, "default"
             return
@@ -173,7 +176,7 @@ T = TypeVar("T")
 @dataclasses.dataclass(frozen=True, slots=True)
 class OperatorStatistics:
     """
-    Summarize a running operator's objects, runs and watches, as returned by `Operator.statistics`.
+    Summarize a running operator's objects, reconciles and watches, as returned by `Operator.statistics`.
 
     ```python
     def is_idle(operator: opkit.Operator) -> bool:
@@ -188,14 +191,14 @@ class OperatorStatistics:
     waiting: int
     objects: int
     failing: dict[str, str]
-    """The error message of each object whose last run failed, by `namespace/name`."""
+    """The error message of each object whose last reconcile failed, by `namespace/name`."""
     streams: tuple[WatchStatistics, ...]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Pending:
     """
-    Describe one queued or active run, as returned by `Operator.pending`. `lane` names its controller queue.
+    Describe one queued or active reconcile, as returned by `Operator.pending`. `lane` is the name of its work queue.
 
     ```python
     def retrying(operator: opkit.Operator) -> list[str]:
@@ -205,7 +208,7 @@ class Pending:
 
     lane: str
     key: str
-    """The object's UID."""
+    """The UID of the object to reconcile."""
     name: str
     due_in: float
     attempt: int
@@ -215,7 +218,7 @@ class Pending:
 
 class Operator:
     """
-    Run the handlers of a registry from your own code, instead of with `opkit run`.
+    Run an operator's registered handlers from your own code, instead of with `opkit run`.
 
     `namespaces` are names, lists (`a,b`) or patterns (`shop-*,!shop-test`). Without any, or with `clusterwide`, all
     namespaces are watched. Startup handlers can still change the settings; after that, they are frozen.
@@ -250,15 +253,16 @@ class Operator:
         give_up: GiveUp | None = None,
     ) -> None:
         """
-        Compile the registry's declarations. Raises `RegistrationError`, which lists all problems.
+        Validate the registry's handlers and prepare to run them. Raises `RegistrationError`, which lists all problems.
 
         `kubeconfig` and `context` select a kubeconfig file and one of its contexts, instead of the defaults.
-        `observers` are notified of events, runs and writes. `cluster`, `clock`, `random_source`, `make_invoker` and
-        `clients` are replacements for tests. `whereabouts` identifies this replica to the others, and defaults to the
-        current pod.
+        `observers` are notified of watch events, reconciles and writes. `cluster`, `clock`, `random_source`,
+        `make_invoker` and `clients` are replacements for tests. `whereabouts` identifies this replica to the others,
+        and defaults to the current pod.
 
-        `give_up` must end the process at once. It is called from another thread, with the names of the active runs, if
-        any are left when another replica may take over. Without it, `run` raises `LeadershipLost`.
+        `give_up` must exit the process at once. It is called from another thread, with the names of the active
+        reconciles, if any are left when another replica may take over. Without it, `Operator.run` raises
+        `LeadershipLost`.
         """
         if namespaces and clusterwide:
             raise TypeError("pass either namespaces or clusterwide, not both")
@@ -333,7 +337,7 @@ class Operator:
         self._stop_called = True
         loop, manager = self._loop, self._manager
         if loop is not None and manager is not None:
-            # Block new runs immediately: hundreds could start before the loop runs the callback.
+            # Block new reconciles immediately: hundreds could start before the loop runs the callback.
             manager.hold_back()
             loop.call_soon_threadsafe(manager.stop)
 
@@ -351,9 +355,10 @@ class Operator:
         controller: str | None = None,
     ) -> bool:
         """
-        Queue a run of an object, for example from a webhook or a message consumer. This works from any thread.
+        Queue a reconcile of an object, for example from a webhook or a message consumer. This works from any thread.
 
-        `after` is in seconds. Returns `False` if the object is unknown or the operator accepts no requests.
+        `after` is a delay in seconds. Returns `False` if the object is unknown, or the operator is stopping or is a
+        standby.
         """
         wait = seconds(after, "trigger(after=...)") or 0.0
         selector = selector_of(resource)
@@ -373,7 +378,11 @@ class Operator:
 
     @property
     def cluster(self) -> ClusterApi | None:
-        """Return the API client, or `None` before it is connected. Use it for reads; handlers write with `cluster`."""
+        """
+        Return the Kubernetes API client, or `None` before it is connected.
+
+        Use it only for reads. Handlers write through their own `cluster` argument.
+        """
         return self._runtime.cluster if self._runtime is not None else None
 
     @property
@@ -382,7 +391,12 @@ class Operator:
         return not self._stop_called and self._watches is not None and self._watches.listed
 
     def knows(self, resource: ResourceName, name: str, namespace: str | None = None) -> bool:
-        """Return whether an object is cached, or may belong to another replica. Call it in the event loop's thread."""
+        """
+        Return whether the operator may be handling an object. Call it in the event loop's thread.
+
+        That is true if the object is cached, or if this replica caches only its own shards and so can't rule the object
+        out.
+        """
         served = self._internals.resource(resource)
         if served is None or not served.controllers:
             return False
@@ -391,17 +405,17 @@ class Operator:
 
     def explain(self, resource: ResourceName, name: str, namespace: str | None = None) -> list[dict[str, Any]]:
         """
-        Return the last 50 entries of an object's decision log, oldest first.
+        Return the last 50 entries of an object's history, oldest first, as `opkit explain` shows them.
 
-        They cover events and their filter results, runs, writes, and the next scheduled run. `at` is in seconds on the
-        operator's monotonic clock, and `at_wall` is the wall-clock time.
+        They cover watch events and their filter results, reconciles, writes, and the next scheduled reconcile. `at` is
+        in seconds on the operator's monotonic clock, and `at_wall` is the wall-clock time.
         """
         served = self._internals.resource(resource)
         decisions = served.explain(name, namespace) if served is not None else []
         return [{"at": one["at"], "at_wall": time_of(self.clock, one["at"]), **one} for one in decisions]
 
     def statistics(self) -> OperatorStatistics:
-        """Return a snapshot of the operator's objects, runs and watches. Call it in the event loop's thread."""
+        """Return a snapshot of the operator's objects, reconciles and watches. Call it in the event loop's thread."""
         served = list(self._watches or ())
         failing = {one.name_of(uid): why for one in served for uid, why in one.failing().items()}
         return OperatorStatistics(
@@ -415,11 +429,13 @@ class Operator:
         )
 
     def _kinds(self) -> list[ServedResource]:
-        """Return one watched resource per kind, because the API versions of a kind share their queues and runs."""
+        """
+        Return one watched resource per kind, so that the work queues that its API versions share are counted only once.
+        """
         return list({id(served.coordinator): served for served in self._watches or ()}.values())
 
     def pending(self) -> list[Pending]:
-        """Return all queued and active runs. Call it in the event loop's thread."""
+        """Return all queued and active reconciles. Call it in the event loop's thread."""
         if self._manager is None or self._watches is None:
             return []
         found, now = [], self._manager.clock.now()
@@ -454,7 +470,8 @@ class Operator:
 
     async def address(self, resource: ResourceName, name: str, namespace: str | None = None) -> str | None:
         """
-        Return the HTTP trigger address of the replica that owns an object, or `None` if no other replica does.
+        Return the address for HTTP reconcile triggers of the replica that handles an object, or `None` if no other one
+        does.
 
         Raises `ApiError` if the object is not cached and can't be read.
         """
@@ -493,7 +510,9 @@ class Operator:
         return [str(one.resource) for one in self.plan.resources if self._watches.find(one.resource) is None]
 
     def next_due(self, *, ignoring: frozenset[Trigger]) -> float | None:
-        """Return the seconds until the next queued run is due, skipping runs that have only the `ignoring` triggers."""
+        """
+        Return the seconds until the next queued reconcile is due. Skip those whose triggers are all in `ignoring`.
+        """
         if self._manager is None or self._watches is None:
             return None
 
@@ -505,7 +524,7 @@ class Operator:
 
     def lose_lead(self) -> None:
         """
-        Stop working as the leader: cancel the runs, and reject requests and writes. Watches continue.
+        Stop working as the leader: cancel the active reconciles, and reject new ones and all writes. Watches continue.
 
         This is for applications that run their own election. Call it in the event loop's thread.
         """
@@ -530,7 +549,9 @@ class Operator:
         return {one.name: one.error or "ok" for one in (self._watches.pollers() if self._watches is not None else ())}
 
     async def probe(self) -> dict[str, Any]:
-        """Call the probes, and return their results by name. A probe that raises gives its error message."""
+        """
+        Call the `@opkit.probe` handlers, and return their results by name. One that raises gives its error message.
+        """
         return await self._manager.probe() if self._manager is not None else {}
 
     @property
@@ -557,7 +578,7 @@ class Operator:
 
     @property
     def exchange(self) -> QueueClient | None:
-        """Return the internal client of the shared queue. Deprecated: use the backend's `counts`."""
+        """Return the internal client of the shared queue. Deprecated: use `opkit.backlog.Backlog.counts`."""
         return self._internals.queue_client
 
     def rooms(self) -> list[ServedResource]:

@@ -1,8 +1,8 @@
 """
 Warn when the event loop is blocked, and name the handler, object and line that block it.
 
-The watchdog runs in its own thread. During shutdown, it calls `give_up` if the block outlasts a timeout. It uses real
-time, so only the command line starts it.
+The watchdog runs in its own thread. If the loop stays blocked beyond a timeout during shutdown, it calls `give_up`,
+which exits the process. It uses real time, so only the command line starts it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from opkit._runtime.handlers.run import Run
 logger = logging.getLogger("opkit.watchdog")
 
 LIMIT = 1.0
-"""The seconds for which one callback may block the loop."""
+"""The seconds for which one callback may block the event loop before a warning is logged."""
 
 # Seconds between checks. A block is detected at most this long after the limit.
 _PAUSE = 0.25
@@ -45,7 +45,7 @@ _SOMETHING = "something"
 
 
 class Watchdog:
-    """Monitor the current thread's event loop for the duration of a `with` block."""
+    """Warn if the current thread's event loop is blocked, for the duration of a `with` block."""
 
     def __init__(
         self,
@@ -90,7 +90,9 @@ class Watchdog:
             self._wait_for(turned)
 
     def _wait_for(self, turned: threading.Event) -> None:
-        """Wait until the loop responds. Once a shutdown timeout is set, call `give_up` when it expires."""
+        """
+        Wait until the blocked event loop runs again. During shutdown, call `give_up` to exit if that takes too long.
+        """
         until: float | None = None
         while not turned.wait(self._pause) and not self._stopped.is_set():
             if until is not None and time.monotonic() >= until:
@@ -153,7 +155,7 @@ def _named(frames: Sequence[FrameType]) -> tuple[str, Run | None]:
 
 
 def _running(frames: Sequence[FrameType]) -> tuple[Handler | None, Run | None]:
-    """Find the active handler and its run. Only opkit's own frames are inspected, never the user's."""
+    """Find the handler and its call (`Run`) in a stack. Only opkit's own frames are inspected, never the user's."""
     handler: Handler | None = None
     for frame in frames:
         if not frame.f_code.co_filename.startswith(_OURS):

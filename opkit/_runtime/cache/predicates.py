@@ -1,12 +1,12 @@
 """
 Decide which changes trigger a reconcile of one controller.
 
-The filters run in a fixed order, and the first rejection decides (guarantee 2.1): the default filters (only for updates
-of primary objects), the generic filter, then the filter for the event type.
+The filters run in a fixed order, and the first rejection decides: the default filters (only for updates of primary
+objects), the generic filter, then the filter for the event type.
 
-After a user's filter has rejected a change, or the queue has dropped its request, later changes are compared with the
-last accepted body (guarantee 2.13). A filter that raises accepts the event, because an extra run is cheap and a missed
-one is not.
+After a user's filter has rejected a change, or the work queue has dropped it, later changes are compared with the last
+accepted body. A filter that raises accepts the event, because an extra reconcile is cheap and a missed one is not. See
+rules 2.1 and 2.13 in docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
@@ -44,16 +44,18 @@ _BY_ECHO = PredicateResult(False, "write-echo")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Behind:
-    """Track an object whose changes have not triggered a run."""
+    """
+    Track an object with changes that were never reconciled, because a filter rejected them or the queue dropped them.
+    """
 
     accepted: Raw | None
-    """The last accepted body, or `None` if there is none yet."""
+    """The last body of the object that passed the event filters, or `None` if none has."""
     dropped: bool
-    """Whether the filters accepted the changes, but the queue dropped the request."""
+    """Whether the object's changes passed the event filters, but the work queue then dropped the reconcile request."""
 
 
 class PredicateChain:
-    """Evaluate one controller's filters for its primary resource or for one secondary resource."""
+    """Evaluate one controller's event filters (predicates), for its primary resource or for one secondary resource."""
 
     def __init__(
         self,
@@ -67,7 +69,7 @@ class PredicateChain:
         now: Callable[[], float],
         errors: collections.Counter[str] | None = None,
     ) -> None:
-        """Create the chain. `errors` counts the exceptions of each filter."""
+        """Create the chain of event filters. `errors` counts the exceptions that they raise, by filter name."""
         self._controller = controller
         self._filters = filters
         self._accepts = default_filter(strategy)
@@ -80,10 +82,14 @@ class PredicateChain:
         self._logged: dict[str, float] = {}
         self._errors = errors if errors is not None else collections.Counter()
         self.behind: dict[str, _Behind] = {}
-        """The objects whose changes have not triggered a run, by UID."""
+        """
+        By UID: the objects with changes that were filtered out or dropped by the work queue, and so never reconciled.
+        """
 
     def evaluate(self, change: Change) -> PredicateResult:
-        """Return whether a change needs a run."""
+        """
+        Apply the event filters to a change, and return whether it needs a reconcile, or else which filter rejected it.
+        """
         # A controller ignores only its own writes to the object that it was reconciling.
         if change.origin is not None and change.origin in (EVERYONE, (self._controller, change.uid)):
             return _BY_ECHO
@@ -132,44 +138,50 @@ class PredicateChain:
 
     def _is_for_finalizers(self, raw: Raw) -> bool:
         """
-        Return whether an object's deletion waits for one of our finalizers, and so bypasses the user's filters
-        (guarantee 2.16).
+        Return whether an object's deletion waits for one of this operator's finalizers. The user's filters can't block
+        that.
         """
         return is_deleting(raw) and not self._ours.isdisjoint(finalizers(raw))
 
     def _wanted_on(self, raw: Raw) -> tuple[str, ...]:
-        """Return the names of our finalizers that belong on an object, according to their conditions."""
+        """
+        Return the names of this operator's finalizers that an object should have, according to their `when=`
+        conditions.
+        """
         if is_deleting(raw):
             return self._always
         return self._always + tuple(one.name for one in self._conditional if self.wants(one, raw))
 
     def _becomes_admitted(self, new: Raw, old: Raw) -> bool:
-        """Return whether a change makes `when=` true."""
+        """Return whether the controller's `when=` condition was false for the old body and is true for the new one."""
         return self._when is not None and not self.admits(old).accepted and self.admits(new).accepted
 
     def wants(self, finalizer: Finalizer, raw: Raw) -> bool:
-        """Return whether a finalizer applies to an object. A condition that raises counts as true."""
+        """Return whether an object meets a finalizer's `when=` condition. A condition that raises counts as met."""
         return self._run_filters((finalizer.when, (raw,))).accepted
 
     def admits(self, raw: Raw) -> PredicateResult:
-        """Evaluate the controller's `when=` condition for an object (guarantee 2.17)."""
+        """Evaluate the controller's `when=` condition, which an object must meet to be reconciled."""
         return self._run_filters((self._when, (raw,)))
 
     def seen(self, uid: str) -> None:
-        """Mark all changes of an object as handled, because a run is about to use its newest body."""
+        """Forget an object's filtered-out and dropped changes, because a reconcile is about to see its newest body."""
         self.behind.pop(uid, None)
 
     def dropped(self, change: Change) -> None:
-        """Remember an accepted change that the queue dropped, so that it can be offered again (guarantee 2.15)."""
+        """
+        Remember a change that passed the filters but that the work queue dropped, so that it can be evaluated again
+        later.
+        """
         behind = self.behind.get(change.uid)
         self.behind[change.uid] = _Behind(behind.accepted if behind is not None else change.old, dropped=True)
 
     def lost(self) -> list[str]:
-        """Return the UIDs of the objects with dropped changes."""
+        """Return the UIDs of the objects with a change that passed the filters, but that the work queue dropped."""
         return [uid for uid, behind in self.behind.items() if behind.dropped]
 
     def forget(self, uid: str) -> None:
-        """Drop the state of a deleted object."""
+        """Forget the filtered-out and dropped changes of a deleted object."""
         self.behind.pop(uid, None)
 
     def _run_filters(
@@ -182,7 +194,7 @@ class PredicateChain:
             try:
                 arguments: list[object] = [Body.of(raw) for raw in bodies]
             except RecursionError:
-                return _ACCEPTED  # too deep to copy: fail its run, not the whole watch
+                return _ACCEPTED  # too deep to copy: fail its reconcile, not the whole watch
             if final_state_unknown is not None:
                 arguments.append(final_state_unknown)
             decision = filter_.decide(*arguments)

@@ -1,4 +1,4 @@
-"""Track how far the watches of one resource have progressed."""
+"""Track whether the watches of one resource have synced, and which resource version each has reached."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ Scope = str | None
 
 
 def version_number(raw: Any) -> int | None:
-    """Return an object's resource version as a number. Aggregated API servers may use other strings."""
+    """
+    Return an object's resource version as an integer, or `None` if it is not one, as with some aggregated API servers.
+    """
     try:
         return int(raw["metadata"]["resourceVersion"])
     except (TypeError, KeyError, ValueError):
@@ -19,20 +21,27 @@ def version_number(raw: Any) -> int | None:
 
 
 class ProgressListener(Protocol):
-    """Receive the progress of watches."""
+    """Receive a call when a watch syncs, delivers events or is reset."""
 
     def on_synced(self) -> None:
-        """Handle the completion of a list for a scope that was not synced."""
+        """Receive notice that the cache of a namespace, or of the whole cluster, has become synced."""
 
     def on_advanced(self, scope: Scope) -> None:
-        """Handle the watch of a scope having delivered new events."""
+        """
+        Receive notice that new watch events were applied to the cache of a namespace (`None` for the whole cluster).
+        """
 
     def on_reset(self, scope: Scope) -> None:
-        """Discard the state of a scope that is no longer watched, or whose history was rolled back."""
+        """
+        Discard all data about a namespace (`None` for all), because its watch has stopped or etcd was restored from a
+        backup.
+        """
 
 
 class WatchProgress:
-    """Record which scopes (a namespace, or the whole cluster) are listed, and the resource version of each watch."""
+    """
+    Record which namespaces of a resource have a synced cache, and the resource version that each watch has reached.
+    """
 
     def __init__(self) -> None:
         self.scopes: frozenset[Scope] = frozenset()
@@ -41,18 +50,23 @@ class WatchProgress:
         self.listeners: list[ProgressListener] = []
 
     def scope_of(self, namespace: str | None) -> Scope:
-        """Return the scope whose watch would show an object in this namespace."""
+        """
+        Return the key of the watch that covers a namespace: `None` if there is a cluster-wide watch, or else the
+        namespace.
+        """
         return None if None in self.scopes else namespace
 
     def set_scopes(self, scopes: frozenset[Scope]) -> None:
-        """Set the scopes in which the resource is watched, and reset the state of the removed ones."""
+        """
+        Set the watched namespaces (`None` for the whole cluster), and forget the progress of those no longer watched.
+        """
         removed, self.scopes = self.scopes - scopes, scopes
         for scope in removed:
             self.synced.discard(scope)
             self._reset(scope)
 
     def set_synced(self, scope: Scope, is_synced: bool) -> None:
-        """Record whether the cache holds a complete list of a scope."""
+        """Record whether the cache holds a complete list of a namespace (`None` for the whole cluster)."""
         if not is_synced:
             self.synced.discard(scope)
         elif scope not in self.synced:

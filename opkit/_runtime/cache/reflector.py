@@ -1,8 +1,8 @@
 """
-Keep one watch running, and pass its events to a sink in batches, with marks around each complete list.
+Keep one watch running, and pass its events to a callback in batches, with start and end markers around each list.
 
 The watch resumes from the last resource version if it can, and relists otherwise. Every failure is retried with backoff
-(guarantee 1.8). The states and their transitions are:
+(see rule 1.8 in docs/reference/guarantees.md). The states and their transitions are:
 
     listing      (no version)  -> watching when the list is complete; -> waiting when it fails
     watching     (a version)   -> watching when the server ends it cleanly; -> waiting when it fails
@@ -52,15 +52,19 @@ class WatchStatistics:
     last_sign: float
     """The time when the server last accepted the watch, or sent an event or a bookmark."""
     failures: int
-    """The number of consecutive failures."""
+    """The number of consecutive failed list or watch requests."""
     problem: str | None
-    """The logged error and its fix; `None` as soon as the server responds again."""
+    """The watch's current error message, with advice on how to fix it; `None` as soon as the server responds again."""
     pausing: bool
     """Whether the watch is in backoff before reconnecting."""
     lists: int
     watches: int
     shards: Literal["server", "client"] | None = None
-    """The side that filters out other replicas' objects; `None` if the watch is unsharded, or it is not known yet."""
+    """
+    Whether the API server or opkit (the client) filters out the objects of other replicas' shards.
+
+    This is `None` without sharding, and until the first list shows which.
+    """
     is_denied: bool = False
     """Whether the server rejects the credentials, or a permission is missing."""
 
@@ -86,8 +90,8 @@ class Reflector:
         """
         Create the reflector.
 
-        `goes_on` means that newer states of the objects may already be known. The first list then bypasses the API
-        server's watch cache, which could return older ones.
+        `is_continuation` means that the cache already has objects from an earlier watch. The first list then bypasses
+        the API server's watch cache, which could return older states of them.
         """
         self.scope = scope
         self._cluster = cluster
@@ -131,7 +135,10 @@ class Reflector:
                 await self._end(self._clock.now() - started, shown)
 
     async def _connect(self) -> bool:
-        """List if there is no version to resume from, then watch. Return whether the watch delivered anything."""
+        """
+        List the objects if there is no resource version to resume from, then watch. Return whether any watch event
+        arrived.
+        """
         since, shown = self._version, False
         self._is_list_incomplete = since is None
         if since is None:
@@ -159,7 +166,10 @@ class Reflector:
         return self.scope
 
     def _take(self, batch: Batch) -> bool:
-        """Pass a batch to the sink. Return whether it came from the watch, as opposed to the list."""
+        """
+        Forward a batch of events to the cache, and record its resource version. Return whether it is from the watch,
+        not a list.
+        """
         self._sink(batch)
         if isinstance(batch, Mark):
             self._just_listed = batch is Mark.END_LIST
@@ -215,13 +225,13 @@ class Reflector:
         await self._pause(pause)
 
     def _reason_of(self, error: ApiError) -> str:
-        """Return the metric label for a failure."""
+        """Return the metric label for the reason why a watch failed: `expired`, `silent` or `error`."""
         if error.status == 410:
             return "expired"
         return "silent" if self._clock.now() - self._last_sign >= self._settings.inactivity_timeout else "error"
 
     def _report(self, error: ApiError) -> None:
-        """Log a failure when it first occurs, and again when its status code changes."""
+        """Log a watch failure when it first occurs, and again when its HTTP status code changes."""
         advice = _ADVICE.get(error.status)
         problem = f"{advice} ({error})" if advice else str(error)
         if error.status == self._reported:
@@ -258,6 +268,7 @@ class Reflector:
 
 def _is_of_the_future(error: ApiError) -> bool:
     """
-    Return whether the server rejected our resource version as too new. After such a rollback, only a relist helps.
+    Return whether the server rejected a resource version as too new, as after an etcd restore. Only a relist helps
+    then.
     """
     return "too large resource version" in error.message.lower()

@@ -1,4 +1,4 @@
-"""Select the objects of a resource that a replica caches when it caches only its own shards."""
+"""Decide which objects a replica caches, when the objects are sharded across replicas and each caches only its own."""
 
 from __future__ import annotations
 
@@ -27,15 +27,20 @@ class ShardFilter:
         self.by_uid = by_uid
         self.wanted: frozenset[int] = frozenset()
         self.kinds: frozenset[str] = frozenset()
-        """The primary kinds whose shard assignments determine `wanted`."""
+        """The primary kinds whose shards this resource is cached for. `wanted` holds those shards."""
         self.has_primaries = False
         self.has_owners = False
-        """Whether the objects are watched as secondary objects of their owners."""
+        """
+        Whether a controller watches this resource through `owns=`, so that objects are cached by the shards of their
+        owners.
+        """
         self.is_whole = False
-        """Whether all objects are needed, regardless of their shard."""
+        """Whether this replica must cache all objects of the resource, regardless of their shard."""
 
     def keeps(self, raw: Raw) -> bool:
-        """Return whether to cache an object. Malformed objects pass, so that the store reports them."""
+        """
+        Return whether this replica should cache an object. Malformed objects are kept, so that the cache logs them.
+        """
         if self.is_whole:
             return True
         try:
@@ -54,7 +59,7 @@ class ShardFilter:
 
     @property
     def selector(self) -> str | None:
-        """Return the `shardSelector` for requests, or `None` to request all objects."""
+        """Return the `shardSelector` parameter for list and watch requests, or `None` to request all objects."""
         if self.is_whole or self.has_owners or not self.by_uid or len(self.wanted) == self._count:
             return None
         return shard_selector(self.wanted, self._count)
@@ -66,9 +71,10 @@ _slot_of_uid = functools.lru_cache(1 << 12)(slot_of)
 
 def shard_selector(slots: Iterable[int], count: int) -> str | None:
     """
-    Return the `shardSelector` for some of `count` shards, or `None` if it would be empty or too long.
+    Return the `shardSelector` parameter that makes the API server send only the objects of the shards in `slots`.
 
-    Its ranges use the same hash that assigns objects to shards.
+    `count` is the total number of shards. The selector's UID ranges use the same hash that assigns objects to shards.
+    Return `None` if it would be empty or too long for a URL.
     """
     width, ranges = (1 << 64) // count, list[list[int]]()
     for slot in sorted(slots):

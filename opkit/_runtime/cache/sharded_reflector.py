@@ -43,7 +43,8 @@ class ShardedReflector(Reflector):
         **options: Any,
     ) -> None:
         """
-        Create the reflector. `let_go` evicts objects from the cache by UID, after `sink` has received their last event.
+        Create the reflector. `evict` removes objects of other shards from the cache, after `sink` has got their last
+        event.
         """
         super().__init__(scope, sink=self._sift, **options)
         self.shard_filter = shard_filter
@@ -53,18 +54,22 @@ class ShardedReflector(Reflector):
         self._shown: frozenset[int] | None = None
         """The shards that are completely listed; `None` before the first list."""
         self._asked = _NOTHING
-        """The shards that the current list covers."""
+        """The shards whose objects the current list request asks for."""
         self._missed = _NOTHING
-        """The shards whose list failed. Runs no longer wait for them."""
+        """The shards whose objects could not be listed. Reconciles no longer wait for their cache to sync."""
         self._is_listing = False
         self._interruption: asyncio.Timeout | None = None
         self._is_refused = False
-        """Whether the server has rejected the shard selector."""
+        """
+        Whether the API server has rejected the `shardSelector` parameter, so that all objects are requested instead.
+        """
         self._sent: str | None = None
 
     @property
     def known(self) -> frozenset[int]:
-        """Return the shards that are listed, or whose list has failed."""
+        """
+        Return the shards that reconciles need not wait for: those whose objects were listed, or could not be listed.
+        """
         return (self._shown or _NOTHING) | self._missed
 
     @property
@@ -124,7 +129,10 @@ class ShardedReflector(Reflector):
         return shown
 
     def _sift(self, batch: Batch) -> None:
-        """Forward to the sink only the events of objects that the shard filter selects or that are already cached."""
+        """
+        Forward only the watch events of objects in this replica's shards. Evict any other cached object after its
+        event.
+        """
         if isinstance(batch, Mark) or self.shard_filter.is_whole:
             self._pass(batch)
             return
@@ -143,15 +151,15 @@ class ShardedReflector(Reflector):
             self._let_go(last)
 
     def _note_shard_info(self, is_there: bool) -> None:
-        """Record whether the server applied the shard selector."""
+        """Record whether the API server applied the `shardSelector` parameter, and log when that changes."""
         before, self._shards = self._shards, "server" if is_there else "client"
         if before != self._shards:
             does = (
-                "sends only this replica's shards"
+                "the API server sends only this replica's shards"
                 if is_there
-                else ("sends all objects, and opkit filters them by shard")
+                else ("the API server sends all objects, and opkit filters them by shard")
             )
-            logger.info("%s: the API server %s.", self.scope, does)
+            logger.info("%s: %s.", self.scope, does)
 
     async def _fail(self, error: ApiError, lasted: float) -> None:
         if self._sent is not None and error.status in (400, 500) and "shard" in error.message.lower():

@@ -2,7 +2,8 @@
 Cache the last known body of every object of one resource, by UID.
 
 The store turns watch events into `Change`s. It also takes the responses to the operator's own writes, so that it can
-recognize their *echoes*: the watch events that those writes cause (guarantees 1.4, 7.6). It does no I/O.
+recognize their *echoes*: the watch events that those writes cause (see rules 1.4 and 7.6 in
+docs/reference/guarantees.md). It does no I/O.
 
 All but the most recently used bodies are serialized. A serialized body is about as large as its JSON and costs no
 garbage collection time; a decoded one is several times larger. Never modify a cached body: the change would be lost or
@@ -24,7 +25,11 @@ from opkit._core.api.body import Raw, identity, metadata, reference
 from opkit._core.api.protocol import Batch, EventType, Mark, WatchEvent
 
 OPEN = 1_000
-"""The number of bodies that stay decoded: small for a large cluster, but above the number of concurrent runs."""
+"""
+The maximum number of cached objects that stay decoded. The rest are serialized to save memory.
+
+It is small compared with a large cluster, but above the number of concurrent reconciles.
+"""
 
 
 class Bodies:
@@ -33,10 +38,13 @@ class Bodies:
     def __init__(self) -> None:
         self._kept: dict[str, Raw | bytes] = {}
         self._open: collections.OrderedDict[str, bytes | None] = collections.OrderedDict()
-        """The UIDs of the decoded bodies, each with its serialized form if that is still valid."""
+        """
+        The UIDs of the cached objects that are decoded, oldest first, each with its serialized form if that is still
+        valid.
+        """
 
     def get(self, uid: str) -> Raw | None:
-        """Return a body, and keep it decoded for further use."""
+        """Return a cached object's body, deserializing it if necessary and keeping it decoded for further use."""
         kept = self._kept.get(uid)
         if isinstance(kept, bytes):
             raw = _unpacked(kept)
@@ -103,7 +111,7 @@ Scope = str | None
 """The namespace of a watch, or `None` for all namespaces."""
 
 Origin = tuple[str, str]
-"""The source of a write: a controller, and the UID of the object that it was reconciling."""
+"""The origin of an API write: the controller that sent it, and the UID of the object that it was reconciling."""
 
 _Name = tuple[str | None, str]
 
@@ -127,18 +135,24 @@ class Change:
     final_state_unknown: bool = False
     """Whether the deletion was inferred, because the object was missing from a complete list."""
     origin: Origin | None = None
-    """The source of the write, if this operator caused the change."""
+    """
+    The controller and reconciled object whose API write caused this change, or `None` if another client caused it.
+    """
     left: bool = False
     """Whether the object still exists, and only stopped matching the controller's selector."""
 
 
 EVERYONE: Origin = ("*", "")
-"""The origin of opkit's internal writes, which every controller ignores."""
+"""The `Origin` of opkit's own API writes, such as finalizer updates, whose watch events trigger no controller."""
 
 
 @dataclasses.dataclass(slots=True)
 class _OwnWrites:
-    """Track our writes to one object whose watch events have not arrived: the version, origin and response of each."""
+    """
+    Track this operator's writes to one object whose watch events have not arrived yet.
+
+    Each is stored as its resource version, its origin (controller and reconciled object) and the server's response.
+    """
 
     expected: list[tuple[str, Origin | None, Raw]]
 
@@ -149,12 +163,12 @@ class _OwnWrites:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class StoreStatistics:
-    """Report the sizes of the store's tables. All are zero once every object is deleted."""
+    """Report the sizes of the cache's internal dicts, to detect leaks. All are zero once every object is deleted."""
 
     objects: int
     names: int
     members: int
-    """The total number of entries in all scopes and in the lists in progress."""
+    """The total number of UIDs in the cache's per-namespace indexes, including those of list requests in progress."""
     expected_echoes: int
     writes_under_way: int
 
@@ -178,23 +192,30 @@ class Store:
         self._writing: dict[_Name, list[tuple[Scope, EventType | str, Raw]]] = {}
         self._writers: dict[_Name, int] = {}
         self.outdated: dict[str, str] = {}
-        """By UID: why the newest state of a cached object could not be stored."""
+        """By UID: why an object's newest state could not be decoded, which leaves an older state in the cache."""
 
     def get(self, uid: str) -> Raw | None:
-        """Return the newest body of an object, including our own writes."""
+        """
+        Return the newest cached body of an object, which reflects this operator's writes even before the watch does.
+        """
         own = self._own.get(uid)
         if own is not None:
             return own.latest
         return self._seen.get(uid)
 
     def find(self, name: str, namespace: str | None = None, *, own_writes: bool = True) -> Raw | None:
-        """Return the newest body with this name; without `own_writes`, the last one that the watch has shown."""
+        """
+        Return the newest cached body with this name. With `own_writes=False`, ignore writes that the watch has yet to
+        deliver.
+        """
         uid = self._uids.get((namespace, name), "")
         own = self._own.get(uid) if own_writes else None
         return own.latest if own is not None else self._seen.get(uid)
 
     def holds_events(self, name: str, namespace: str | None) -> bool:
-        """Return whether watch events of this object are being buffered until our write to it ends."""
+        """
+        Return whether watch events of an object are buffered, because this operator's write to it awaits its response.
+        """
         return bool(self._writing.get((namespace, name)))
 
     def names(self) -> Mapping[_Name, str]:
@@ -212,7 +233,7 @@ class Store:
 
     @property
     def is_listing(self) -> bool:
-        """Return whether a list is in progress."""
+        """Return whether the cache is being filled by a list request that has not finished."""
         return bool(self._listing)
 
     def statistics(self) -> StoreStatistics:
@@ -237,7 +258,10 @@ class Store:
         return changes
 
     def drop(self, scope: Scope) -> list[Change]:
-        """Remove a scope that is no longer watched, and report its objects as deleted."""
+        """
+        Remove the objects of a namespace (`None` for the whole cluster) that is no longer watched, and report them as
+        deleted.
+        """
         self._listing.pop(scope, None)
         for held in self._writing.values():
             held[:] = [event for event in held if event[0] != scope]
@@ -245,7 +269,9 @@ class Store:
         return [self._vanish(uid) for uid in sorted(gone)]
 
     def show(self, raw: Raw) -> None:
-        """Store an object that was read outside a watch, without reporting a change. `let_go` removes it."""
+        """
+        Cache an object that was fetched with a GET and not by a watch, without reporting a change. `evict` removes it.
+        """
         meta, uid = raw["metadata"], identity(raw)
         if not self._keep_managed_fields:
             meta.pop("managedFields", None)
@@ -254,7 +280,7 @@ class Store:
         self._add(None, uid, (meta.get("namespace"), meta["name"]), raw, [])
 
     def let_go(self, uids: Collection[str]) -> list[Raw]:
-        """Evict objects that still exist, without reporting a change. Return their newest bodies."""
+        """Remove objects from the cache without reporting them as deleted, and return their newest bodies."""
         gone = set(uids)
         for held in self._writing.values():
             held[:] = [event for event in held if identity(event[2]) not in gone]
@@ -300,7 +326,10 @@ class Store:
             self._put(scope, type_, uid, name, raw, changes)
 
     def _skip(self, scope: Scope, event: WatchEvent, name: _Name, changes: list[Change]) -> None:
-        """Report an unusable state of an object. Its last usable state stays cached until it is deleted."""
+        """
+        Log and skip a watch event whose object can't be decoded. The object's last good state stays cached until
+        deletion.
+        """
         type_, raw = event
         uid = identity(raw)
         if type_ == "DELETED":
@@ -313,7 +342,7 @@ class Store:
         else:
             logger.warning("Skipping an invalid object: %s", describe(raw))
         if uid in self._seen:
-            self.outdated[uid] = reason or "its labels are not a map"
+            self.outdated[uid] = reason or "the object's metadata.labels is not a map"
         if type_ == "LISTED" and (uid in self._seen or name in self._writing):
             self._listing.setdefault(scope, set()).add(uid)
 
@@ -335,7 +364,11 @@ class Store:
     def _put_over_own_writes(
         self, uid: str, version: str | None, raw: Raw, seen: Raw, relisted: bool, changes: list[Change]
     ) -> None:
-        """Apply an event to an object that has writes of ours which the watch has not delivered yet."""
+        """
+        Apply a watch event to an object for which the events of this operator's own writes are still outstanding.
+
+        If the event has the resource version of such a write, the change is tagged with that write's origin.
+        """
         own = self._own[uid]
         for position, (expected, origin, _) in enumerate(own.expected):
             if expected == version:

@@ -1,8 +1,8 @@
 """
-Apply one controller's selector to the changes of a store.
+Apply one controller's label selector to the changes of a cache that several controllers may share.
 
-Entering the selector is an addition, and leaving it is a deletion (guarantee 3.5). The old and new bodies are compared,
-so this also works across a relist.
+An object that starts to match counts as added, and one that stops matching as deleted (see rule 3.5 in
+docs/reference/guarantees.md). The old and new bodies are compared, so this also works across a relist.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from opkit._runtime.cache.store import Change, ChangeType
 
 class View:
     """
-    Filter a store by one controller's label selector.
+    Filter a cache and its changes by one controller's label selector.
 
     `by_server` means that the watch already applies the label selector, and `fields` that the watch has a field
-    selector. `keeps` returns whether an unselected object still has our finalizers; the controller sees such an object
-    again only for its deletion.
+    selector. `needs_finalizing` returns whether an object that does not match still has this operator's finalizers; the
+    controller sees such an object again only for its deletion.
     """
 
     def __init__(
@@ -34,22 +34,33 @@ class View:
         self._selector = selector
         self._keeps = keeps
         self.may_leave_unseen = (selector is not None and by_server) or fields
-        """Whether a DELETED event may only mean that the object stopped matching."""
+        """
+        Whether the watch has a selector, so that a DELETED event may only mean that the object stopped matching it.
+        """
         self.matches_all = selector is None
-        """Whether there is no label selector."""
+        """Whether the controller has no label selector, so that every object matches."""
         self.shows_all = selector is None or by_server
-        """Whether every change of the store passes unmodified."""
+        """
+        Whether the cache's changes need no filtering here, because there is no label selector or the watch applies it.
+        """
 
     def selects(self, raw: Raw) -> bool:
         """Return whether the label selector matches an object."""
         return self._selector is None or self._selector.matches(metadata(raw).get("labels"))
 
     def matches(self, raw: Raw) -> bool:
-        """Return whether an object is selected, or is being deleted and still needs our finalizers."""
+        """
+        Return whether an object matches the label selector, or is being deleted and still has this operator's
+        finalizers.
+        """
         return self.selects(raw) or (is_deleting(raw) and self._keeps(raw))
 
     def of(self, change: Change) -> Change | None:
-        """Return a change as the controller sees it, or `None` if it is outside the selector."""
+        """
+        Filter a change by the label selector: starting or ceasing to match becomes an addition or a deletion.
+
+        Return `None` if the object matched neither before nor after the change.
+        """
         if self.shows_all or self._selector is None:
             return change
         if change.type is ChangeType.ADDED:

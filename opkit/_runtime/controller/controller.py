@@ -1,10 +1,10 @@
 """
 Connect the components that serve one reconcile handler.
 
-    store --change--> predicates --request--> queue --> reconciler --report--> results --request--> queue
+    cache --change--> filters --request--> queue --> reconciler --report--> result processor --retry--> queue
 
-The queue is normally in memory. With a shared queue, a request may name an object that is not cached here; the object
-is then read before its run and evicted afterwards.
+The work queue is normally in memory. With a queue that several processes share, a request may name an object that is
+not cached here; the object is then read from the API server before its reconcile, and evicted afterwards.
 """
 
 from __future__ import annotations
@@ -71,7 +71,9 @@ def make_controller_queue(
 
 
 class UncachedReader:
-    """Read the object of a shared queue request from the API server when it is not cached."""
+    """
+    Fetch objects from the API server for reconcile requests that come from a shared queue, if they are not cached here.
+    """
 
     def __init__(
         self, controller: Controller, serve: Serve, resource: TrackedResource, runtime: Runtime, kind: Kind
@@ -83,7 +85,10 @@ class UncachedReader:
         self._kind = kind
 
     async def serve_known(self, request: Request) -> Request | None:
-        """Reconcile the object of a shared-queue request, or postpone the request if the object is not cached yet."""
+        """
+        Reconcile the cached object that a shared-queue request names. If the watch has yet to deliver it, requeue the
+        request.
+        """
         if request.key in self._controller.store:
             return await self._serve(request)
         raw = await self._read(request)
@@ -93,7 +98,10 @@ class UncachedReader:
         return raw
 
     async def serve(self, request: Request) -> Request | None:
-        """Read a request's object from the API server, reconcile it, and evict it from the cache again."""
+        """
+        Fetch the object that a shared-queue request names from the API server, reconcile it, and evict it from the
+        cache.
+        """
         raw = await self._read(request)
         if not isinstance(raw, dict):
             return raw
@@ -105,10 +113,11 @@ class UncachedReader:
 
     async def _read(self, request: Request) -> Raw | Request | None:
         """
-        Return the object of a request, or the retry request if the read fails.
+        Fetch the object that a reconcile request names from the API server. If that fails, return a retry request
+        instead.
 
-        Return `None` if the object was deleted, was recreated or left the selector. The watching process handles those
-        cases.
+        Return `None` if the object was deleted, was recreated or no longer matches the selector. The process that
+        watches the cluster handles those cases.
         """
         assert request.body is not None
         try:
@@ -122,7 +131,7 @@ class UncachedReader:
         return raw if self._controller.wants(raw) else None
 
     async def _fail(self, request: Request, known: Raw, error: ApiError) -> Request | None:
-        """Handle a failed read like a failed run, and return the retry request."""
+        """Record a failure to fetch an object as a failed reconcile, and return the request for its retry."""
         now = self._resource.now
         subject = Subject({"apiVersion": now.api_version, "kind": now.kind, **known}, now, self._controller.name)
         report = Report(
@@ -146,7 +155,7 @@ class UncachedReader:
         self._kind.forget(uid, reference(raw))
 
 
-# A change within this many seconds after a run is assumed to be caused by that run.
+# A change within this many seconds after a reconcile is assumed to be caused by that reconcile.
 _SELF_TRIGGER_WINDOW = 1.0
 
 _ADDED = frozenset({Trigger.ADDED})
@@ -155,7 +164,7 @@ _FINALIZER = frozenset({Trigger.FINALIZER})
 
 
 class Polls(Protocol):
-    """Notify a poll handler's scheduler when an object is first seen and when it is reconciled."""
+    """Tell a poller (the timer that calls an `@opkit.poll` handler) when an object is first seen or was reconciled."""
 
     def note_known(self, uid: str) -> None: ...
 
@@ -174,7 +183,11 @@ class Shared:
     polls: list[Polls] = dataclasses.field(default_factory=list)
     secondaries: list[Secondaries] = dataclasses.field(default_factory=list)
     kept: dict[str, bool] = dataclasses.field(default_factory=dict)
-    """With `on_leave="keep"`: by UID, whether this operator installation attached an unselected object's finalizers."""
+    """
+    By UID, for objects that match no selector: whether this operator installation attached their finalizers.
+
+    This is used only if `settings.finalizers.on_leave` is `"keep"`.
+    """
 
 
 class Controller:
@@ -276,7 +289,10 @@ class Controller:
         )
 
     def offer(self, change: Change) -> None:
-        """Evaluate a change of the store, and queue a reconcile or a delete handler call if it is accepted."""
+        """
+        Pass a change from the cache through the event filters, and queue a reconcile or a delete handler call if it
+        passes.
+        """
         if self._shares is not None and not self.is_ours(change.body):
             return  # the replica that owns it sees the change too
         if not self.view.shows_all:
@@ -307,7 +323,11 @@ class Controller:
             self._deletions.add(change)
 
     def _is_of_another(self, change: Change) -> bool:
-        """Return whether an object that is visible only for its finalizers is selected by another controller."""
+        """
+        Return whether an object matches another controller's selector, but not this one's.
+
+        This controller then sees the object only to run its finalizers, and must not call its delete handler.
+        """
         raw = change.old or change.body
         return not (self.view.shows_all or self._selects(raw)) and self.is_selected(raw)
 
@@ -326,7 +346,9 @@ class Controller:
             poll.note_known(uid)
 
     def offer_lost(self) -> None:
-        """Re-evaluate the changes whose requests the queue dropped. This is called after each complete list."""
+        """
+        Filter and queue again the changes that the work queue dropped earlier. This is called after each complete list.
+        """
         for uid in self.predicates.lost():
             if (raw := self.store.get(uid)) is not None:
                 self.offer(Change(ChangeType.UPDATED, uid, raw, raw))
@@ -365,7 +387,7 @@ class Controller:
             self.predicates.dropped(change)
 
     def add(self, request: Request, now: float) -> bool:
-        """Queue a request through the coordinator, and return whether it was accepted."""
+        """Add a reconcile request to this controller's work queue, and return whether the queue accepted it."""
         added = self._coordinator.add(self.controller_queue, request)
         due_in = request.due - now if request.due > now else 0.0  # a conflict strategy may have delayed it
         self._observer.on_request(
@@ -373,7 +395,7 @@ class Controller:
         )
         accepted = added is not None and added is not Added.REFUSED
         if accepted and self.predicates.behind and request.due <= now:
-            self.predicates.seen(request.key)  # or `offer_lost` could queue it again as its run begins
+            self.predicates.seen(request.key)  # or `offer_lost` could queue it again as its reconcile begins
         return accepted
 
     def _warn_of_loop(self, change: Change, paths: list[str]) -> None:
@@ -390,7 +412,9 @@ class Controller:
         return self._shares is None or self._shares.has(self._shared.resource.now.kind_name, raw)
 
     def let_go(self, uids: Iterable[str] | None = None) -> None:
-        """Drop the pending work for objects that another replica now owns. `uids` limits the objects to check."""
+        """
+        Drop the queued reconciles of objects whose shard moved to another replica. `uids` limits the objects to check.
+        """
         for uid in self.store if uids is None else uids:
             if (raw := self.store.get(uid)) is not None and not self.is_ours(raw):
                 self._forget(uid)
@@ -398,13 +422,15 @@ class Controller:
             self._deletions.let_go(self.is_ours)
 
     def take(self, uid: str) -> None:
-        """Take over an object from another replica, and reconcile it as if it were new."""
+        """Take over an object whose shard moved to this replica, and reconcile it as if it were new."""
         self._decision_log.open(uid)
         if self.schedule(uid, 0.0, Trigger.ADDED):
             self._on_added(uid)
 
     def _end(self, change: Change) -> None:
-        """Drop the state of a deleted object, whether or not the filters accept its deletion."""
+        """
+        Drop a deleted object's queued reconcile and retry state, whether or not its deletion passes the event filters.
+        """
         self._forget(change.uid)
 
     def _forget(self, uid: str) -> None:
@@ -419,7 +445,7 @@ class Controller:
         return self._deletions is not None and uid in self._deletions
 
     def note_delete_done(self, uid: str) -> None:
-        """Release an object's memo after its delete handler call has finished or was dropped."""
+        """Drop an object's `memo` argument after its delete handler call has finished or was dropped."""
         self._shared.kind.drop_memo(uid)
 
     def stand_by(self) -> None:
@@ -445,7 +471,8 @@ class Controller:
         again = await self.results.settle(request, report)
         now = self._now()
         self.note_run(request, report, again, now)
-        # If the object was deleted during the run, schedule nothing. Its deletion is handled as a separate change.
+        # If the object was deleted during the reconcile, schedule nothing. Its deletion is handled as a separate
+        # change.
         body = self.store.get(request.key)
         if body is None:
             self.results.forget(request.key)
@@ -460,14 +487,18 @@ class Controller:
         return again
 
     def note_run(self, request: Request, report: Report, again: Request | None, now: float) -> None:
-        """Count a finished run and report it to the observers. `again` is the object's next request, if any."""
+        """
+        Count a finished reconcile in the metrics, and report it to the observers. `again` is the object's next request.
+        """
         started = request.started
         gave_up = report.outcome is Outcome.FAILURE and (again is None or not again.in_backoff)
         self.stats.count_run(report, started - request.due, now - started, gave_up=gave_up)
         self._observer.on_run(request.key, self.name, request.attempt, request.triggers, report)
 
     def make_run(self, raw: Raw, request: Request, reason: DeleteReason | None) -> Run:
-        """Create the `Run` for a handler call. Raises `CancelledError` if this replica is no longer the leader."""
+        """
+        Create the `Run`, which holds one handler call's arguments. Raises `CancelledError` if leadership was lost.
+        """
         lead = self._runtime.lead
         if lead.is_elected and not lead.is_held:
             raise asyncio.CancelledError  # the process was suspended while this request awaited a response
@@ -520,11 +551,15 @@ class Controller:
         return is_attached
 
     async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
-        """Call and remove our finalizers on an object. `only` restricts this to the named finalizers."""
+        """
+        Call this operator's finalizer handlers for an object, and remove its finalizers. `only` limits them by name.
+        """
         return await self._reconciler.finalize(raw, request, only)
 
     def schedule(self, uid: str, after: float, trigger: Trigger, *, afresh: bool = False) -> bool:
-        """Queue a run of a cached object, and return whether it was accepted. `afresh` bypasses the retry backoff."""
+        """
+        Queue a reconcile of a cached object, and return whether it was queued. `afresh` bypasses the retry backoff.
+        """
         raw = self.store.get(uid)
         if raw is None or not self.view.matches(raw) or not self.is_ours(raw):
             return False
@@ -534,12 +569,14 @@ class Controller:
         return self.add(request, now)
 
     def schedule_for_secondary(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
-        """Queue a run because a secondary object changed, and record that object for `explain`."""
+        """Queue a reconcile because a secondary object changed, and record which one for `opkit explain`."""
         if self.schedule(uid, 0.0, Trigger.SECONDARY):
             self._decision_log.note_source(uid, resource, namespace, name)
 
     def schedule_named(self, name: str, namespace: str | None, after: float, trigger: Trigger) -> bool:
-        """Queue a run of the cached object with this name, and return whether it was accepted."""
+        """
+        Queue a reconcile of the cached object with this name in `after` seconds, and return whether it was queued.
+        """
         return (uid := self.uid_of(name, namespace)) is not None and self.schedule(uid, after, trigger)
 
     def uid_of(self, name: str, namespace: str | None) -> str | None:
@@ -548,7 +585,7 @@ class Controller:
 
 
 def _reason_of(request: Request) -> str:
-    """Return the main trigger of a request, preferring watch events."""
+    """Return the name of the main trigger of a reconcile request, preferring watch events."""
     for trigger in (Trigger.ADDED, Trigger.MODIFIED):
         if trigger in request.triggers:
             return str(trigger)

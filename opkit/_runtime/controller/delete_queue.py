@@ -1,9 +1,9 @@
 """
 Queue and call one controller's delete handler.
 
-The handler is called for each accepted deletion, after the object's active run has ended (guarantee 9.3). The call is
-dropped if the object reappears, because it would undo the next run. An object that may still exist is never reported as
-deleted.
+The handler is called for each deletion that passes the filters, after any active reconcile of the object has ended (see
+rule 9.3 in docs/reference/guarantees.md). If the object reappears first, the call is dropped, because its cleanup would
+undo the work of the next reconcile. An object that may still exist is never reported as deleted.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from opkit.errors import ApiError
 
 logger = logging.getLogger("opkit.objects")
 
-# Retries of a failed delete handler, which is best effort (guarantee 9.2).
+# Retries of a failed delete handler, which is best effort.
 _RETRIES = 2
 
 # Attempts to check whether an object that vanished from a watch with a selector still exists. If all fail, the handler
@@ -51,16 +51,16 @@ class _PendingCall:
 
 
 class DeleteQueueOwner(Protocol):
-    """Define what the delete queue needs from its controller."""
+    """Define the controller attributes and callbacks that the queue of delete handler calls uses."""
 
     name: str
     stats: ControllerCounters
 
     def note_run(self, request: Request, report: Report, again: Request | None, now: float) -> None:
-        """Record a finished delete handler call. `again` is its retry, if any."""
+        """Record a finished delete handler call. `again` is the request for its retry, if any."""
 
     def note_delete_done(self, uid: str) -> None:
-        """Record that the call for an object has finished or was dropped."""
+        """Record that the delete handler call for an object has finished or was dropped."""
 
 
 class DeleteQueue:
@@ -77,7 +77,10 @@ class DeleteQueue:
         results: Results,
         checks_existence: bool,
     ) -> None:
-        """Create the queue. With `checks_existence`, a DELETED event may mean that the object left the selector."""
+        """
+        Create the queue. `checks_existence` confirms each deletion with a GET, in case the object only stopped matching
+        a selector.
+        """
         self._controller = controller
         self._resource = resource
         self._runtime = runtime
@@ -86,7 +89,7 @@ class DeleteQueue:
         self._results = results
         self._checks_existence = checks_existence
         self._pending: dict[str, _PendingCall] = {}
-        # A separate, urgent queue, so that the call precedes the runs of a recreated object with the same name.
+        # A separate, urgent queue, so that the call precedes the reconciles of a recreated object with the same name.
         self._queue = ControllerQueue(
             f"{controller.name} (delete)", InMemoryQueue(), self._serve, urgent=True, stats=controller.stats
         )
@@ -112,7 +115,7 @@ class DeleteQueue:
             self._drop(change.uid)
 
     def cancel(self, uid: str) -> None:
-        """Cancel the call for an object that has reappeared."""
+        """Cancel the pending delete handler call for an object that has reappeared."""
         if self._pending.pop(uid, None) is not None:
             self._queue.queue.cancel(uid)
 
@@ -123,7 +126,7 @@ class DeleteQueue:
 
     def let_go(self, is_ours: Callable[[Raw], bool]) -> None:
         """
-        Drop the delete handler calls for objects that another replica now owns. They are best effort, and may be lost.
+        Drop the delete handler calls for objects whose shard moved to another replica. Such calls are best effort.
         """
         for request in list(self._queue.queue.waiting()):
             if request.body is not None and not is_ours(request.body):
@@ -153,7 +156,7 @@ class DeleteQueue:
         return again if is_current else None
 
     async def _call_handler(self, request: Request, call: _PendingCall) -> Request | None:
-        """Call the delete handler, and return the retry request if there is one."""
+        """Call the delete handler, and return a queue request for its retry, or `None` if no retry is needed."""
         if not await self._is_sure(request, call):
             return self._again(request, call.failed_checks, request.attempt)
         if self._pending.get(request.key) is not call:
@@ -179,7 +182,7 @@ class DeleteQueue:
 
     async def _is_sure(self, request: Request, call: _PendingCall) -> bool:
         """
-        Determine the reason for a deletion, and return whether the handler can be called now.
+        Find out whether an object was really deleted, and return whether the delete handler can be called now.
 
         A watch with a selector also sends DELETED for an object that stopped matching. Only a GET distinguishes the
         two.
@@ -198,7 +201,9 @@ class DeleteQueue:
         return True
 
     def _gives_up(self, body: Raw, call: _PendingCall, error: ApiError) -> bool:
-        """Count a failed check of whether the object still exists, and return whether to stop checking."""
+        """
+        Count a failed GET that was to confirm an object's deletion, and return whether to give up on confirming it.
+        """
         call.failed_checks += 1
         if call.failed_checks < _MAX_CHECKS:
             return False

@@ -1,5 +1,5 @@
 """
-Post Warning Events for failed runs.
+Post Warning Events for failed reconciles.
 
 An Event is posted when an object starts to fail, and whenever it fails differently. Repeated failures are only logged.
 """
@@ -28,17 +28,17 @@ _Way = tuple[str, type, int | None, str]
 
 
 class Failures:
-    """Track the failures of one controller's objects, and post an Event for each new one."""
+    """Post a Kubernetes Event when a reconcile fails, unless the object has already failed for the same cause."""
 
     def __init__(self, events: EventRecorder, body_of: Callable[[str], Raw | None]) -> None:
-        """Create the tracker. `body_of` returns the newest body for a UID."""
+        """Create the poster of failure Events. `body_of` returns an object's newest cached body by UID."""
         self._events = events
         self._body_of = body_of
         # Store hashes, because messages can be long and objects numerous.
         self._posted: dict[str, tuple[int, ...]] = {}
 
     def post(self, uid: str, report: Report) -> None:
-        """Post an Event for a failed run, unless the same failure was already posted."""
+        """Post an Event for a failed reconcile, unless the same failure was already posted."""
         way, posted = hash(way_of(report)), self._posted.get(uid, ())
         if way in posted:
             return
@@ -63,7 +63,9 @@ class Failures:
         self._posted.pop(uid, None)
 
     def _take_back(self, uid: str, way: int) -> None:
-        """Forget a failure whose Event was lost, so that its next occurrence is posted."""
+        """
+        Forget a reconcile failure whose Kubernetes Event could not be posted, so that it is posted if it happens again.
+        """
         if uid in self._posted:
             self._posted[uid] = tuple(one for one in self._posted[uid] if one != way)
 
@@ -75,7 +77,7 @@ def _is_event(raw: Raw) -> bool:
 
 def way_of(report: Report) -> _Way:
     """
-    Return a key that is equal for failures with the same cause.
+    Return a key that is equal for reconcile failures with the same cause, so that each cause gets only one Event.
 
     Words that contain digits are ignored, because timestamps, counters and generated names differ between attempts.
     """
@@ -88,5 +90,7 @@ def way_of(report: Report) -> _Way:
 
 
 def alike(message: str) -> str:
-    """Normalize a message by replacing each word that contains a digit."""
+    """
+    Replace each word that contains a digit with `#`, so that error messages compare equal despite timestamps and IDs.
+    """
     return _WORD.sub(lambda word: "#" if _DIGIT.search(word[0]) else word[0], message)

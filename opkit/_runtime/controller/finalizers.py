@@ -1,13 +1,14 @@
 """
-Attach finalizers before a reconcile, and remove them during deletion (guarantees 8.2, 8.5, 8.6).
+Attach finalizers before a reconcile, and remove them during deletion.
 
 1. `attach` appends the missing finalizers with one JSON patch that is conditional on the resource version.
-2. Once the object is marked for deletion, ours run in declaration order, regardless of other finalizers.
+2. Once the object is marked for deletion, their handlers run in declaration order, regardless of other finalizers.
 3. Each is removed by its own patch right after it succeeds, so a restart continues with the first remaining one.
 
 Finalizers are never attached to an object that is being deleted, and those of other controllers are never changed. A
 conflict during removal does not repeat the cleanup, and a shutdown does not interrupt a removal. A crash between a
-cleanup and its removal does repeat it, so cleanups must be idempotent.
+cleanup and its removal does repeat it, so cleanups must be idempotent. See rules 8.2, 8.5 and 8.6 in
+docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
@@ -33,7 +34,10 @@ class Cleanups:
         self._removed: dict[tuple[str, str], None] = {}
 
     def remove(self, raw: Raw, name: str) -> None:
-        """Record that a finalizer was removed. It cannot be added again while the object is being deleted."""
+        """
+        Record that a finalizer was removed from an object, so that a lagging watch of another API version won't rerun
+        it.
+        """
         done = (identity(raw), name)
         self.succeeded.discard(done)
         if is_deleting(raw):
@@ -46,7 +50,7 @@ class Cleanups:
         return done in self.succeeded or (done in self._removed and is_deleting(raw))
 
     def forget(self, uid: str) -> None:
-        """Drop the records of a deleted object."""
+        """Forget which finalizer handlers have succeeded for a deleted object."""
         for done in [done for done in (*self.succeeded, *self._removed) if done[0] == uid]:
             self.succeeded.discard(done)
             self._removed.pop(done, None)
@@ -70,7 +74,7 @@ class Finalizers:
         self._removals: set[asyncio.Task[Raw | None]] = set()
 
     def of(self, raw: Raw) -> list[Finalizer]:
-        """Return our finalizers that are on an object, in declaration order."""
+        """Return the finalizers of this operator that an object has, in declaration order."""
         present = finalizers(raw)
         return [finalizer for finalizer in self.declared if finalizer.name in present]
 
@@ -113,7 +117,11 @@ class Finalizers:
         return self._cleanups.is_done(raw, name)
 
     async def strip(self, raw: Raw, manager: str, only: Collection[str] | None = None) -> None:
-        """Remove our finalizers (or those named in `only`) without calling their handlers. Raises `ApiError`."""
+        """
+        Remove this operator's finalizers (or those in `only`) from an object without calling their handlers.
+
+        Raises `ApiError`.
+        """
         body: Raw | None = raw
         for finalizer in self.of(raw):
             if body is not None and (only is None or finalizer.name in only):

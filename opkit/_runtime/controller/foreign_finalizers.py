@@ -16,7 +16,9 @@ _MAX_REPORTED = 1_000
 
 def attached_by(managers: Collection[str], names: Iterable[str], raw: Raw, resource: Resource) -> list[str]:
     """
-    Return the finalizers in `names` that one of `managers` attached. Warn about the rest if they block a deletion.
+    Return the finalizers in `names` that one of the field managers in `managers` attached to an object.
+
+    Warn about the other ones if they block the object's deletion.
     """
     attached = []
     for name in names:
@@ -37,14 +39,17 @@ def attached_by(managers: Collection[str], names: Iterable[str], raw: Raw, resou
 
 
 class UnknownFinalizers:
-    """Warn about undeclared finalizers in the operator's domains, such as those of a renamed function."""
+    """Warn about finalizers that have this operator's domain prefix but no handler, as after a function was renamed."""
 
     def __init__(self) -> None:
         self.declared: set[str] = set()
         self._reported: set[str] = set()
 
     def check(self, raw: Raw, resource: Resource) -> None:
-        """Warn about each undeclared finalizer in our domains that blocks an object's deletion, once per name."""
+        """
+        Warn, once per name, if a finalizer that has this operator's domain prefix but no handler blocks an object's
+        deletion.
+        """
         domains = {name.partition("/")[0] for name in self.declared}
         if "." in resource.group and not resource.group.endswith(".k8s.io"):
             domains.add(resource.group)

@@ -1,7 +1,8 @@
 """
-Group declarations by how they name a resource.
+Group the user's handlers by the resource that their decorators name.
 
-Declarations that name a resource the same way, without a version or with the same one, share one `ServedResource`.
+Handlers that name a resource the same way, without a version or with the same one, share their watches and caches (one
+`ServedResource`).
 """
 
 from __future__ import annotations
@@ -16,12 +17,13 @@ from opkit._runtime.observers.observer import Observer
 from opkit._runtime.writer.writer import WatchedResource
 
 Naming = tuple[str, str, str | None]
-"""Group, plural, and the version if it was named."""
+"""The key of a watched resource: its API group, its plural, and the version that the decorator named, if any."""
 
 
 def naming_of(selector: ResourceSelector, resource: Resource) -> Naming:
     """
-    Return the key that groups declarations of one resource: group, plural, and the version if it was named.
+    Return the key that groups the handlers of one resource: API group, plural, and the version that the decorator
+    named.
 
     The core group has only one version, so its version is ignored.
     """
@@ -29,14 +31,16 @@ def naming_of(selector: ResourceSelector, resource: Resource) -> Naming:
 
 
 def means(selector: ResourceSelector, naming: Naming, resource: Resource) -> bool:
-    """Return whether a selector matches `resource`, and has the group, plural and declared version in `naming`."""
+    """
+    Return whether a decorator's resource selector refers to `resource`, with the group, plural and version in `naming`.
+    """
     return naming_of(selector, resource) == naming and dataclasses.replace(selector, version=resource.version).matches(
         resource
     )
 
 
 class WatchedVersions:
-    """Combine the caches of several API versions of one kind for the writer, because a write affects all versions."""
+    """Present the caches of several API versions of one kind as one, because an API write must update all of them."""
 
     def __init__(self, members: Sequence[WatchedResource]) -> None:
         self._members = members

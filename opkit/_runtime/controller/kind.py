@@ -1,8 +1,8 @@
 """
 Store the state that all API versions of a resource share.
 
-An object has one lock, one decision log and one memo, regardless of the version through which it is watched. A
-finalizer that has succeeded in one version counts for all.
+An object has one lock, one history for `opkit explain` and one `memo`, regardless of the version through which it is
+watched. A finalizer that has succeeded in one version counts for all.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from opkit._workqueue.coordinator import Coordinator
 
 
 class KindVersion(Protocol):
-    """Represent one served version of a kind."""
+    """Expose the caches and pending delete handler calls of one watched API version of a kind."""
 
     @property
     def stores(self) -> dict[tuple[str | None, str | None], Store]: ...
@@ -31,14 +31,18 @@ class KindVersion(Protocol):
 
 class Kind:
     """
-    Store what all API versions of one kind share: object locks, reconcile history, `memo`s and finalizer results.
+    Store the state that all API versions of one kind share: object locks, reconcile history, `memo`s and finalizer
+    results.
     """
 
     def __init__(self, runtime: Runtime) -> None:
         settings = runtime.settings
         self.decision_log = DecisionLog(runtime.clock.now)
         self.observer = Observers(self.decision_log, runtime.observer)
-        """The observers of this kind's objects."""
+        """
+        The observer that forwards this kind's events to the history for `opkit explain`, and to the operator's
+        observers.
+        """
         self.coordinator = Coordinator(
             clock=runtime.clock,
             limit=settings.parallel.limit,
@@ -53,11 +57,14 @@ class Kind:
         self._members: list[KindVersion] = []
 
     def join(self, member: KindVersion) -> None:
-        """Register another served version of this kind."""
+        """Register a watched API version of this kind."""
         self._members.append(member)
 
     def forget(self, uid: str, name: str) -> None:
-        """Drop the state of an object that is no longer in any cache, except for its decision log."""
+        """
+        Drop the `memo` and finalizer results of an object that is no longer cached, and archive its `opkit explain`
+        history.
+        """
         if any(uid in store for store in self._stores()):
             return
         self.cleanups.forget(uid)
@@ -65,7 +72,10 @@ class Kind:
         self.drop_memo(uid)
 
     def drop_memo(self, uid: str) -> None:
-        """Drop an object's memo, unless the object is still cached or has a pending delete handler call."""
+        """
+        Drop an object's `memo` (its handlers' in-memory data), unless it is still cached or awaits a delete handler
+        call.
+        """
         if any(uid in store for store in self._stores()):
             return
         if not any(member.has_pending_delete(uid) for member in self._members):

@@ -1,8 +1,8 @@
 """
-Perform one run for one object.
+Reconcile one object once.
 
 The reconciler reads the newest cached body, attaches finalizers and calls the reconcile handler. For an object that is
-being deleted, it calls the finalizers instead. It returns a report, and leaves retries to the caller.
+being deleted, it calls the finalizer handlers instead. It returns a report, and leaves retries to the caller.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from opkit.errors import ApiError, InvalidObject, describe
 
 
 class SecondariesPreparer(Protocol):
-    """Prepare the `secondary` argument of handlers."""
+    """Load an object's secondary objects before a handler call, so that the handler's `secondary()` can return them."""
 
     is_used: bool
 
@@ -43,7 +43,7 @@ class SecondariesPreparer(Protocol):
 
 
 class ReconcilerOwner(Protocol):
-    """Define what the reconciler needs from its controller."""
+    """Define the controller attributes and methods that `Reconciler` uses."""
 
     finalizer_manager: str
 
@@ -51,25 +51,31 @@ class ReconcilerOwner(Protocol):
     def secondaries(self) -> SecondariesPreparer: ...
 
     async def may_finalize(self, raw: Raw) -> bool:
-        """Return whether this operator installation attached an unselected object's finalizers. Raises `ApiError`."""
+        """
+        Return whether this operator installation attached the finalizers of an object that matches no selector.
+
+        Raises `ApiError` if the object can't be read.
+        """
 
     def make_run(self, raw: Raw, request: Request, reason: DeleteReason | None) -> Run:
-        """Create the `Run` for a handler call. Raises `CancelledError` if this replica is no longer the leader."""
+        """
+        Create the `Run`, which holds one handler call's arguments. Raises `CancelledError` if leadership was lost.
+        """
 
     def is_wanted(self, raw: Raw) -> bool:
         """Return whether any controller of the resource handles an object."""
 
 
 class Interrupts(Protocol):
-    """Distinguish the cancellations that opkit requested from those that a handler caused."""
+    """Tell whether opkit cancelled a reconcile, or whether the handler raised `CancelledError` itself."""
 
     def is_cancelling(self, key: str) -> bool:
-        """Return whether opkit, and not the handler itself, is cancelling the run with this key."""
+        """Return whether opkit, and not the handler itself, is cancelling the reconcile of the object with this UID."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Steps:
-    """Group the handlers and options of a reconciler."""
+    """Hold a controller's handlers, and the options with which `Reconciler` calls them."""
 
     reconcile: Handler
     delete: Handler | None
@@ -80,11 +86,11 @@ class Steps:
     has_condition: bool = False
     """Whether the controller has a `when=` condition."""
     on_invalid: Handler | None = None
-    """The handler for objects that fail validation against the models of `reconcile`."""
+    """The handler that is called instead of `reconcile` if an object fails validation against the typed parameters."""
 
 
 class Reconciler:
-    """Run the handlers of one controller."""
+    """Reconcile objects for one controller, by calling its reconcile, finalizer and delete handlers."""
 
     def __init__(
         self,
@@ -152,7 +158,10 @@ class Reconciler:
             return await call(handler, raw, request)
 
     async def _attach(self, raw: Raw) -> Raw | Report:
-        """Attach our finalizers. Return the newest body, or a report if the run cannot continue."""
+        """
+        Attach this operator's finalizers to an object. Return its newest body, or a `Report` if the reconcile must end
+        here.
+        """
         try:
             # Check each newer body: if the object left the selector during the patch, the finalizer would never be
             # removed.
@@ -177,7 +186,10 @@ class Reconciler:
             return await self._call(self._steps.delete, request.body, request, reason)
 
     async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
-        """Call our finalizers (or those named in `only`) in order, and remove each as soon as it has finished."""
+        """
+        Call the handlers of this operator's finalizers (or those in `only`) in order, and remove each finalizer on
+        success.
+        """
         report = skipped("being deleted, and has none of our finalizers")
         for finalizer in self._finalizers.of(raw):
             if only is not None and finalizer.name not in only:
@@ -264,7 +276,7 @@ class Reconciler:
             report = _failed(error, f"took longer than {timeout} s" if ours else describe(error))
             report.timed_out = expired
         except BaseException as error:
-            # No exception may stop the operator. Even SystemExit only fails this run.
+            # No exception may stop the operator. Even SystemExit only fails this reconcile.
             report = _failed(error, describe(error))
         report.handler, report.duration = handler.name, self._clock.now() - started
         made = run.__dict__  # holds only the arguments that the handler used
@@ -315,7 +327,7 @@ def _failed(error: BaseException, why: str) -> Report:
 
 
 def undecodable(reason: str) -> Report:
-    """Return the report of a run whose object can't be used."""
+    """Return the failure report for a reconcile whose object can't be decoded."""
     return _refused("reading the object", ApiError(f"{reason}; edit the object", status=422, reason="Undecodable"))
 
 

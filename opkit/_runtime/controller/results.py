@@ -1,4 +1,6 @@
-"""Process a finished run: send its patch (even after a failure), log the outcome, and return the next request."""
+"""
+Process a finished reconcile: send the handler's patch (even after a failure), log the outcome, and plan any retry.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,9 @@ UNSENDABLE = (TypeError, ValueError, RecursionError)
 
 
 class Results:
-    """Process the results of one controller's runs."""
+    """
+    Process one controller's finished reconciles: send their patches, log their outcomes, and plan retries and resyncs.
+    """
 
     def __init__(
         self,
@@ -38,7 +42,10 @@ class Results:
         random: random.Random,
         failures: Failures | None = None,
     ) -> None:
-        """Create the processor. Without `failures`, failed runs are logged but no Events are posted."""
+        """
+        Create the result processor. Without `failures`, failed reconciles are logged but no Kubernetes Events are
+        posted.
+        """
         self.policy = policy
         self._controller = controller
         self._resource = resource
@@ -48,15 +55,17 @@ class Results:
         self._random = random
         self._failures = failures
         self.last_run: dict[str, float] = {}
-        """The time when each object's last run ended, by UID."""
+        """The time when each object's last reconcile ended, by UID."""
         self.failing: dict[str, str] = {}
-        """The error message of each object whose last run failed, by UID."""
+        """The error message of each object whose last reconcile failed, by UID."""
         self.invalid: set[str] = set()
         """The UIDs of the failing objects that fail validation against the handler's models."""
         self._has_warned_of_drop = False
 
     async def settle(self, request: Request, report: Report) -> Request | None:
-        """Send a run's patch, record its outcome, and return the next request, if any."""
+        """
+        Send a finished reconcile's patch, record its outcome, and return the retry, requeue or resync to queue, if any.
+        """
         if (report.patch is not None or report.conditions is not None) and report.outcome is not Outcome.CANCELLED:
             await self._write(report)
         if report.outcome is Outcome.SUCCESS:
@@ -82,16 +91,19 @@ class Results:
             self._failures.forget(uid)
 
     async def _write(self, report: Report) -> None:
-        """Send a run's patch. A failed patch fails the run, but does not replace an earlier error."""
+        """
+        Send the patch that a handler has built. A failed patch fails the reconcile, but does not replace an earlier
+        error.
+        """
         try:
             await self.deliver(report)
         except ApiError as error:
             if isinstance(error, NotFound) and error.is_about_an_object:
                 return  # the object was deleted, and the watch will report it
             if is_not_leading(error):
-                raise asyncio.CancelledError from error  # the next leader repeats this run
+                raise asyncio.CancelledError from error  # the next leader repeats this reconcile
             if report.outcome is Outcome.FAILURE:
-                self.warn(report, "The patch of the failed run also failed: %s", error)
+                self.warn(report, "The patch of the failed reconcile also failed: %s", error)
                 return
             report.by_runtime = True
             report.fail(f"the patch failed: {error}", error)
@@ -101,10 +113,10 @@ class Results:
 
     async def deliver(self, report: Report) -> None:
         """
-        Send a run's patch: the status to the status subresource if there is one, and the rest to the object.
+        Send a handler's patch: the status to the status subresource if there is one, and the rest to the object.
 
-        Each part is a separate request, and is sent even if the other fails. Raises `ApiError`, or `ValueError` if the
-        handler has set conditions in two ways.
+        Each part is a separate API request, and is sent even if the other fails. Raises `ApiError`, or `ValueError` if
+        the handler has set conditions through both `patch` and `conditions`.
         """
         patch, conditions, subject = report.patch or {}, report.conditions, report.subject
         report.patch = report.conditions = None
@@ -131,7 +143,7 @@ class Results:
         if subject.resource == served:
             return await self._delivery(served, subject).send(patch, conditions)
         try:
-            # Prefer the run's API version. If that is no longer served, fall back to the current one.
+            # Prefer the reconcile's API version. If that is no longer served, fall back to the current one.
             return await self._delivery(subject.resource, subject).send(patch, conditions)
         except NotFound as error:
             if error.is_about_an_object:
@@ -151,7 +163,10 @@ class Results:
         )
 
     async def send_last_patch(self, report: Report, *, lives: bool) -> None:
-        """Send the patch of a delete handler if the object still exists and has only left the selector."""
+        """
+        Send a delete handler's patch if the object still exists and only stopped matching the selector. Otherwise,
+        warn.
+        """
         if report.patch is None and report.conditions is None:
             return
         if lives:
@@ -165,16 +180,18 @@ class Results:
             )
 
     def delay(self, failures: int) -> float:
-        """Return the retry delay after this many failures."""
+        """Return the backoff in seconds before the next retry, after this many consecutive failures."""
         return self.policy.retry.delay(failures, self._random.random())
 
     def forget(self, uid: str) -> None:
-        """Drop the state of a deleted object."""
+        """Forget a deleted object's last reconcile time and error."""
         self.last_run.pop(uid, None)
         self._recovered(uid)
 
     def warn(self, report: Report, message: str, *details: Any) -> None:
-        """Log a warning with the log fields of a run."""
+        """
+        Log a warning with the structured fields (object, controller, attempt) of the reconcile that `report` describes.
+        """
         logger.warning(message, *details, extra=report.log_fields())
 
     def _log(self, request: Request, report: Report) -> None:

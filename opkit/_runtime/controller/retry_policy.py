@@ -1,7 +1,8 @@
 """
-Compute the request that follows a finished run (guarantees 6.2, 6.3).
+Compute the retry, requeue or resync that follows a finished reconcile.
 
-The caller passes in the time and the random generator, so the policy is deterministic.
+The caller passes in the time and the random generator, so the policy is deterministic. See rules 6.2 and 6.3 in
+docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class RetryPolicy:
     resync: float | None
 
     def after(self, request: Request, report: Report, now: float, rng: random.Random) -> Request | None:
-        """Return the retry, requeue or resync request to schedule after a run, or `None`."""
+        """Return the request for the retry, requeue or resync that follows a reconcile, or `None`."""
         if report.refused_by:
             return self._resync(request, now, rng)  # so that `when=` is evaluated again
         if report.outcome in (Outcome.CANCELLED, Outcome.SKIPPED):
@@ -97,7 +98,10 @@ class RetryPolicy:
 
 
 def is_throttled(report: Report) -> bool:
-    """Return whether the server throttled one of opkit's own requests, which is not a failure of the object."""
+    """
+    Return whether a reconcile failed because an API call by opkit, not by the handler, got HTTP 429. That costs no
+    attempt.
+    """
     return report.by_runtime and isinstance(report.error, ApiError) and report.error.status == 429
 
 
@@ -128,7 +132,10 @@ def _requested_delay(report: Report, rng: random.Random) -> float | None:
 
 
 def _back_to_backoff(request: Request, retry_due: float) -> Request:
-    """Reschedule the original retry, after an event triggered a run during the backoff and that run failed too."""
+    """
+    Return the originally scheduled retry, after an event caused an early reconcile during the backoff and that failed
+    too.
+    """
     again = _request(request, retry_due, Trigger.RETRY)
     again.attempt, again.overtaken = request.attempt, True
     return again

@@ -1,8 +1,9 @@
 """
-Remove our finalizers from objects that no controller selects any more, so that they stay deletable (guarantee 8.11).
+Remove this operator's finalizers from objects that no longer match any selector, so that they stay deletable.
 
-Each candidate is first read from the API server. Depending on `finalizers.on_leave`, its finalizers are called before
-their removal. A sweep at startup finds the objects that left while the operator was down.
+Each such object is first read from the API server. Depending on `finalizers.on_leave`, the finalizer handlers are
+called before the removal. A list at startup finds the objects that stopped matching while the operator was down. See
+rule 8.11 in docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ _SWEEP = "sweep "
 
 
 class SelectorExitOwner(Protocol):
-    """Define what `SelectorExit` needs from a controller of the resource."""
+    """Define the controller methods needed to remove finalizers from objects that no longer match any selector."""
 
     def is_wanted(self, raw: Raw) -> bool:
         """Return whether any controller of the resource handles an object."""
@@ -45,7 +46,9 @@ class SelectorExitOwner(Protocol):
         """Return the finalizers that this operator installation attached to an object."""
 
     async def finalize(self, raw: Raw, request: Request, only: Collection[str] | None = None) -> Report:
-        """Call and remove our finalizers on an object. `only` restricts this to the named finalizers."""
+        """
+        Call this operator's finalizer handlers for an object, and remove its finalizers. `only` limits them by name.
+        """
 
 
 class SelectorExit:
@@ -70,7 +73,10 @@ class SelectorExit:
         self._queue = ControllerQueue(f"{resource.now.plural} (leaving)", InMemoryQueue(), self._serve, urgent=True)
         coordinator.join(self._queue)
         self._terminating: set[str] = set()
-        """The UIDs of the queued objects whose deletion began while a selector still matched them."""
+        """
+        The UIDs of the objects that stopped matching the selectors after their deletion began, and await finalizer
+        removal.
+        """
 
     def note(self, body: Raw, *, was_selected: bool = True, was_deleting: bool = False) -> None:
         """
@@ -86,7 +92,7 @@ class SelectorExit:
 
     def sweep(self, namespace: str | None) -> None:
         """
-        Queue a search for objects that stopped matching the selectors while unwatched, in one namespace or in all.
+        Queue a search of a namespace (or all) for objects that have this operator's finalizers but match no selector.
         """
         if self._finalizers.declared and self._policy is not OnLeave.KEEP:
             self._add(f"{_SWEEP}{namespace or ''}", {}, False)
@@ -117,7 +123,10 @@ class SelectorExit:
         return Request(request.key, due, _FINALIZER, attempt=attempt, body=request.body, listed=request.listed)
 
     async def _let_go(self, request: Request) -> Request | None:
-        """Remove our finalizers from an object that is still unselected. Return the next request, if there is one."""
+        """
+        Remove this operator's finalizers from an object, if it still matches no selector. Return a retry request if
+        needed.
+        """
         assert request.body is not None
         try:
             raw = await self._runtime.writer.fresh(self._resource.now, request.body)

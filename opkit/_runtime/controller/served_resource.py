@@ -1,8 +1,8 @@
 """
-Connect the stores of one resource to its controllers.
+Connect the caches of one resource to its controllers.
 
-Watch events and the operator's own writes are applied to the stores, one per watch selector. The resulting changes go
-to the resource's controllers, and to those that watch it as a secondary resource. Cached objects and queued requests
+Watch events and the operator's own writes are applied to the caches, one per watch selector. The resulting changes go
+to the resource's controllers, and to those that watch it as a secondary resource. Cached objects and queued reconciles
 survive a change of the served API version. The manager owns the watches themselves.
 """
 
@@ -41,24 +41,31 @@ class DependentsListener(Protocol):
 
     @property
     def owner(self) -> str | None:
-        """Return the primary kind that owner references point to, or `None` if a mapper function is used instead."""
+        """
+        Return the primary kind that owns the secondary objects, or `None` if a mapper function links them instead.
+        """
 
     def adopt(self) -> None:
-        """Index the objects that are already cached."""
+        """Process the secondary objects that are already cached as if they had just been added."""
 
     def offer(self, change: Change) -> None:
-        """Handle a change of an object."""
+        """Index a change of a secondary object, and queue reconciles of its primary objects."""
 
     def forget(self, uid: str) -> None:
-        """Drop an object that was evicted from the cache but still exists."""
+        """Remove a secondary object from the index, because it was evicted from the cache although it still exists."""
 
     def track(self, raw: Raw, is_late: bool) -> None:
         """
-        Track an object that a handler has read or written. `is_late` means that a relist ended during that API call.
+        Remember a secondary object that a handler has read or written, so that a later list can reveal its deletion.
+
+        `is_late` means that a list ended during the handler's API call.
         """
 
     def end_list(self, namespace: str | None) -> None:
-        """Handle the end of a list of one namespace, or of all namespaces if `namespace` is `None`."""
+        """
+        Reconcile the primary objects of remembered secondary objects that a finished list of a namespace (or all)
+        lacks.
+        """
 
 
 class ServedResource:
@@ -80,9 +87,9 @@ class ServedResource:
         self._readers: dict[Selector, list[Controller]] = {}
         self._dependents: list[DependentsListener] = []
         self._listed: dict[str | None, float] = {}
-        """The time when the last list ended, for each scope that is watched without a selector."""
+        """By namespace (`None` for the whole cluster): when the last list of the watch without a selector ended."""
         self.progress = WatchProgress()
-        """Which lists and events the watches without a selector have delivered so far."""
+        """The sync state and resource versions of this resource's watches that have no selector."""
         planned = [controller for plan in plans for controller in plan.controllers]
         for plan in planned:
             self._add_controller(plan, alone=len(planned) == 1)
@@ -101,7 +108,10 @@ class ServedResource:
         return self.served_as.now
 
     def move(self, resource: Resource) -> None:
-        """Switch to another API version of the resource, or to its changed CRD. Active runs keep the old one."""
+        """
+        Switch to another API version of the resource, or to its changed CRD. Active reconciles keep using the old
+        version.
+        """
         self.served_as.move(resource)
 
     def follow(self, topology: Topology, *, is_served: bool) -> None:
@@ -126,7 +136,7 @@ class ServedResource:
         self._readers.setdefault(selector, []).append(controller)
 
     def _watch_of(self, plan: ControllerPlan, alone: bool) -> Selector:
-        """Return the label and field selectors of the watch that feeds a controller (guarantees 3.1, 3.2)."""
+        """Return the label and field selectors of the watch that feeds a controller."""
         if plan.field_selector is not None:
             return (None, plan.field_selector)
         settings = self._runtime.settings
@@ -151,7 +161,7 @@ class ServedResource:
         )
 
     def watch_everything(self) -> Store:
-        """Add a watch without a selector, and return its store."""
+        """Request a watch of all objects of the resource, without a selector, and return its cache."""
         return self._store(EVERYTHING)
 
     def add_dependents(self, dependents: DependentsListener) -> None:
@@ -161,19 +171,20 @@ class ServedResource:
 
     def owners(self) -> set[str | None]:
         """
-        Return the primary kinds that own objects of this resource. The set includes `None` if a mapper watches it.
+        Return the primary kinds whose controllers watch this resource through `owns=`, plus `None` if a mapper function
+        does.
         """
         return {one.owner for one in self._dependents}
 
     def scopes(self, namespaces: Iterable[str | None]) -> Iterator[WatchScope]:
-        """Yield one watch scope for each selector of this resource in each of these namespaces."""
+        """Yield the parameters of each watch that this resource needs: one per selector in each of these namespaces."""
         wanted = set(namespaces) if self.resource.namespaced else {None}
         for labels, fields in self.stores:
             for namespace in sorted(wanted, key=str):  # set order varies between processes
                 yield WatchScope(self.resource, namespace, labels, fields)
 
     def apply(self, scope: WatchScope, batch: Batch) -> None:
-        """Apply a batch of watch events, and distribute the resulting changes."""
+        """Apply a batch of watch events to the cache, and pass the resulting changes to the controllers."""
         selector = (scope.label_selector, scope.field_selector)
         # Most batches are bookmarks or our own writes, and change nothing.
         if changes := self.stores[selector].apply(scope.namespace, batch):
@@ -195,14 +206,17 @@ class ServedResource:
             one.end_list(namespace)
 
     def listed(self, scope: WatchScope) -> None:
-        """After the first complete list of a scope, search it for unselected objects that still have our finalizers."""
+        """
+        After a namespace's first complete list, search it for objects that have this operator's finalizers but match no
+        selector.
+        """
         if self._leaving is not None and scope.namespace not in self._swept:
             # Sweep only once. After that, the watch reports the objects that leave.
             self._swept.add(scope.namespace)
             self._leaving.sweep(scope.namespace)
 
     def drop(self, scope: WatchScope) -> None:
-        """Remove a scope that is no longer watched, and treat its objects as deleted."""
+        """Remove the cached objects of a watch that has stopped for good, and treat them as deleted."""
         selector = (scope.label_selector, scope.field_selector)
         self._offer(selector, self.stores[selector].drop(scope.namespace))
         if selector == EVERYTHING:
@@ -238,7 +252,10 @@ class ServedResource:
             self.terminating.pop(change.uid, None)
 
     def _see_leaving(self, change: Change, readers: Iterable[Controller]) -> None:
-        """Detect objects that may have left the last selector with our finalizers attached."""
+        """
+        Queue the removal of this operator's finalizers if a change may mean that an object no longer matches any
+        selector.
+        """
         assert self._leaving is not None
         if change.type is ChangeType.DELETED:
             if any(controller.view.may_leave_unseen for controller in readers):
@@ -256,11 +273,13 @@ class ServedResource:
         return any(controller.has_pending_delete(uid) for controller in self.controllers)
 
     def bodies(self, name: str, namespace: str | None) -> Sequence[Raw]:
-        """Return each store's newest body with this name. They differ while a watch lags."""
+        """
+        Return the newest body with this name from each of the resource's caches. The bodies differ while a watch lags.
+        """
         return [raw for store in self.stores.values() if (raw := store.find(name, namespace)) is not None]
 
     def count(self) -> int:
-        """Return the number of distinct objects in all stores."""
+        """Return the number of distinct objects in all caches of this resource."""
         stores = [store for store in self.stores.values() if len(store)]
         return len(stores[0]) if len(stores) == 1 else len({uid for store in stores for uid in store})
 
@@ -284,14 +303,18 @@ class ServedResource:
             self._writing.pop((namespace, name), None)
 
     def track(self, found: Sequence[Raw], since: float) -> None:
-        """Pass objects that a handler has read or written to the secondary-resource listeners, if they are watched."""
+        """
+        Report objects that a handler has read or written to the controllers that watch them as secondary objects.
+
+        `since` is the time when the handler's API call started.
+        """
         for raw in found if self._dependents else ():
             ends = [self._listed[scope] for scope in {None, metadata(raw).get("namespace")} if scope in self._listed]
             for one in self._dependents if ends else ():
                 one.track(raw, is_late=max(ends) > since)
 
     def trigger(self, name: str, namespace: str | None, after: float, controller: str | None, trigger: Trigger) -> bool:
-        """Queue runs of the cached object with this name, and return whether any was accepted."""
+        """Queue a reconcile of the named object in one controller, or in all, and return whether any queued it."""
         accepted = [
             one.schedule_named(name, namespace, after, trigger)
             for one in self.controllers
@@ -308,7 +331,10 @@ class ServedResource:
         self._shared.polls.remove(poll)
 
     def explain(self, name: str, namespace: str | None) -> list[dict[str, Any]]:
-        """Return the decision log (recent events, runs and writes) of the object that has, or last had, this name."""
+        """
+        Return the recent events, reconciles and writes of the object that has, or last had, this name, for `opkit
+        explain`.
+        """
         namespace = namespace if self.resource.namespaced else None
         raw = self.find(name, namespace)
         if raw is not None:
@@ -322,7 +348,10 @@ class ServedResource:
             controller.stand_by()
 
     def resume(self) -> None:
-        """Reconcile all cached objects after gaining leadership, and sweep for objects that left the selectors."""
+        """
+        After gaining leadership, reconcile all cached objects, and search for unselected ones that still have
+        finalizers.
+        """
         for controller in self.controllers:
             controller.secondaries.invalidate()
         self.coordinator.wake()
@@ -330,18 +359,22 @@ class ServedResource:
         self._sweep_again()
 
     def reconcile_all(self) -> None:
-        """Queue a run of every cached object."""
+        """Queue a reconcile of every cached object."""
         for controller in self.controllers:
             for uid in controller.store:
                 controller.schedule(uid, 0.0, Trigger.ADDED)
 
     def let_go(self, uids: Collection[str] | None = None) -> None:
-        """Drop the pending work for objects that another replica now owns. `uids` limits the objects to check."""
+        """
+        Drop the queued reconciles of objects whose shard moved to another replica. `uids` limits the objects to check.
+        """
         for controller in self.controllers:
             controller.let_go(uids)
 
     def let_leave(self, selector: Selector, uids: Collection[str]) -> None:
-        """Evict objects that another replica now owns, without reporting them as deleted."""
+        """
+        Evict objects from the cache because their shard moved to another replica, without reporting them as deleted.
+        """
         self.let_go(uids)
         for raw in self.stores[selector].let_go(uids):
             uid = identity(raw)
@@ -352,7 +385,10 @@ class ServedResource:
             self.kind.forget(uid, reference(raw))
 
     def take(self, is_new: Callable[[Raw], bool]) -> None:
-        """Take over from another replica the objects that `is_new` selects, and reconcile each as if it were new."""
+        """
+        Take over the objects whose shard moved to this replica (`is_new` selects them), and reconcile each as if it
+        were new.
+        """
         for controller in self.controllers:
             controller.secondaries.invalidate()
             for uid in controller.store:
@@ -363,20 +399,23 @@ class ServedResource:
         self._sweep_again()
 
     def _sweep_again(self) -> None:
-        """Search again for unselected objects with our finalizers, which the previous replica may have missed."""
+        """
+        Search again for objects that have this operator's finalizers but match no selector: another replica may have
+        missed them.
+        """
         if self._leaving is not None:
             for namespace in self._swept:
                 self._leaving.sweep(namespace)
 
     def foreign_runs(self) -> Iterator[tuple[Raw, asyncio.Task[None]]]:
-        """Yield the body and task of each active run whose object another replica now owns."""
+        """Yield the object body and the task of each active reconcile whose shard has moved to another replica."""
         for request, task in self.coordinator.running_tasks():
             raw = self.body(request.key) or request.body
             if raw and not all(controller.is_ours(raw) for controller in self.controllers):
                 yield raw, task
 
     def cancel_foreign_runs(self) -> Sequence[str]:
-        """Cancel the runs of objects that another replica now owns, and return the objects' names."""
+        """Cancel the reconciles of objects whose shard has moved to another replica, and return the objects' names."""
         found = [raw for raw, _ in self.foreign_runs()]
         self.coordinator.cancel_runs([identity(raw) for raw in found])
         return [reference(raw) for raw in found]
@@ -391,7 +430,7 @@ class ServedResource:
         return reference(raw) if raw is not None else uid
 
     def waiting(self) -> Iterator[tuple[Controller, Request]]:
-        """Yield each queued request with its controller."""
+        """Yield each queued reconcile request with its controller."""
         for controller in self.controllers:
             for request in controller.controller_queue.queue.waiting():
                 yield controller, request
@@ -401,5 +440,5 @@ class ServedResource:
         return {uid for controller in self.controllers for uid in controller.results.invalid}
 
     def failing(self) -> dict[str, str]:
-        """Return the error message of each object whose last run failed, by UID."""
+        """Return the error message of each object whose last reconcile failed, by UID."""
         return {uid: why for controller in self.controllers for uid, why in controller.results.failing.items()}

@@ -146,9 +146,9 @@ class BlockingCluster:
 ResourceName = str | Sequence[str] | Resource
 """A resource name as in the decorators: `"deployments"` or `("apps", "v1", "deployments")`."""
 AnyResource = ResourceName | type[Object]
-"""A resource name or a typed class."""
+"""A resource, given by name or as a subclass of `opkit.Object`."""
 AnyBody = Mapping[str, Any] | Object
-"""An object, as a body or as an instance of a typed class."""
+"""A Kubernetes object, given as a dict or as an instance of an `opkit.Object` subclass."""
 
 Typed = TypeVar("Typed", bound=Object)
 
@@ -164,7 +164,9 @@ class Handled:
     finalizer_manager: str
 
     def named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
-        """Return the handled object's body if the arguments name it, so that a write can be pinned to its UID."""
+        """
+        Return the body of the object being reconciled if the arguments name it, so that a write can require its UID.
+        """
         meta = metadata(self.raw)
         is_meant = resource.kind_key == self.resource.kind_key and (name, namespace) == (
             meta.get("name"),
@@ -208,7 +210,7 @@ class Cluster:
         self._handled = handled
         self._calls = calls if calls is not None else Calls()  # an empty `Calls` is falsy
         self._seen: dict[tuple[str, str | None, str], int] = {}
-        """The resource versions of the watched objects that this run has read, by kind, namespace and name."""
+        """The resource versions of the watched objects that this handler call has read, by kind, namespace and name."""
 
     @overload
     def get(self, resource: type[Typed], name: str, namespace: str | None = None) -> Coroutine[Any, Any, Typed]: ...
@@ -517,7 +519,8 @@ class Cluster:
 
     async def _request(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T:
         """
-        Send a request for a resource. After a 404, retry once if discovery shows that its version or CRD has changed.
+        Resolve a resource and send an API request for it. After a 404, retry once if its API version or CRD has
+        changed.
         """
         target = await self._resolve(resource)
         try:
@@ -569,7 +572,9 @@ class Cluster:
 
 
 def _given(resource: AnyResource, raw: Raw) -> Any:
-    """Wrap a response in the requested typed class, or in a `Body`."""
+    """
+    Wrap an object from the API server in the `opkit.Object` subclass that the caller asked for, or else in a `Body`.
+    """
     return resource(ResponseSource(raw)) if isinstance(resource, type) else Body.of(raw)
 
 

@@ -96,7 +96,7 @@ class Threads:
             future.exception()  # mark it as retrieved: the caller may no longer be waiting
 
     def working(self) -> list[str]:
-        """Return the names of the running functions."""
+        """Return the display names of the functions that are running in this pool's threads."""
         return list(self._working.values())
 
     async def wait(self, within: float) -> None:
@@ -112,7 +112,8 @@ class Threads:
 
 class Pool:
     """
-    Own the operator's two thread pools. Object handlers have their own, so that they never delay polls and probes.
+    Own the operator's two thread pools: one for handlers of objects, and one for polls and probes, so that these never
+    wait.
     """
 
     def __init__(self, handlers: int | Callable[[], int]) -> None:
@@ -120,7 +121,7 @@ class Pool:
         self.activities = Threads(_ACTIVITIES, "opkit-activity")
 
     def working(self) -> list[str]:
-        """Return the names of the running functions."""
+        """Return the display names of the functions that are running in either thread pool."""
         return self.handlers.working() + self.activities.working()
 
     def close(self) -> None:
@@ -214,7 +215,10 @@ class Invoker:
             self._runs.discard(source)
 
     def call_now(self, handler: Handler, source: Source) -> Any:
-        """Call a synchronous function directly in the event loop. This is for mappers, which run for every event."""
+        """
+        Call a synchronous function directly in the event loop. This is for mapper functions, which run for every watch
+        event.
+        """
         function = handler.resolve()
         process = os.getpid()
         try:
@@ -228,7 +232,7 @@ class Invoker:
                 end_child_of(process)
 
     def stop_runs(self) -> None:
-        """Set the `stopping` flag of every active run."""
+        """Set the `stopping` argument of every active handler call, to ask the handlers to end early."""
         for run in self._runs:
             run.stop()
 
@@ -252,7 +256,8 @@ class Invoker:
         for parameter, library in handler.clients:
             arguments[parameter] = self._client(library)
         if handler.typed:
-            # Only object handlers have typed arguments, and the reconciler has already validated those of its runs.
+            # Only object handlers have typed arguments, and the reconciler has already validated those of reconcile
+            # handlers.
             arguments |= made.get("typed") or typed_values(handler, cast(ObjectSource, source))
         return arguments
 
@@ -307,14 +312,18 @@ class Invoker:
 
 
 def _is_outside_coroutines(error: BaseException) -> bool:
-    """Return whether a wrapper raised an error before its async handler started, so that the call is safe to repeat."""
+    """
+    Return whether an error came from a synchronous decorator before the async handler inside it started.
+
+    The call is then safe to repeat.
+    """
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     in_thread = itertools.dropwhile(lambda frame: frame.f_code is not call_in_thread.__code__, frames)
     return not any(frame.f_code.co_flags & inspect.CO_COROUTINE for frame in in_thread)
 
 
 async def _await_rest(result: Any, source: Source, deadline: float | None) -> Any:
-    """Await the result of a synchronous function, within the rest of its timeout."""
+    """Await the awaitable that a synchronous function has returned, until the deadline of the handler call."""
     if (calls := source.__dict__.get("calls")) is not None:
         calls.may_await = True
     async with asyncio.timeout_at(deadline):
@@ -322,13 +331,19 @@ async def _await_rest(result: Any, source: Source, deadline: float | None) -> An
 
 
 def _close_coroutine(future: asyncio.Future[Any]) -> None:
-    """Close a coroutine that a thread returned too late, so that Python does not warn about it."""
+    """
+    Close a coroutine that a handler's thread returned after a timeout or cancellation, to avoid a "never awaited"
+    warning.
+    """
     if not future.cancelled() and future.exception() is None and inspect.iscoroutine(future.result()):
         future.result().close()
 
 
 async def _in_time(future: asyncio.Future[Any], run: Run, timeout: float | None) -> Any:
-    """Return a thread's result. A thread can't be interrupted, so a timeout is raised only after it ends."""
+    """
+    Await a handler's thread and return its result. It can't be interrupted, so `TimeoutError` is raised only after it
+    ends.
+    """
     if timeout is None:
         return await _uncancelled(future, run)
     loop = asyncio.get_running_loop()
@@ -344,15 +359,16 @@ async def _in_time(future: asyncio.Future[Any], run: Run, timeout: float | None)
 
 
 async def _settle(result: Any) -> Any:
-    """Await a result if it is awaitable, as the results of mocks and wrappers may be."""
+    """Return a handler's result, awaiting it first if it is awaitable. A mock or a decorator may return either kind."""
     return await result if inspect.isawaitable(result) else result
 
 
 async def _uncancelled(future: asyncio.Future[Any], run: Run) -> Any:
     """
-    Wait for a thread. On cancellation, set `stopping` and keep waiting; only a second cancellation returns early.
+    Await a handler's thread. If cancelled, set the handler's `stopping` flag and keep waiting until a second
+    cancellation.
 
-    The object's lock must be held for as long as the thread works on the object.
+    Waiting keeps the object locked for as long as the thread works on it.
     """
     try:
         return await asyncio.shield(future)

@@ -1,9 +1,9 @@
 """
 Provide the arguments of the user's functions.
 
-An argument source builds each value on first use and only once, because copying dominates the cost of a small handler.
-`Run` is the source for handlers of objects. `Calls` fails a run that did not await a `cluster` call, which would
-otherwise silently do nothing.
+Each argument is built on first use and only once, because copying the object dominates the cost of a small handler.
+`Run` holds the arguments of one handler call for an object. `Calls` fails a handler that did not await a `cluster`
+method, which would otherwise silently do nothing.
 """
 
 from __future__ import annotations
@@ -31,18 +31,20 @@ from opkit.errors import ForgottenAwait, InvalidObject
 
 T = TypeVar("T")
 
-# Prune the started calls when a run has recorded this many.
+# Prune the started calls when a handler has made this many.
 _MANY = 100
 
 
 class Calls:
-    """Track the `cluster` calls of one run, to detect a forgotten `await`."""
+    """Track the `cluster` methods that one handler call has invoked, to detect a forgotten `await`."""
 
     def __init__(self) -> None:
         self._made: list[tuple[str, Coroutine[Any, Any, Any]]] = []
         self._many = _MANY
         self.may_await = False
-        """Whether a synchronous function has returned an awaitable, which continues in the event loop."""
+        """
+        Whether a synchronous handler has returned an awaitable, so that its `cluster` methods may return coroutines.
+        """
 
     def __bool__(self) -> bool:
         """Return whether any recorded `cluster` call has not been awaited yet."""
@@ -50,14 +52,14 @@ class Calls:
 
     def note(self, name: str, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
         """Record a `cluster` call and return its coroutine."""
-        if len(self._made) >= self._many:  # a run may make thousands of calls
+        if len(self._made) >= self._many:  # a handler may make thousands of calls
             self._made = self._untouched()
             self._many = max(_MANY, 2 * len(self._made))
         self._made.append((name, coroutine))
         return coroutine
 
     async def check(self) -> None:
-        """Raise `ForgottenAwait` if any call was never awaited."""
+        """Raise `ForgottenAwait` if the handler called a `cluster` method and never awaited it."""
         await asyncio.sleep(0)  # let calls that were wrapped in tasks start
         forgotten = self._untouched()
         for _, coroutine in forgotten:
@@ -81,10 +83,15 @@ class Source:
     makers: ClassVar[Makers] = {}
 
     calls: Calls
-    """The `cluster` calls of the function, if it requested `cluster`."""
+    """
+    The record of the handler's `cluster` calls, to detect a forgotten `await`. Set only if the handler takes `cluster`.
+    """
 
     def __init__(self, what: str = "", **values: Any) -> None:
-        """Create the source. `what` is the display name of the call while it runs in a thread."""
+        """
+        Store the handler arguments in `values`. `what` is the display name of the handler call while it runs in a
+        thread.
+        """
         self.what = what
         self.__dict__.update(values)
         self._given = tuple(values)
@@ -99,12 +106,14 @@ class Source:
         return value
 
     def names(self) -> Iterable[str]:
-        """Return the names that a `**kwargs` parameter receives."""
+        """Return the names of all arguments that a handler with `**kwargs` receives."""
         return (*self._given, *self.makers)
 
 
 class ObjectSource(Source):
-    """Provide the arguments of a function that is called for an object."""
+    """
+    Provide the arguments, such as `body`, `spec` and `name`, of a function that is called for a Kubernetes object.
+    """
 
     # Declared for type checkers. `__getattr__` builds them on first use.
     body: Body
@@ -123,7 +132,9 @@ class ObjectSource(Source):
 
 
 def _body(source: ObjectSource) -> Body:
-    """Build `body` from the `spec`, `status` and `meta` arguments, so that an edit to one is visible in the other."""
+    """
+    Build a handler's `body` argument. It shares its dicts with `spec`, `status` and `meta`, so edits show in both.
+    """
     body = Body()
     for key, value in source.raw.items():
         body[key] = getattr(source, key) if key in _PARTS and value else clone(value)
@@ -150,7 +161,11 @@ ObjectSource.makers = OBJECT_MAKERS
 
 
 def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
-    """Return the values of a handler's typed parameters. Raises `InvalidObject` if a required one is invalid."""
+    """
+    Parse an object into the models that a handler's parameters are annotated with, and return them by parameter name.
+
+    Raises `InvalidObject` if a required one fails validation.
+    """
     values: dict[str, Any] = {}
     errors: dict[tuple[str, str], None] = {}
     cause: BaseException | None = None
@@ -195,7 +210,7 @@ def _whole(found: Object) -> Object:
             getattr(found, name)
         except InvalidObject as error:
             if name == "status":
-                # A status from an older release must not block the run. The next write replaces it.
+                # A status from an older release must not block the reconcile. The next write replaces it.
                 found.__dict__[name] = None
             else:
                 errors += error.errors
@@ -211,7 +226,9 @@ class Run(ObjectSource):
     handler: Handler
     """The handler being called, set by the invoker."""
     requeue_after: float | None = None
-    """The delay with which the handler has called `requeue` for its own object."""
+    """
+    The delay in seconds that the handler passed to `requeue()` for its own object, or `None` if it did not call that.
+    """
     retry: int
     logger: logging.LoggerAdapter[logging.Logger]
     patch: Patch
@@ -224,7 +241,7 @@ class Run(ObjectSource):
     conditions: Conditions
     secondary: Callable[[str], list[Body]]
     typed: dict[str, Any]
-    """The values of the typed parameters, once they are validated."""
+    """The validated models for the handler's parameters that are annotated with a model class, by parameter name."""
     errors: tuple[tuple[str, str], ...]
     """The validation errors, for the `on_invalid` handler."""
     now: datetime.datetime
@@ -259,16 +276,18 @@ class Run(ObjectSource):
         return _ALL if self.reason is None else (*_ALL, "reason")
 
     def log_fields(self) -> dict[str, Any]:
-        """Return the structured fields for log lines from this run."""
+        """
+        Return the structured log fields of this handler call: the object, the controller, the attempt and its log ID.
+        """
         return Subject(self.raw, self.resource, self.controller, self.number, self.attempt).log_fields()
 
     def stop(self) -> None:
-        """Set `stopping`, to ask the handler to end early."""
+        """Set the handler's `stopping` argument, to ask it to end early."""
         self.stopping.set()
 
 
 class Tools(Protocol):
-    """Build the arguments that depend on the controller."""
+    """Build the handler arguments that depend on the controller, such as `cluster`, `requeue` and `event`."""
 
     def cluster(self, run: Run) -> Any: ...
 
@@ -318,8 +337,8 @@ _MAKERS: Makers = {
 
 Run.makers = _MAKERS
 
-# The arguments of every run. `reason` and `errors` are specific to one kind of handler.
+# The arguments of every handler call. `reason` and `errors` are specific to one kind of handler.
 _ALL = tuple(name for name in sorted(ARGUMENTS) if name not in ("reason", "errors"))
 
 current_run: contextvars.ContextVar[Run | None] = contextvars.ContextVar("opkit_run", default=None)
-"""The run that the current task or thread belongs to, for log records."""
+"""The handler call that the current task or thread is executing, so that log records can name its object."""

@@ -41,7 +41,7 @@ class Runtime:
     cluster: ClusterApi
     """The API client, for reads."""
     writer: Writer
-    """The write path. All writes go through it."""
+    """The component that sends all of the operator's API writes, enforcing leadership and UID preconditions."""
     invoker: Invoker
     lead: LeaderState
     events: EventRecorder
@@ -50,7 +50,7 @@ class Runtime:
     observer: Observer
     counters: Counters
     run_numbers: Iterator[int]
-    """The run numbers, which identify runs in logs and in `explain`."""
+    """The counter that gives each handler call a number, which identifies it in logs and in `opkit explain`."""
     queue_client: QueueClient | None = None
     """The client of the shared queue, if one is configured."""
     _client_writes: collections.deque[tuple[ClientWrite, Origin | None]] = dataclasses.field(
@@ -58,7 +58,12 @@ class Runtime:
     )
 
     def record(self, write: ClientWrite) -> None:
-        """Record a write of an injected `kubernetes` or pykube client, for `secondary()`. This is thread-safe."""
+        """
+        Record an API write that a handler sent with the `kubernetes` or pykube library, so that `secondary()` reflects
+        it.
+
+        This is thread-safe.
+        """
         if not self.writer.listeners:
             return  # no handler can call `secondary()`
         run = current_run.get()
@@ -69,7 +74,11 @@ class Runtime:
             self.loop.call_soon_threadsafe(self.flush_client_writes)
 
     def flush_client_writes(self) -> None:
-        """Pass the recorded writes of third-party clients to the writer. Call it in the event loop's thread."""
+        """
+        Report the writes that handlers sent with the `kubernetes` or pykube library to the `Writer`, for `secondary()`.
+
+        Call this in the event loop's thread.
+        """
         while self._client_writes:
             self.writer.record(*self._client_writes.popleft())
 

@@ -1,4 +1,8 @@
-"""Implement the `secondary` argument of handlers, which returns a complete result or raises `NotSynced`."""
+"""
+Implement the `secondary` argument of handlers, a function that returns the owned or mapped objects of their object.
+
+It never returns an incomplete list, and raises `NotSynced` instead.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ _REFRESH_RETRY = 10.0
 
 
 class ObjectReader(Protocol):
-    """Provide the objects of one secondary resource. See `opkit._runtime.sources.reader`."""
+    """Read the objects of one secondary resource for a handler's `secondary()`. `SecondaryReader` implements this."""
 
     @property
     def resource(self) -> Resource: ...
@@ -43,7 +47,7 @@ class ObjectReader(Protocol):
 
 
 class SecondariesOwner(Protocol):
-    """Schedule runs of primary objects."""
+    """Define the controller attributes and methods that `secondary()` uses to requeue primary objects."""
 
     name: str
     store: Store
@@ -63,7 +67,8 @@ class Secondaries:
         runtime: Runtime,
     ) -> None:
         """
-        Create the provider and add it to `group`, which has one `Secondaries` for each controller of the resource.
+        Set up `secondary()` for one controller, and add this instance to `group`, the list for all controllers of the
+        resource.
         """
         self._controller = controller
         self._finalizers = finalizers
@@ -73,19 +78,27 @@ class Secondaries:
         self.is_used = any(
             one is not None and ("secondary" in one.arguments or one.takes_all) for one in (*handlers, *finalizers)
         )
-        """Whether any handler can call `secondary()`. If none can, writes are not tracked."""
+        """
+        Whether any handler takes the `secondary` argument. If none does, writes to secondary objects need no tracking.
+        """
         self._callers: set[Handler] = set()
         self._readers: list[ObjectReader] = []
         self._unserved: dict[ResourceSelector, str | None] = {}
-        """Declared resources without a watch, each with the reason; `None` if the server has no such resource."""
+        """
+        The declared secondary resources that have no watch, each with the reason; `None` if the server has no such
+        resource.
+        """
         self._unrefreshed: dict[str, dict[ObjectReader, str]] = {}
-        """For each active run, by UID: the readers that it can't use, with the reason."""
+        """
+        By the UID of each object being reconciled: the secondary resources that may be stale for it, each with the
+        reason.
+        """
         self._waiting: dict[str, None] = {}
         if self.is_used:
             runtime.writer.listeners.append(self._on_write)
 
     def attach(self, reader: ObjectReader) -> None:
-        """Make a secondary resource available to handlers."""
+        """Make a secondary resource available to the `secondary()` function of handlers."""
         self._readers.append(reader)
 
     def follow(self, declared: Iterable[ResourceSelector], topology: Topology) -> None:
@@ -106,18 +119,21 @@ class Secondaries:
             reader.invalidate()
 
     def forget(self, uid: str) -> None:
-        """Drop the state of a primary object."""
+        """Forget a primary object's pending `NotSynced` retry and its writes with an unknown outcome."""
         self._waiting.pop(uid, None)
         for reader in self._readers:
             reader.forget(uid)
 
     @contextlib.asynccontextmanager
     async def prepared(self, primary: Raw, *handlers: Handler | None) -> AsyncIterator[None]:
-        """List the secondary objects that may be stale before calling a handler, because `secondary()` can't do I/O."""
+        """
+        List possibly stale secondary objects from the API server before a handler is called, because `secondary()` does
+        no I/O.
+        """
         uid = identity(primary)
         readers = [reader for member in self._visible_to(handlers[0]) for reader in member._readers]
         problems = self._unrefreshed[uid] = {
-            reader: "have to be read from the API server; the next run does that"
+            reader: "may be stale in the cache; they are listed from the API server before the next reconcile"
             for reader in readers
             if reader.needs_refresh(primary)
         }
@@ -188,7 +204,7 @@ class Secondaries:
     def _on_write(self, write: Write, response: Raw | None, origin: Origin | None) -> None:
         for selector in self._unserved:
             if selector.select([write.resource]):
-                self._unserved[selector] = self._unserved[selector] or "its CRD has just been installed"
+                self._unserved[selector] = self._unserved[selector] or ("the resource's CRD has just been installed")
         uid = origin[1] if origin is not None else None
         primary = uid if any(uid in member._controller.store for member in self._group) else None
         for reader in self._readers:

@@ -23,7 +23,7 @@ from opkit._runtime.recorder.recorder import event as make_event
 
 
 class ToolsOwner(Protocol):
-    """Define what handler arguments need from their controller."""
+    """Define the controller attributes and methods that handler arguments such as `cluster` and `requeue` use."""
 
     name: str
     full_name: str
@@ -32,10 +32,12 @@ class ToolsOwner(Protocol):
     secondaries: Secondaries
 
     def schedule(self, uid: str, after: float, trigger: Trigger) -> bool:
-        """Queue a run of a cached object, and return whether it was accepted."""
+        """Queue a reconcile of a cached object in `after` seconds, and return whether it was queued."""
 
     def schedule_named(self, name: str, namespace: str | None, after: float, trigger: Trigger) -> bool:
-        """Queue a run of the cached object with this name, and return whether it was accepted."""
+        """
+        Queue a reconcile of the cached object with this name in `after` seconds, and return whether it was queued.
+        """
 
     def is_wanted(self, raw: Raw) -> bool:
         """Return whether any controller of the resource handles an object."""
@@ -57,11 +59,11 @@ class HandlerTools:
         return self._runtime.clock.wall()
 
     def term(self) -> int | None:
-        """Return the fencing token of the current leadership epoch."""
+        """Return a handler's `term` argument: a fencing token that increases whenever leadership changes hands."""
         return self._runtime.lead.term
 
     def memo(self, run: Run) -> Memo:
-        """Return the memo of the handled object."""
+        """Return a handler's `memo` argument: the object's in-memory dict, which is kept between reconciles."""
         uid = identity(run.raw)
         memo = self._memos.get(uid)
         if memo is None:
@@ -70,7 +72,7 @@ class HandlerTools:
         return memo
 
     def cluster(self, run: Run) -> Cluster | BlockingCluster:
-        """Return the `cluster` argument of a handler."""
+        """Return a handler's `cluster` argument: its Kubernetes API client, async or blocking like the handler."""
         cluster = Cluster(
             self._runtime.cluster,
             self._runtime.writer.for_run(),
@@ -85,11 +87,14 @@ class HandlerTools:
         return cluster if run.handler.is_async else BlockingCluster(cluster, asyncio.get_running_loop())
 
     def secondary(self, run: Run) -> Callable[[str], list[Body]]:
-        """Return the `secondary` argument of a handler."""
+        """
+        Return a handler's `secondary` argument: a function that lists the owned or mapped objects of the handled
+        object.
+        """
         return self._controller.secondaries.bind(run.handler, run.raw)
 
     def requeue(self, run: Run) -> Requeue:
-        """Return the `requeue` argument of a handler."""
+        """Return a handler's `requeue` argument: a function that queues another reconcile."""
         controller = self._controller
 
         def requeue(after: float = 0, name: str | None = None, namespace: str | None = None) -> bool:
@@ -105,7 +110,7 @@ class HandlerTools:
         return requeue
 
     def event(self, run: Run) -> Event:
-        """Return the `event` argument of a handler."""
+        """Return a handler's `event` argument: a function that posts a Kubernetes Event."""
 
         def event(
             reason: str,
@@ -130,7 +135,7 @@ class HandlerTools:
         return event
 
     def conditions(self, run: Run) -> Conditions:
-        """Return the conditions of the handled object."""
+        """Return a handler's `conditions` argument, which reads and sets the object's `status.conditions`."""
         # Without a status subresource, writing a condition increments the generation, which would outdate the
         # condition.
         return Conditions(run.raw, self._runtime.clock.wall, has_generation="status" in run.resource.subresources)

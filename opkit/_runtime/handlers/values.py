@@ -14,7 +14,7 @@ from opkit._core.crd.objects import Object, is_model
 
 class Memo(dict[str, Any]):
     """
-    Keep your own values in memory between runs. A memo is a dict whose keys are also attributes.
+    Keep your own values in memory between reconciles. A memo is a dict whose keys are also attributes.
 
     Each object has its own memo, which starts as a shallow copy of the memo that startup handlers filled.
 
@@ -65,7 +65,7 @@ class PatchMeta(dict[str, Any]):
 
 class Patch(dict[str, Any]):
     """
-    Collect changes to the handled object, which opkit sends as a merge patch after the run.
+    Collect changes to the handled object, which opkit sends as a merge patch after the handler returns.
 
     `patch.spec`, `patch.status` and `patch.metadata` (also `patch.meta`) are created on first access. You can assign a
     model to `spec` or `status`: only its differences from the object are written, and fields that the model does not
@@ -81,11 +81,13 @@ class Patch(dict[str, Any]):
     """
 
     def __init__(self, *args: Any, stored: Mapping[str, Any] = types.MappingProxyType({}), **kwargs: Any) -> None:
-        """Create a patch like a dict. `stored` is the object that it applies to."""
+        """Create a patch from the same arguments as a dict. `stored` is the current body of the object to patch."""
         super().__init__(*args, **kwargs)
         self._stored = stored
         self._models: dict[str, tuple[Any, dict[str, Any], dict[str, Any]]] = {}
-        """For each part: the assigned model, its changes at the time of assignment, and the part's dict."""
+        """
+        For `spec` and `status`: the model assigned to it, the model's changes at that time, and its dict in the patch.
+        """
 
     @property
     def spec(self) -> dict[str, Any]:
@@ -168,7 +170,10 @@ class Patch(dict[str, Any]):
 
 
 def _merge_edits(patch: dict[str, Any], before: dict[str, Any], after: dict[str, Any]) -> None:
-    """Apply the changes from `before` to `after` to `patch`, except for keys that were edited in `patch` itself."""
+    """
+    Copy into `patch` the differences between `before` and `after`, except for keys that the handler set in `patch`
+    directly.
+    """
     for key in {**before, **after}:
         current, old, new = (one.get(key, ...) for one in (patch, before, after))
         if current == old and new is ...:
@@ -181,7 +186,7 @@ def _merge_edits(patch: dict[str, Any], before: dict[str, Any], after: dict[str,
 
 class Stopping:
     """
-    Signal that a run should end early, because of a shutdown, a timeout or lost leadership.
+    Signal that a handler should end early, because of a shutdown, a timeout or lost leadership.
 
     Synchronous handlers run in threads, which can't be cancelled. Check this flag, or wait on it instead of sleeping.
 
@@ -203,11 +208,14 @@ class Stopping:
         return self._is_set
 
     def is_set(self) -> bool:
-        """Return whether the run should end."""
+        """Return whether the handler should end early, because of a shutdown, a timeout or lost leadership."""
         return self._is_set
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Block until the flag is set or `timeout` seconds pass, and return whether it is set. Not for async code."""
+        """
+        Block until the handler is asked to stop or `timeout` seconds pass, and return whether it was asked. Not for
+        async code.
+        """
         event = threading.Event()
         self._waiting.append(event)
         try:
@@ -217,7 +225,7 @@ class Stopping:
             self._waiting.remove(event)
 
     def set(self) -> None:
-        """Set the flag. opkit calls this; a unit test of a handler can call it too."""
+        """Ask the handler to stop. opkit calls this; a unit test of a handler can call it too."""
         self._is_set = True
         for event in list(self._waiting):
             event.set()
@@ -225,10 +233,10 @@ class Stopping:
 
 class Requeue(Protocol):
     """
-    Queue another run in `after` seconds, and return whether the request was accepted.
+    Queue another reconcile in `after` seconds, and return whether it was queued.
 
-    The run is for the handled object, or for the object of the same resource that has `name`. `namespace` defaults to
-    that of the handled object.
+    The reconcile is for the handled object, or for the object of the same resource that has `name`. `namespace`
+    defaults to that of the handled object.
 
     ```python
     @opkit.reconcile("example.com", "v1", "widgets")
@@ -242,7 +250,7 @@ class Requeue(Protocol):
 
 class Event(Protocol):
     """
-    Post a Kubernetes Event about the handled object, or `about` another one, without waiting for the request.
+    Post a Kubernetes Event about the handled object, or `about` another one, without waiting for the API server.
 
     `type` is `Normal` or `Warning`. `action` is what was done or tried, by default the name of the handler. `reason`
     and `action` are by convention one word in CamelCase; they are truncated to 128 bytes, and the message to 1024.

@@ -1,8 +1,8 @@
 """
-Delay the first runs in each namespace until its secondary resources are listed.
+Delay the first reconciles in each namespace until the caches of its secondary resources are synced.
 
-A namespace is *gated* while it waits. A failed or slow list delays it only for a limited time, and never delays other
-namespaces. An opened gate stays open while the namespace is watched.
+A failed or slow list delays a namespace only for a limited time, and never delays other namespaces. Once its reconciles
+have started, a namespace is not delayed again for as long as it is watched.
 """
 
 from __future__ import annotations
@@ -15,15 +15,17 @@ from opkit._runtime.controller.grouping import Naming
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
 
-# Seconds to wait for a list to finish or fail. After that, the first runs start without it.
+# Seconds to wait for a list to finish or fail. After that, the first reconciles start without it.
 _SYNC_TIMEOUT = 30.0
 
 _Part = tuple[Naming, str | None]
-"""The unit that is synced: a resource and a namespace, or `None` for all namespaces."""
+"""The key of one cache that can be synced: a resource, and a namespace or `None` for all namespaces."""
 
 
 class CacheSync:
-    """Track which namespaces of the primary resources wait for a cache sync."""
+    """
+    Delay the first reconciles of each primary resource and namespace until the caches of its secondary resources sync.
+    """
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
@@ -36,11 +38,17 @@ class CacheSync:
         self._namespaces: frozenset[str | None] = frozenset()
 
     def add_source(self, primary: Naming, source: Naming) -> None:
-        """Make the first runs of a primary resource wait for a secondary resource."""
+        """
+        Make the first reconciles of a primary resource wait until the cache of the secondary resource `source` is
+        synced.
+        """
         self._sources.setdefault(primary, set()).add(source)
 
     def expect(self, naming: Naming, scope: WatchScope) -> None:
-        """Wait for the list of a new watch, unless its objects are already cached."""
+        """
+        Record that reconciles must wait, up to a timeout, for a new watch's initial list, unless its objects are
+        already cached.
+        """
         if (naming, scope.namespace) not in self._settled:
             due = self._runtime.clock.now() + _SYNC_TIMEOUT
             self._expected[naming, scope] = self._runtime.clock.call_at(due, self.settle, naming, scope)
@@ -55,7 +63,7 @@ class CacheSync:
             self._adjust()
 
     def forget(self, naming: Naming, scope: WatchScope) -> None:
-        """Reset the state of a watch that has stopped and whose objects were dropped."""
+        """Forget that a stopped watch was synced, so that reconciles wait for its list again if it restarts."""
         timer = self._expected.pop((naming, scope), None)
         if timer is not None:
             timer.cancel()
@@ -78,13 +86,14 @@ class CacheSync:
 
     def _adjust(self) -> None:
         """
-        Let runs start in the namespaces whose secondary resources are listed. API versions of a kind wait together.
+        Unblock reconciles in the namespaces whose secondary resources are synced. All API versions of a kind wait
+        together.
         """
         closed: dict[int, set[str | None]] = {}
         for primary, served in self._served.items():
             gates = closed.setdefault(id(served.coordinator), set())
             if primary not in self._watched:
-                continue  # not served now; its first runs wait again when it returns
+                continue  # not served now; its first reconciles wait again when it returns
             for namespace in self._namespaces if served.resource.namespaced else (None,):
                 if (primary, namespace) not in self._opened:
                     if self._is_missing(primary, namespace):
@@ -103,7 +112,7 @@ class CacheSync:
         )
 
     def stop_waiting(self) -> None:
-        """Cancel all sync timeouts."""
+        """Cancel the timers that limit how long reconciles wait for a cache sync. This is for shutdown."""
         for timer in self._expected.values():
             timer.cancel()
         self._expected.clear()

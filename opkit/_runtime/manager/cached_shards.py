@@ -1,8 +1,8 @@
 """
 Limit a replica's caches to its own shards.
 
-When the assignment changes, objects of lost shards are evicted without events, and new shards are listed. Runs start in
-a shard only after its primary and secondary objects are listed.
+When the assignment changes, objects of lost shards are evicted without events, and new shards are listed. Reconciles
+start in a shard only after its primary and secondary objects are listed.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ from opkit._runtime.controller.served_resource import ServedResource
 
 
 class CachedShards:
-    """Manage the shard filters of all resources."""
+    """Limit the caches of all resources to the shards that are assigned to this replica."""
 
     def __init__(self, slots: ShardMapOwnership) -> None:
         self._slots = slots
         slots.known = {}
         self._shard_filters: dict[ServedResource, ShardFilter] = {}
         self._wanted: dict[str, frozenset[int]] = {}
-        """The cached shards of each kind."""
+        """By primary kind: the shards whose objects this replica keeps in its cache."""
         self._busy: frozenset[int] = frozenset()
         self.streams: Callable[[], Iterable[Reflector]] = tuple
-        """A function that returns the current reflectors."""
+        """A function that returns the operator's running watches."""
         self.on_news: Callable[[], None] = lambda: None
-        """The callback for a change in the set of synced shards."""
+        """The callback to call when the set of shards whose caches are synced has changed."""
 
     def stream(self, served: ServedResource, scope: WatchScope, **options: Any) -> ShardedReflector:
-        """Create a sharded reflector for a resource."""
+        """Create a watch (reflector) of a resource that caches only the objects in this replica's shards."""
         if served not in self._shard_filters:
             shards = self._slots.shards
             shard_filter = self._shard_filters[served] = ShardFilter(
@@ -52,7 +52,10 @@ class CachedShards:
         )
 
     def _define(self, served: ServedResource, shard_filter: ShardFilter) -> None:
-        """Update a resource's shard filter, according to its use as a primary and as a secondary resource."""
+        """
+        Compute which shards of a resource to cache: its own shards if it is primary, and its owners' shards if it is
+        secondary.
+        """
         owners = served.owners()
         shards, own = self._slots.shards, {served.resource.kind_name} if served.controllers else set()
         # Only the UID in an owner reference reliably maps a secondary object to a shard.
@@ -70,8 +73,8 @@ class CachedShards:
         """
         Update the caches after the assigned shards or the secondary resources have changed.
 
-        `busy` are the shards that moved to another replica but still have active runs here. Their objects stay cached,
-        so that a running handler still finds its children.
+        `busy` are the shards that moved to another replica but still have active reconciles here. Their objects stay
+        cached, so that a running handler still finds its children.
         """
         self._busy = self._busy if busy is None else busy
         before, nothing = self._wanted, frozenset[int]()
@@ -93,17 +96,20 @@ class CachedShards:
             served.let_leave(selector, [uid for uid in store if not shard_filter.keeps(store.get(uid) or {})])
 
     def progress(self) -> None:
-        """Update the synced shards after a list has finished or failed."""
+        """
+        Recompute which shards have synced caches after a list has finished or failed, and notify the listener of a
+        change.
+        """
         if self._learn():
             self.on_news()
 
     def _learn(self) -> bool:
-        """Recompute the synced shards, and return whether they have changed."""
+        """Recompute which shards have synced caches, and return whether that has changed."""
         before, streams = self._slots.known or {}, list(self._streams())
         known = {}
         for kind, wanted in self._wanted.items():
             listed = [stream.known for stream in streams if kind in stream.shard_filter.kinds]
-            # A synced shard stays synced, so that a CRD that is installed later does not block its runs.
+            # A synced shard stays synced, so that a CRD that is installed later does not block its reconciles.
             known[kind] = wanted & (before.get(kind, frozenset()) | wanted.intersection(*listed))
         self._slots.known = known
         return known != before

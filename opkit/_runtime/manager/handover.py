@@ -1,8 +1,8 @@
 """
 Hand objects over between replicas when the shard assignment changes.
 
-The replica releases lost shards and takes over new ones. It reports the lost shards that still have active runs,
-because their new owner must wait for those runs.
+The replica releases lost shards and takes over new ones. It reports the lost shards that still have active reconciles,
+because their new owner must wait for those reconciles.
 """
 
 from __future__ import annotations
@@ -22,15 +22,22 @@ from opkit._runtime.manager.cached_shards import CachedShards
 
 logger = logging.getLogger("opkit.lease")
 
-# Seconds between warnings about a run that blocks another replica.
+# Seconds between warnings about a reconcile that blocks another replica.
 _REMINDER = 60.0
 
 GaveUp = Callable[[str | None, Collection[int]], None]
-"""A callback that acknowledges a shard map to the election, with the lost shards that still have active runs."""
+"""
+A callback that confirms to the other replicas that this one has applied a version of the shard assignment.
+
+Its second argument is the shards that moved away but still have active reconciles here.
+"""
 
 
 class ShardHandover:
-    """Perform one replica's shard handovers. Use it only in the event loop's thread."""
+    """
+    Release and take over shards of objects when they are reassigned between replicas. Use only in the event loop's
+    thread.
+    """
 
     def __init__(
         self,
@@ -41,7 +48,9 @@ class ShardHandover:
         stats: LeaseCounters,
         cached_shards: CachedShards | None = None,
     ) -> None:
-        """Create the handover. Without `cached_shards`, the objects of all shards are cached."""
+        """
+        Set up this replica's shard handovers. Without `cached_shards`, the replica caches the objects of all shards.
+        """
         self.shares = shares
         self.cached_shards = cached_shards
         if cached_shards is not None:
@@ -57,11 +66,14 @@ class ShardHandover:
         self._acknowledged: tuple[str | None, frozenset[int]] | None = None
         self._served: Iterable[ServedResource] = ()
         self._foreign: set[asyncio.Task[None]] = set()
-        """The active runs in shards that another replica now owns."""
+        """The tasks of the active reconciles whose shards have moved to another replica."""
         self._timer: asyncio.TimerHandle | None = None
 
     def follow(self, status: ElectionStatus, served: Iterable[ServedResource]) -> None:
-        """Apply a new shard map: release the shards that moved away, take over new ones, and acknowledge the map."""
+        """
+        Apply a new assignment of shards to replicas: release the shards that moved away, take over new ones, and
+        confirm it.
+        """
         if status.epoch != self._epoch:
             self._epoch, self._acknowledged = status.epoch, None  # nothing is acknowledged yet in a new epoch
         self._status, self._map, self._served = status, status.map, list(served)
@@ -87,7 +99,12 @@ class ShardHandover:
             self._awaited_since = None
 
     def _acknowledge(self) -> None:
-        """Acknowledge the shard map, listing the reassigned shards that still have active runs here. Skip repeats."""
+        """
+        Confirm the current shard assignment to the other replicas, unless the same confirmation was already sent.
+
+        The confirmation lists the shards that moved away but still have active reconciles here, so that their new
+        owners wait.
+        """
         if self.cached_shards is not None:
             self.cached_shards.adjust(frozenset(self._kept()))  # this may return some shards to us
         keeps = frozenset(self._kept())
@@ -101,7 +118,7 @@ class ShardHandover:
             self._timer = None
 
     def _kept(self) -> Iterator[int]:
-        """Yield the shards that moved to another replica but still have active runs here."""
+        """Yield the shards that moved to another replica but still have active reconciles here."""
         for served in self._served:
             for raw, task in served.foreign_runs():
                 if task not in self._foreign:
@@ -110,16 +127,21 @@ class ShardHandover:
                 yield self.shares.slot(raw)
 
     def _end(self, served: ServedResource, uid: str, task: asyncio.Task[None]) -> None:
-        """Handle the end of a run whose shard moved to another replica: drop its retries, and acknowledge again."""
+        """
+        Drop the retries of a finished reconcile whose shard moved away, and let the shard's new owner stop waiting for
+        it.
+        """
         self._foreign.discard(task)
         served.let_go([uid])
         self._acknowledge()
 
     def _hurry(self) -> None:
         """
-        Cancel the runs of reassigned shards once the grace period is over. Handlers in threads can't be interrupted.
+        Cancel the reconciles in shards that moved to another replica, once the handover grace period is over.
+
+        Handlers in threads can't be interrupted.
         """
         self._timer = self._clock.call_at(self._clock.now() + _REMINDER, self._hurry)
         for served in self._served:
             for name in served.cancel_foreign_runs():
-                logger.warning("The run of %s has not finished, and another replica is waiting for it.", name)
+                logger.warning("The reconcile of %s has not finished, and another replica is waiting for it.", name)

@@ -1,7 +1,8 @@
 """
-Start, pause and stop the controllers as leadership is gained, uncertain or lost.
+Start, pause and stop the controllers when leadership is gained, can't be renewed, or is lost.
 
-The input comes from an election, or from the application that embeds the operator. Watches and caches are unaffected.
+These changes come from leader election, or from the application that embeds the operator. Watches and caches keep
+running throughout.
 """
 
 from __future__ import annotations
@@ -34,7 +35,11 @@ logger = logging.getLogger("opkit.lease")
 _OURS = re.compile(r".+_[0-9a-f]{10}")
 
 GiveUp = Callable[[Sequence[str]], None]
-"""A callback that ends the process at once. It is called from another thread, with the names of the active runs."""
+"""
+A callback that exits the process at once, so that its reconciles can't overlap with those of the next leader.
+
+It is called from another thread, with the names of the active reconciles.
+"""
 
 
 class LeadershipManager:
@@ -50,24 +55,26 @@ class LeadershipManager:
         self._since = 0.0
         self._loop = asyncio.get_running_loop()
         self.failure: asyncio.Future[None] = self._loop.create_future()
-        """A future that fails with `LeadershipLost` if a run is still active when another replica may take over."""
+        """
+        A future that fails with `LeadershipLost` if a reconcile is still active when another replica may take over.
+        """
         self._latest_status: ElectionStatus | None = None
         self._is_in_doubt = False
         self.sharing: ShardHandover | None = None
-        """The shard handover, if sharding is enabled."""
+        """The component that moves shards of objects to and from other replicas, or `None` without sharding."""
         self._is_over = False
         self._runtime: Runtime | None = None
         self._watches: Watches | None = None
 
     def serve(self, runtime: Runtime, watches: Watches) -> None:
-        """Set the components to start and stop."""
+        """Set the runtime and the watches whose controllers are started and stopped as leadership changes."""
         self._runtime, self._watches = runtime, watches
 
     def on_status(self, status: ElectionStatus) -> None:
         """
-        Receive an election status, from any thread.
+        Receive the leader election's current status, from any thread.
 
-        The status's leadership expiry time applies immediately. Any other change is processed in the operator's event
+        The new expiry time of the Lease applies immediately. Any other change is processed in the operator's event
         loop.
         """
         self.lead.extend(status.epoch, status.valid_until)
@@ -85,7 +92,7 @@ class LeadershipManager:
         if self._is_over:
             return
         if self.lead.is_open and not (is_ours and before is not None and status.epoch == before.epoch):
-            self._log(logging.WARNING, "Lost leadership; stopping all runs.")
+            self._log(logging.WARNING, "Lost leadership; cancelling all reconciles.")
             self.lose()
         if status.state is ElectionState.LEADING:
             if not self.lead.is_open:
@@ -100,7 +107,7 @@ class LeadershipManager:
                 self._log(logging.INFO, "Renewed the Lease; resuming work.")
                 self._resume()
         elif status.state is ElectionState.SUSPECT and self.lead.is_open and not self._is_in_doubt:
-            self._log(logging.WARNING, "Failed to renew the Lease; pausing runs and writes until it is renewed.")
+            self._log(logging.WARNING, "Failed to renew the Lease; pausing reconciles and writes until it is renewed.")
             self._interrupt()
         elif status.state is ElectionState.STANDBY and status.holder:
             if self.sharing is None:
@@ -117,9 +124,9 @@ class LeadershipManager:
         if self._runtime is None or (_OURS.fullmatch(holder) and holder.rpartition("_")[0] != name):
             return
         why = (
-            f"has the same name as this replica, {name}; give each replica a unique identity"
+            f"that holder has the same name as this replica, {name}; give each replica a unique identity"
             if _OURS.fullmatch(holder)
-            else "is not an opkit replica; if it is an unrelated application, set another lease_name"
+            else "that holder is not an opkit replica; if it is an unrelated application, set another lease_name"
         )
 
         def look() -> None:
@@ -171,7 +178,10 @@ class LeadershipManager:
         return self.owner(served.resource.kind_name, raw) if raw is not None else None
 
     def active_runs(self) -> Sequence[str]:
-        """Describe the active runs. This works from any thread, even while the event loop is blocked."""
+        """
+        Return "<handler> on <object>" for each active reconcile. This works from any thread, even if the event loop is
+        blocked.
+        """
         while True:
             try:
                 return [
@@ -179,11 +189,15 @@ class LeadershipManager:
                     for served in self._watches or ()
                     for handler, uid in served.coordinator.running()
                 ]
-            except RuntimeError:  # a run started or ended during the iteration
+            except RuntimeError:  # a reconcile started or ended during the iteration
                 continue
 
     def handle_stuck_runs(self) -> None:
-        """Apply `on_stuck` if runs are still active a second before another replica may take over. Thread-safe."""
+        """
+        Log an error or stop the operator if reconciles are still active when another replica is about to take over.
+
+        `settings.leader_election.on_stuck` decides which. This is thread-safe.
+        """
         runtime, names = self._runtime, self.active_runs()
         if runtime is None or not names:
             return
@@ -202,9 +216,9 @@ class LeadershipManager:
 
     def lose(self) -> None:
         """
-        Stop all queueing, runs, polls and writes after losing leadership. Watches and caches continue.
+        Stop all queueing, reconciles, polls and writes after losing leadership. Watches and caches continue.
 
-        Writes are blocked first, so that a run that is being cancelled can't send one.
+        Writes are blocked first, so that a handler that is being cancelled can't send one.
         """
         self.lead.lose()
         self._is_in_doubt = False
@@ -219,36 +233,41 @@ class LeadershipManager:
             served.resume()
 
     def _interrupt(self) -> None:
-        """Pause, because the Lease can't be renewed."""
+        """Pause reconciles and writes, because the Lease can't be renewed."""
         self._is_in_doubt = True
         self.pause()
 
     def _resume(self) -> None:
-        """Resume, because the Lease was renewed before another replica took it."""
+        """Resume reconciles and writes, because the Lease was renewed before another replica took it."""
         self._is_in_doubt = False
         self.unpause()
 
     def pause(self) -> None:
-        """Cancel the active runs, and keep them queued with the waiting requests until `unpause`."""
+        """Block writes, and cancel and requeue the active reconciles. None starts until `unpause` is called."""
         self.lead.interrupt()
         self._stop_work()
         for served in self._watches or ():
             served.coordinator.interrupt()
 
     def unpause(self) -> None:
-        """Resume after `pause`. The caller must ensure that no other replica was the leader in between."""
+        """
+        Resume reconciles and writes after `pause`. The caller must ensure that no other replica was the leader in
+        between.
+        """
         self.lead.resume()
         for served in self._watches or ():
             served.coordinator.wake()
 
     def requeue_all(self) -> None:
-        """Queue every cached object again, because the shared queue may have lost requests."""
+        """Queue a reconcile of every cached object, because the shared queue may have lost entries."""
         if self.lead.is_open:
             for served in self._watches or ():
                 served.reconcile_all()
 
     def cancel(self, resource: str, uid: str) -> None:
-        """Cancel an object's run, because its shared-queue claim was lost and another worker may be reconciling it."""
+        """
+        Cancel an object's reconcile, because this worker lost its shared-queue claim and another may have taken over.
+        """
         for served in self._watches or ():
             if served.resource.kind_name == resource and served.coordinator.is_running(uid):
                 served.coordinator.cancel_runs([uid])
@@ -260,5 +279,7 @@ class LeadershipManager:
 
 
 def _significant_fields(status: ElectionStatus) -> tuple[object, ...]:
-    """Return the fields of an election status that a plain renewal does not change."""
+    """
+    Return the fields of a leader election status whose change needs a reaction, which a routine Lease renewal does not.
+    """
     return status.state, status.epoch, status.holder, status.map, status.shares

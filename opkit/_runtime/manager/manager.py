@@ -4,10 +4,10 @@ Connect an operator's components, and start and stop them in order.
 Startup calls the startup handlers, freezes the settings, logs in, and starts the watches. A startup handler that raises
 `TemporaryError` is retried, as in kopf.
 
-Shutdown stops the watches, closes the queues, and drains the active runs. It then calls the shutdown handlers and
-finishes pending writes (finalizer removals and Events). Only then is the Lease released, so that the next leader can't
-overlap with this one. The connection is closed last. All user code that is running when shutdown begins, including a
-startup or login handler, shares one grace period (guarantee 10.6).
+Shutdown stops the watches, closes the queues, and waits for the active reconciles. It then calls the shutdown handlers
+and finishes pending writes (finalizer removals and Events). Only then is the Lease released, so that the next leader
+can't overlap with this one. The connection is closed last. All user code that is running when shutdown begins,
+including a startup or login handler, shares one grace period (see rule 10.6 in docs/reference/guarantees.md).
 """
 
 from __future__ import annotations
@@ -82,17 +82,20 @@ async def shut_down(handlers: Iterable[Handler], arguments: Mapping[str, Any], i
 
 
 class Probes:
-    """Call the user's probes concurrently, with at most one call of each in progress."""
+    """Call the user's `@opkit.probe` handlers concurrently, with at most one call of each in progress."""
 
     def __init__(self, probes: Iterable[tuple[str, Handler]], arguments: Mapping[str, Any], invoker: Invoker) -> None:
         self._probes = dict(probes)
         self._arguments = arguments
         self._invoker = invoker
         self._calls: dict[str, asyncio.Task[Any]] = {}
-        """The calls whose results have not been returned yet."""
+        """The tasks of the probe handler calls whose results have not been returned yet, by probe name."""
 
     async def results(self) -> dict[str, Any]:
-        """Return the results by name, with a message for each probe that raised an exception or is still running."""
+        """
+        Call the probe handlers and return their results by name. One that raises or is too slow gives a message
+        instead.
+        """
         for name, handler in self._probes.items():
             if name not in self._calls:
                 self._calls[name] = asyncio.create_task(self._call(name, handler), name=f"probe {name}")
@@ -112,7 +115,7 @@ class Probes:
             return describe(error)
 
     def cancel(self) -> None:
-        """Cancel the calls in progress."""
+        """Cancel the probe handler calls in progress."""
         for call in self._calls.values():
             call.cancel()
 
@@ -164,13 +167,13 @@ class Stop:
 
     @property
     def remaining(self) -> float:
-        """Return the remaining seconds of the grace period."""
+        """Return the remaining seconds of the shutdown grace period."""
         began = self._clock.now() if self._at is None else self._at
         return max(0.0, began + self._grace() - self._clock.now())
 
     async def bound(self, work: Coroutine[Any, Any, T], what: str, at_least: float = 0.0) -> T:
         """
-        Await `work` and return its result. Raises `Stopped` if it had to be cancelled.
+        Await `work`, but cancel it and raise `Stopped` if it outlasts the shutdown grace period.
 
         Once shutdown is requested, the work gets the rest of the grace period, or `at_least` seconds if that is longer.
         """
@@ -193,7 +196,7 @@ class Stop:
 
     async def end(self, tasks: Sequence[asyncio.Task[Any]], at_least: float = _CANCEL_TIMEOUT) -> None:
         """
-        Wait for tasks during the rest of the grace period, or for `at_least` seconds if that is longer.
+        Wait for tasks during the rest of the shutdown grace period, or for `at_least` seconds if that is longer.
 
         Tasks that take longer are logged and cancelled, even if they are cleaning up after an earlier cancellation.
         """
@@ -216,20 +219,20 @@ _LAST_EVENTS = 2.0
 # Minimum seconds for finalizer removals, so that a finished cleanup is not repeated.
 _LAST_REMOVALS = 10.0
 
-# Minimum seconds for shutdown handlers, even if active runs have used up the grace period.
+# Minimum seconds for shutdown handlers, even if active reconciles have used up the grace period.
 _MIN_SHUTDOWN_TIME = 3.0
 
 # Maximum seconds to wait for the caches to sync before claiming work from a shared queue.
 _LISTING = 30.0
 
 Connect = Callable[[Settings, LeaderState], contextlib.AbstractAsyncContextManager[ClusterApi]]
-"""A function that connects to the cluster once the settings are final. The connection writes only as the leader."""
+"""A function that connects to the cluster once the settings are final. The connection rejects writes on a standby."""
 
 Elect = Callable[[Settings, LeadershipManager], "Election"]
-"""A function that joins the election that the settings configure."""
+"""A function that joins the leader election that the settings configure."""
 
 MakeInvoker = Callable[[Pool, Callable[[str], Any] | None], Invoker]
-"""A factory for the invoker of user functions."""
+"""A factory for the `Invoker`, which calls the user's handlers. Tests replace it."""
 
 
 class Manager:
@@ -254,10 +257,10 @@ class Manager:
         give_up: GiveUp | None = None,
     ) -> None:
         """
-        Create the manager. `moment` is the election's clock.
+        Create the manager. `moment` returns the time on the clock that leader election uses.
 
-        `give_up` ends the process if a run is still active when another replica may take over. Without it, `run` raises
-        `LeadershipLost`.
+        `give_up` exits the process if a reconcile is still active when another replica may take over. Without it,
+        `Manager.run` raises `LeadershipLost`.
         """
         self.plan = plan
         self.settings = settings
@@ -358,7 +361,7 @@ class Manager:
             self._election.serve(kinds)
 
     async def _give_back(self) -> None:
-        """Release the Lease, unless a run or a handler thread is still active."""
+        """Release the Lease, unless a reconcile or a handler thread is still active."""
         if self._election is not None:
             self.leading.retire()
             await self._election.end(is_at_rest=not (self.leading.active_runs() or self._pool.handlers.working()))
@@ -369,7 +372,7 @@ class Manager:
             await self._stop.bound(shutting_down, "A shutdown handler", at_least=_MIN_SHUTDOWN_TIME)
 
     async def _finish_writes(self) -> None:
-        """Wait for the finalizer removals and Events that the last runs caused."""
+        """Wait for the finalizer removals and Events that the last reconciles caused."""
         if self.runtime is None or self.watches is None:
             return
         removals = [removal for served in self.watches for removal in served.finalizers.removals()]
@@ -377,7 +380,7 @@ class Manager:
         await asyncio.gather(self._stop.end(removals, at_least=_LAST_REMOVALS), self.runtime.events.flush(_LAST_EVENTS))
 
     async def probe(self) -> dict[str, Any]:
-        """Call the probes, and return their results by name."""
+        """Call the user's `@opkit.probe` handlers, and return their results by name."""
         return await self._probes.results()
 
     async def _serve(self, cluster: ClusterApi) -> None:
@@ -406,7 +409,7 @@ class Manager:
 
     @contextlib.asynccontextmanager
     async def _components(self, cluster: ClusterApi) -> AsyncIterator[Watches]:
-        """Create the runtime and the watches, and shut them down on exit."""
+        """Create the operator's shared components (`Runtime`) and its watches, and shut them down on exit."""
         settings, lead = self.settings, self._lead
         names = [controller.name for plan in self.plan.resources for controller in plan.controllers]
         names += [poll.handler.name for plan in self.plan.resources for poll in plan.polls]
@@ -474,21 +477,21 @@ class Manager:
         )
 
     async def _close(self, watches: Watches, runtime: Runtime) -> None:
-        # Stop the input, then close the queues, then drain the runs. Don't await anything before the queues are closed,
-        # or runs would keep starting while a poll cleans up.
+        # Stop the input, then close the queues, then drain the reconciles. Don't await anything before the queues are
+        # closed, or reconciles would keep starting while a poll cleans up.
         ending = watches.close()
         for served in watches:
             served.coordinator.close()
         runtime.invoker.stop_runs()
         # Handlers that check `stopping` end early, and the others are cancelled after the grace period. Don't wait for
-        # runs that outlived leadership: the caller must learn of them at once.
+        # reconciles that outlived leadership: the caller must learn of them at once.
         is_lost = self.leading.failure.done()
         await asyncio.gather(*([] if is_lost else [self._drain(watches)]), self._stop.end(ending))
         # Shutdown handlers still need the other threads.
         self._pool.handlers.close()
 
     async def _drain(self, watches: Watches) -> None:
-        """Wait for all active runs during the grace period, and log those that had to be cancelled."""
+        """Wait for all active reconciles during the grace period, and log those that had to be cancelled."""
         grace, remaining = self.settings.shutdown.grace, self._stop.remaining
         kinds = {id(served.coordinator): served for served in watches}  # versions of a kind share one
         unfinished, _ = await asyncio.gather(
@@ -500,7 +503,7 @@ class Manager:
                 logger.warning("%s on %s did not end within %g s and was cancelled.", queue, served.name_of(uid), grace)
 
     def hold_back(self) -> None:
-        """Prevent new runs from starting. This is safe in any thread and in a signal handler."""
+        """Prevent new reconciles from starting. This is safe in any thread and in a signal handler."""
         self._lead.is_leaving = True
 
     def stop(self) -> None:
@@ -514,6 +517,6 @@ class Manager:
 
 
 def _first_number(rng: random.Random) -> int:
-    """Return a random first run number, so that the logs of several processes have distinct run IDs."""
+    """Return a random start for the numbering of handler calls, so that their IDs in logs differ between processes."""
     # Use a copy, so that this does not change the random sequence of a seeded test.
     return copy.copy(rng).getrandbits(47) + 1

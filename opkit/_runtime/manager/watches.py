@@ -1,8 +1,8 @@
 """
 Start and stop watches as resources and namespaces appear and disappear.
 
-When a resource or namespace disappears, its watches stop and its objects count as deleted (guarantee 1.15). When a
-resource's API version or CRD changes, its cached objects are kept (guarantee 14.1).
+When a resource or namespace disappears, its watches stop and its objects count as deleted. When a resource's API
+version or CRD changes, its cached objects are kept. See rules 1.15 and 14.1 in docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
@@ -78,7 +78,9 @@ class Watches:
         self._gates = CacheSync(runtime)
         self._polls: dict[tuple[Naming, Poll], tuple[Poller, asyncio.Task[None]]] = {}
         self._cleaning_up: set[asyncio.Task[None]] = set()
-        """The polls of removed resources whose functions have not ended yet."""
+        """
+        The cancelled tasks of poll handlers, for resources that were removed from the cluster, that have not ended yet.
+        """
         self._known = False
         self._reported = False
         self._announced = False
@@ -130,7 +132,7 @@ class Watches:
 
     @property
     def listed(self) -> bool:
-        """Return whether discovery has succeeded and every watch has been listed."""
+        """Return whether API discovery has succeeded and every watch has completed its initial list."""
         return self._known and all(stream.statistics().listed for stream in self.streams())
 
     async def run(self) -> None:
@@ -200,7 +202,11 @@ class Watches:
         self._adjust_polls({} if self._reads else resources)
 
     def _resources(self, topology: Topology) -> dict[Naming, Resource]:
-        """Return the declared resources that the API server serves, by group, plural and declared version, sorted."""
+        """
+        Return the resources that handlers name and the API server serves, keyed by group, plural and named version.
+
+        The order is deterministic.
+        """
         claims = [(one, resource) for one in self._plan.named_resources() if (resource := topology.resource_for(one))]
         claims.sort(key=lambda claim: (str(claim[1]), str(claim[0])))
         return {naming_of(selector, resource): resource for selector, resource in claims}
@@ -280,7 +286,10 @@ class Watches:
         self._gates.expect(naming, scope)
 
     def _progress(self, place: _Place, served: ServedResource, stream: Reflector) -> None:
-        """Handle a watch whose list has finished or failed."""
+        """
+        Update the cache sync state after a watch's list has finished or failed, and unblock the reconciles that wait
+        for it.
+        """
         naming, scope = place
         if stream.statistics().listed:
             served.listed(scope)
@@ -292,7 +301,7 @@ class Watches:
             self._cached_shards.progress()
 
     def _announce(self) -> None:
-        """Call `on_listed` if all caches are synced, and log the first time that they are."""
+        """If all caches are synced, call the `on_listed` callback, and log this the first time."""
         if not self.listed:
             return
         self._on_listed(self.kinds())
@@ -310,7 +319,7 @@ class Watches:
         # Count each kind once, because its versions contain the same objects.
         counts = {served.resource.kind_name: served.count() for served in self}
         found = ", ".join(f"{name} ({count})" for name, count in counts.items())
-        _operator_logger.info("Caches synced: %s.", found or "no resources are served yet")
+        _operator_logger.info("Caches synced: %s.", found or "the cluster serves none of the operator's resources yet")
 
     async def _end(self, places: Iterable[_Place], going_on: set[_Part]) -> None:
         """
@@ -346,6 +355,6 @@ _Part = tuple[Naming, str | None, str | None, str | None]
 
 
 def _part(place: _Place) -> _Part:
-    """Return a watch's scope without its API version."""
+    """Return the resource, namespace and selectors of a watch, as a key that is the same for every API version."""
     naming, scope = place
     return (naming, scope.namespace, scope.label_selector, scope.field_selector)

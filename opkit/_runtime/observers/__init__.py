@@ -1,1 +1,5 @@
-"""Report events, runs and writes to observers, and keep the decision log. Nothing here affects reconciliation."""
+"""
+Report watch events, reconciles and writes to observers, and keep each object's history for `opkit explain`.
+
+Nothing here affects reconciliation.
+"""

@@ -1,8 +1,8 @@
 """
-Record each object's recent *decisions* for `opkit explain`: filter results, queued requests, runs and writes.
+Record each object's recent history for `opkit explain`: filter results, queued and finished reconciles, and writes.
 
-Each decision is stored as a tuple, which is cheap enough for every event, and is rendered only on request. Bodies are
-never kept.
+Each entry, called a decision, is stored as a tuple, which is cheap enough for every event, and is rendered only on
+demand. Object bodies are never kept.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from opkit._registry.predicates.defaults import ignored_parts
 from opkit._runtime.observers.observer import Observer, Write
 
 KEPT = 50
-"""The number of log entries kept per object (guarantee 15.1)."""
+"""The number of history entries that are kept per object for `opkit explain`."""
 
 _FULL = KEPT + 10  # trim in batches, not after every decision
 
 _CHANGES = 5
-"""The number of updates by other clients that are always kept. Retries would push them out within minutes."""
+"""The number of updates by other clients that always stay in an object's history. Retries would soon push them out."""
 
 _GONE = 200
-"""The number of most recently deleted objects per kind whose logs are kept."""
+"""The number of most recently deleted objects per kind whose history is kept for `opkit explain`."""
 
 # The field names of each kind of decision, which follow (at, kind) in its tuple.
 _FIELDS: dict[str, tuple[str, ...]] = {
@@ -43,7 +43,7 @@ Decision = tuple[Any, ...]
 
 
 class DecisionLog(Observer):
-    """Log the recent events, requests, runs and writes of each object of one kind."""
+    """Keep the recent watch events, reconciles and writes of each object of one kind, for `opkit explain`."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
@@ -64,7 +64,10 @@ class DecisionLog(Observer):
             decisions[-1] = (*decisions[-1][:-1], ignored_parts(new, old))
 
     def note_generations(self, uid: str, old: int, new: int) -> None:
-        """Add a generation change to the event that was just recorded. Call this after `on_ignored`."""
+        """
+        Add the old and new `metadata.generation` to the watch event last recorded for an object. Call this after
+        `on_ignored`.
+        """
         if (decisions := self._decisions.get(uid)) and decisions[-1][1] == "event":
             decisions[-1] += (old, new)
 
@@ -77,7 +80,7 @@ class DecisionLog(Observer):
                 _cut(decisions)
 
     def note_source(self, uid: str, resource: str, namespace: str | None, name: str) -> None:
-        """Record the secondary object that caused the latest request."""
+        """Record which secondary object's change caused the reconcile that was just queued for an object."""
         if (decisions := self._decisions.get(uid)) and decisions[-1][1] == "request":
             decisions[-1] = (*decisions[-1][:7], resource, namespace, name)
 
@@ -124,11 +127,14 @@ class DecisionLog(Observer):
             _cut(decisions)
 
     def open(self, uid: str) -> None:
-        """Start the log of an object that was taken over from another replica, without an event."""
+        """
+        Start an empty history for an object that was taken over from another replica, and so has no watch event to
+        start one.
+        """
         self._decisions.setdefault(uid, [])
 
     def close(self, uid: str, name: str) -> None:
-        """Archive a deleted object's log, so that it can still be looked up by name for a while."""
+        """Archive a deleted object's history, so that `opkit explain` can still find it by name for a while."""
         decisions = self._decisions.pop(uid, None)
         if decisions is None:
             return
@@ -139,26 +145,34 @@ class DecisionLog(Observer):
             self._names_of_gone = {name: uid for name, uid in self._names_of_gone.items() if uid in self._gone}
 
     def explain_gone(self, name: str) -> list[dict[str, Any]]:
-        """Return the log entries of the last deleted object with this `namespace/name`."""
+        """
+        Return the recorded history (events, reconciles and writes) of the last deleted object with this
+        `namespace/name`.
+        """
         return self.explain(self._names_of_gone.get(name, ""))
 
     def gone(self) -> list[str]:
-        """Return the names of the deleted objects whose logs are still kept."""
+        """Return the names of the deleted objects whose history is still kept for `opkit explain`."""
         return list(self._names_of_gone)
 
     def explain(self, uid: str) -> list[dict[str, Any]]:
-        """Return an object's recent log entries as dicts, oldest first. `at` is in monotonic seconds."""
+        """
+        Return an object's recent events, reconciles and writes as dicts, oldest first. Their `at` is in monotonic
+        seconds.
+        """
         decisions = list(self._decisions.get(uid) or self._gone.get(uid) or ())
         _cut(decisions)
         return [_render(decision) for decision in decisions]
 
     def __len__(self) -> int:
-        """Return the number of existing objects that have a log."""
+        """Return the number of existing objects that have a recorded history."""
         return len(self._decisions)
 
 
 def _cut(decisions: list[Decision]) -> None:
-    """Trim a log to its latest entries, but keep the latest updates by other clients even if they are older."""
+    """
+    Trim an object's history to its latest entries, but keep the latest updates by other clients even if they are older.
+    """
     begin = len(decisions) - KEPT
     if begin <= 0:
         return
@@ -171,7 +185,7 @@ def _cut(decisions: list[Decision]) -> None:
 
 
 def _is_change(decision: Decision) -> bool:
-    """Return whether a log entry records an update by another client."""
+    """Return whether an entry in an object's history records an update by another client."""
     return bool(decision[1] == "event" and decision[2] == "UPDATED" and decision[5] != "write-echo")
 
 

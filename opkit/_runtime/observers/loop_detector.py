@@ -14,7 +14,9 @@ from opkit._core.api.body import Raw
 from opkit._core.api.patches import differing_paths
 
 LIMIT = 10
-"""The number of self-caused updates per minute that is tolerated (guarantee 7.12)."""
+"""
+The number of updates per minute that a handler may cause to its own object before opkit warns of a reconcile loop.
+"""
 
 WINDOW = 60.0
 
@@ -41,13 +43,17 @@ class LoopDetector:
         self._first: dict[str, tuple[int | None, float]] = {}
         self._trails: dict[str, _Trail] = {}
         self.repeated = 0
-        """The total number of updates during or right after a run that did not change the generation."""
+        """
+        The number of updates, during or right after a reconcile, that kept the generation and so suggest a reconcile
+        loop.
+        """
 
     def note(self, uid: str, new: Raw, old: Raw) -> list[str] | None:
         """
-        Record an update that was accepted during or right after a run of its object.
+        Record an update of an object that arrived during or right after its reconcile, and so may be caused by the
+        handler.
 
-        Return the field paths that keep changing if a warning is due, and `None` otherwise.
+        Return the field paths that keep changing if a warning about a reconcile loop is due, and `None` otherwise.
         """
         now = self._now()
         generation = new["metadata"].get("generation")

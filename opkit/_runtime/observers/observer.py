@@ -1,4 +1,8 @@
-"""Define the `Observer` interface, which the decision log, the test tools and `--until-idle` implement."""
+"""
+Define `Observer`, the callback interface for an operator's watch events, reconciles and API writes.
+
+`opkit explain`, the test tools and `--until-idle` are built on it.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,8 @@ logger = logging.getLogger("opkit.operator")
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class Refusal:
     """
-    Describe a change that was filtered out. `by` names the filter, and `type` is the event type or trigger.
+    Describe a change of an object that an event filter rejected, so that it caused no reconcile. `by` names the filter,
+    and `type` is the event type or trigger.
 
     ```python
     from opkit.observer import Observer, Refusal
@@ -42,7 +47,7 @@ class Refusal:
 @dataclasses.dataclass(unsafe_hash=True, slots=True)
 class Write:
     """
-    Describe a write that was sent, or was skipped because it would have changed nothing.
+    Describe an API write that was sent, or was skipped because it would have changed nothing.
 
     ```python
     from opkit.observer import Observer, Write
@@ -64,7 +69,7 @@ class Write:
 
 class Observer:
     """
-    Receive notifications of an operator's events, runs and writes.
+    Receive notifications of an operator's watch events, reconciles and API writes.
 
     Override the methods that you need, and pass an instance to `Operator(observers=...)`. The methods are called in the
     event loop, so they must not block. An observer that raises an exception is disabled. Times are in seconds.
@@ -91,7 +96,7 @@ class Observer:
         """Observe whether a controller's filters accepted a change. If they did not, `by` names the filter."""
 
     def on_refusal(self, refusal: Refusal) -> None:
-        """Observe a change that was filtered out."""
+        """Observe a change of an object that an event filter rejected."""
 
     def on_ignored(self, uid: str, new: Raw, old: Raw) -> None:
         """
@@ -101,25 +106,28 @@ class Observer:
     def on_request(
         self, uid: str, controller: str, triggers: frozenset[Trigger], added: str, due_in: float, attempt: int
     ) -> None:
-        """Observe a request being passed to the queue. `added` says whether it was queued, merged or rejected."""
+        """
+        Observe a reconcile request being added to the work queue. `added` says whether it was queued, merged or
+        rejected.
+        """
 
     def on_call(self, call: Call) -> None:
         """Observe the start of a handler call. Its outcome is filled into `call` when it ends."""
 
     def on_run(self, uid: str, controller: str, attempt: int, triggers: frozenset[Trigger], report: Report) -> None:
-        """Observe the end of a run, after its patch was sent."""
+        """Observe the end of a reconcile, after the handler's patch was sent."""
 
     def on_next(self, uid: str, controller: str, due_in: float, triggers: frozenset[Trigger], attempt: int) -> None:
-        """Observe the retry, requeue or resync that was scheduled after a run."""
+        """Observe the retry, requeue or resync that was scheduled after a reconcile."""
 
     def on_write(self, write: Write) -> None:
-        """Observe a write just before it is sent."""
+        """Observe an API write just before it is sent."""
 
     def on_skipped_write(self, write: Write) -> None:
-        """Observe a write that was skipped because it would have changed nothing."""
+        """Observe an API write that was skipped because it would have changed nothing."""
 
     def on_settled_write(self, uid: str, write: Write, sent: bool, why: str) -> None:
-        """Observe a write that has succeeded, or was skipped for the reason `why`."""
+        """Observe an API write that has succeeded (`sent` is true), or was skipped for the reason `why`."""
 
     def on_warning(self, uid: str, message: str) -> None:
         """Observe a warning about an object, such as a handler that triggers itself."""

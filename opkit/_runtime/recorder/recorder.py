@@ -1,10 +1,10 @@
 """
 Post Kubernetes Events for handlers and for opkit itself.
 
-One background task sends them, so posting never blocks or fails a run. Identical events form a series: one Event object
-that is created at once and whose count is updated at most once a minute. Aggregation and rate limits are those of
-client-go. The Events of one object keep their order, even across retries, and don't delay other objects. They go
-through the writer, so a standby posts nothing.
+One background task sends them, so posting never blocks or fails a reconcile. Identical events form a series: one Event
+object that is created at once and whose count is updated at most once a minute. Aggregation and rate limits are those
+of client-go. The Events of one object keep their order, even across retries, and don't delay other objects. Like all
+API writes, they require leadership, so a standby posts nothing.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _NAME = re.compile(DOMAIN)
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
 class EventOccurrence:
-    """Describe one occurrence of an Event. Identical occurrences are counted in one series."""
+    """Describe one occurrence of a Kubernetes Event. Identical occurrences share one Event object with a count."""
 
     about: Raw
     """The reference to the object that the Event is about."""
@@ -55,13 +55,16 @@ class EventOccurrence:
     message: str
     related: Raw | None = None
     is_ours: bool = False
-    """Whether opkit posts it, as opposed to a handler."""
+    """Whether opkit itself, and not a handler, posts this Event."""
     on_loss: Callable[[], None] | None = None
-    """A callback for an event that was lost to a rate limit, an outage or lost leadership, and may be posted again."""
+    """
+    A callback for when this Event is lost to a rate limit, an outage or lost leadership, so that it can be posted
+    again.
+    """
 
     @property
     def identity(self) -> tuple[str, ...]:
-        """Return the key that all events of one series share."""
+        """Return the key that identical occurrences share, by which they are counted in one Event object."""
         related = identity({"kind": self.related["kind"], "metadata": self.related}) if self.related else ""
         return (self.uid, self.type, self.reason, self.action, self.message, related)
 
@@ -116,7 +119,10 @@ def reference_to(body: Mapping[str, Any]) -> Raw:
 
 
 def name_of(about: Raw, fields: tuple[str, ...]) -> str:
-    """Return the name of the Event object, which is stable across restarts."""
+    """
+    Return a name for a Kubernetes Event: the involved object's name plus a hash of `fields`, so it is stable across
+    restarts.
+    """
     digest = hashlib.sha256("\0".join(fields).encode("utf-8", "replace")).hexdigest()
     name = str(about["name"])[:200].rstrip("-.")
     if not _NAME.fullmatch(name):  # names of Roles, for example, can be invalid for an Event
@@ -135,7 +141,7 @@ def cut(text: str, longest: int = _LONGEST_MESSAGE) -> str:
 
 
 def _required(what: str, value: object) -> str:
-    """Return a reason or an action within the server's length limit."""
+    """Truncate an Event's `reason` or `action` to the API server's length limit. Raises `ValueError` if it is empty."""
     if not value:
         raise ValueError(f"an event needs {what}, by convention one word in CamelCase")
     # `str()` would turn a member of a string enum into its name.
@@ -159,31 +165,34 @@ V = TypeVar("V")
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Series:
-    """Count identical events of one object, which share one Event object."""
+    """Count the repeats of one Kubernetes Event about one object, which are stored as a single Event object."""
 
     event: EventOccurrence
-    """The latest event."""
+    """The latest occurrence of the repeated Event."""
     name: str
     """The name of the Event object."""
     first: datetime.datetime
     last: datetime.datetime
     count: int = 1
     written: int = 0
-    """The count on the server, or 0 before the Event is created."""
+    """The Event's `count` as last written to the API server, or 0 before the Event is created."""
     written_at: float = 0.0
-    """The time of the last write, in monotonic seconds."""
+    """The time when the Event was last written to the API server, in monotonic seconds."""
     refusals: int = 0
-    """The number of consecutive failed writes."""
+    """The number of consecutive failed attempts to write the Event to the API server."""
     is_combined: bool = False
-    """Whether the series combines similar events with different messages."""
+    """Whether this Event aggregates similar ones with different messages, as client-go does for noisy objects."""
     key: tuple[str, ...] = ()
 
 
 class SeriesIndex:
-    """Assign events to series, combining similar ones and limiting the rate of new ones."""
+    """Deduplicate Kubernetes Events: count repeats in one `Series`, aggregate similar ones, and rate-limit new ones."""
 
     def __init__(self, source: str = "") -> None:
-        """Create the index. `source` names the operator, to keep its Events apart from those of others."""
+        """
+        Create the index. `source` is the operator's name, which keeps the names of its Events distinct from other
+        operators'.
+        """
         self._source = source
         # Unwritten series are never evicted. The other tables are bounded.
         self._unwritten: dict[tuple[str, ...], Series] = {}
@@ -193,9 +202,9 @@ class SeriesIndex:
 
     def enter(self, event: EventOccurrence, now: float, wall: datetime.datetime) -> Series | None:
         """
-        Count an event and return its series, which is new if its count is 1.
+        Count an occurrence of an Event, and return the `Series` of its repeats, which is new if its count is 1.
 
-        Return `None` if a new series would exceed the object's rate limit.
+        Return `None` if a new Event would exceed the object's rate limit.
         """
         key, is_combined = event.identity, False
         if not self._is_one_of_few(event, now):
@@ -213,17 +222,22 @@ class SeriesIndex:
         return series
 
     def settle(self, series: Series) -> None:
-        """Mark a series as fully written to the API server, so that the index may evict it."""
+        """
+        Record that an Event's count is up to date on the API server, so that its `Series` may be evicted from memory.
+        """
         if self._unwritten.pop(series.key, None) is not None:
             self._written.note(series.key, series)
 
     def forget(self, series: Series) -> None:
-        """Drop a series, so that the next identical event starts a new one."""
+        """Forget an Event's repeats, so that its next occurrence is posted as a new Event."""
         self._unwritten.pop(series.key, None)
         self._written.pop(series.key, None)
 
     def _is_one_of_few(self, event: EventOccurrence, now: float) -> bool:
-        """Return whether an event gets its own series, as opposed to being combined with similar ones."""
+        """
+        Return whether an Event is posted separately, because its object has had few distinct messages for that reason
+        lately.
+        """
         group = (event.uid, event.type, event.reason)
         fields = self._messages.pop(group, None) or {}
         self._messages.note(group, fields)
@@ -258,16 +272,22 @@ _WAITING = 1000
 
 @dataclasses.dataclass(eq=False, slots=True)
 class _ObjectQueue:
-    """Queue the unwritten Event series of one object, oldest first."""
+    """Queue the Kubernetes Events about one object that are not yet written to the API server, oldest first."""
 
     uid: str | None = None
-    """The object's UID; `None` for a count update, which needs no ordering."""
+    """
+    The UID of the object that the Events are about; `None` for an update of an Event's count, which needs no ordering.
+    """
     waiting: collections.deque[Series] = dataclasses.field(default_factory=collections.deque)
     is_queued: bool = False
 
 
 class SeriesQueue:
-    """Queue Event series for writing. The consumer calls `take`, and then `finish` or `put_back` for that series."""
+    """
+    Queue Kubernetes Events for writing to the API server, in order for each object.
+
+    The consumer calls `take`, and then `finish` or `put_back` for the same Event.
+    """
 
     def __init__(self) -> None:
         self._queues: dict[str, _ObjectQueue] = {}
@@ -280,16 +300,16 @@ class SeriesQueue:
 
     @property
     def due(self) -> float | None:
-        """Return the time when the next series is due."""
+        """Return the monotonic time when the next Event is due to be written, or `None` if the queue is empty."""
         while self._queue and not self._queue[0][2].waiting:  # its series were dropped
             heapq.heappop(self._queue)
         return self._queue[0][0] if self._queue else None
 
     def add(self, series: Series, now: float) -> Series | None:
         """
-        Queue a new series. If the queue is full, drop another series and return it.
+        Queue a new Event for writing. If the queue is full, drop another Event and return it.
 
-        The object with the most queued series loses its oldest, so that a noisy object can't crowd out others.
+        The object with the most queued Events loses its oldest, so that a noisy object can't crowd out others.
         """
         queue = self._queue_of(series)
         queue.waiting.append(series)
@@ -297,11 +317,11 @@ class SeriesQueue:
         return self._drop() if self._size > _WAITING else None
 
     def add_count(self, series: Series, due: float) -> None:
-        """Schedule a count update of a series."""
+        """Schedule an update of an existing Event's `count` for the time `due`."""
         self._queue_up(_ObjectQueue(waiting=collections.deque([series])), due)
 
     def take(self, now: float = math.inf) -> Series | None:
-        """Remove and return the next series that is due by `now`, if any."""
+        """Remove and return the next Event that is due to be written by `now`, if any."""
         due = self.due
         if due is None or due > now:
             return None
@@ -311,12 +331,12 @@ class SeriesQueue:
         return queue.waiting.popleft()
 
     def hurry(self, now: float) -> None:
-        """Make all scheduled count updates due now."""
+        """Make all scheduled updates of Event counts due now."""
         self._queue = [(min(due, now) if queue.uid is None else due, order, queue) for due, order, queue in self._queue]
         heapq.heapify(self._queue)
 
     def finish(self, series: Series, now: float) -> None:
-        """Mark the series from `take` as done, so that the same object's next series can be written."""
+        """Mark the Event that `take` returned as done, so that the next Event about the same object can be written."""
         self._taken = None
         queue = self._queues.get(series.event.uid)
         if queue is None:
@@ -327,7 +347,7 @@ class SeriesQueue:
             del self._queues[series.event.uid]
 
     def put_back(self, series: Series, due: float) -> None:
-        """Requeue the series from `take` for a retry, ahead of the same object's other series."""
+        """Requeue the Event that `take` returned for a retry, ahead of the other Events about the same object."""
         self._taken = None
         queue = self._queue_of(series)
         queue.waiting.appendleft(series)
@@ -337,7 +357,7 @@ class SeriesQueue:
         return self._queues.setdefault(series.event.uid, _ObjectQueue(series.event.uid))
 
     def _note(self, queue: _ObjectQueue, due: float) -> None:
-        """Account for a series that was added to an object's queue."""
+        """Update the queue's size and schedule after an Event was added to one object's list."""
         self._size += 1
         if len(queue.waiting) > 1:
             self._crowded[queue] = None
@@ -377,9 +397,9 @@ _LONGEST_INSTANCE = 128
 
 class EventRecorder:
     """
-    Post Events on behalf of the operator.
+    Post Kubernetes Events on behalf of the operator.
 
-    `outcomes` counts the results: `created` or `updated` on the server, `merged` into an existing series, `dropped` by
+    `outcomes` counts the results: `created` or `updated` on the server, `merged` into an identical Event, `dropped` by
     a limit or on a standby, or `failed`.
     """
 
@@ -403,7 +423,8 @@ class EventRecorder:
         self._random = random or _RANDOM
         self._book = SeriesIndex(source)
         self._backlog = SeriesQueue()
-        # Use a neutral context, so that the task neither keeps the first posting run alive nor logs under its name.
+        # Use a neutral context, so that the task neither keeps the first posting handler call alive nor logs under its
+        # name.
         self._context = contextvars.copy_context()
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -425,7 +446,7 @@ class EventRecorder:
         self.take(event(raw, reason, message, type, action=action or reason, is_ours=is_ours, on_loss=on_loss))
 
     def take(self, event: EventOccurrence) -> None:
-        """Queue an Event that is already built."""
+        """Queue an already built Event for posting, or count it as a repeat of an identical one."""
         now = self._clock.now()
         series = self._book.enter(event, now, self._clock.wall())
         if series is None:
@@ -444,12 +465,12 @@ class EventRecorder:
                 self._wake()
 
     def hurry(self) -> None:
-        """Write all pending counts now, so that tests need not wait a minute."""
+        """Write all pending updates of Event counts now, so that tests need not wait a minute."""
         self._backlog.hurry(self._clock.now())
         self._wake()
 
     def _wake(self) -> None:
-        """Start the writing task if a series is due, or set a timer for the next one."""
+        """Start the task that writes Events if one is due, or else set a timer for the next one."""
         due = self._backlog.due
         if due is None or (self._task is not None and not self._task.done()):
             return
@@ -506,7 +527,9 @@ class EventRecorder:
             self.outcomes["created"] += 1
 
     async def _adopt(self, series: Series, body: Raw) -> None:
-        """Continue the count of an Event that was created before a restart."""
+        """
+        Continue counting in an Event object that already exists, because it was created before the operator restarted.
+        """
         # The response to this patch contains the existing count.
         known = await self._patch(series, {"lastTimestamp": body["lastTimestamp"]})
         # Don't add it if this is our own create, whose response was lost.
@@ -598,12 +621,15 @@ def _lose(event: EventOccurrence) -> None:
 
 
 def _is_passing(error: ApiError) -> bool:
-    """Return whether an error is transient."""
+    """Return whether an API error is transient, so that posting the Event is worth retrying."""
     return error.status in (0, 409, 429) or error.status >= 500
 
 
 def _is_pointless(error: ApiError) -> bool:
-    """Return whether an Event is moot: its namespace is deleted or terminating, or this replica is not the leader."""
+    """
+    Return whether an error means that posting an Event is pointless: the namespace is going away, or leadership is
+    lost.
+    """
     causes = error.details.get("causes") or ()
     return (
         isinstance(error, NotFound)

@@ -1,1 +1,3 @@
-"""Trigger runs from sources other than the object itself: secondary objects and polls."""
+"""
+Trigger reconciles for reasons other than a change of the object itself: changed secondary objects and poll results.
+"""

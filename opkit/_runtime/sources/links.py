@@ -1,4 +1,4 @@
-"""Link controllers to their secondary resources, by owner reference or by mapper."""
+"""Link controllers to their secondary resources, by owner reference or by a user's mapper function."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ class Link:
     primary: ServedResource
     secondary: ServedResource
     mapper: Secondary | None = None
-    """The mapper, or `None` to follow owner references."""
+    """The user's function that maps a secondary object to its primary objects, or `None` to follow owner references."""
 
     def connect(self, runtime: Runtime) -> None:
-        """Make changes of the secondary resource trigger runs of the controller."""
+        """Make changes of the secondary resource trigger reconciles of the controller."""
         filters = self.mapper.filters if self.mapper is not None else Filters()
         dependents = Dependents(
             resource=self.secondary.served_as,

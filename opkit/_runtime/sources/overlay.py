@@ -1,4 +1,8 @@
-"""Store the states of secondary objects that are newer than the cache, until their watch catches up."""
+"""
+Keep API responses for secondary objects that are newer than the cache, so that handlers can read their own writes.
+
+Each response is dropped once the watch has caught up with it.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,9 @@ class Overlay:
         self._deleted: collections.OrderedDict[str, None] = collections.OrderedDict()
 
     def is_ahead(self, raw: Raw) -> bool:
-        """Return whether the cache does not yet reflect this state of an object."""
+        """
+        Return whether an object's body from an API response is newer than what the watch has delivered to the cache.
+        """
         namespace, name = name_of(raw)
         version = version_number(raw)
         if version is None:
@@ -36,7 +42,9 @@ class Overlay:
         return version > reached or self._store.holds_events(name, namespace)
 
     def put(self, raw: Raw, keys: tuple[Key, ...]) -> None:
-        """Record a state of an object, with the primary objects that it belongs to."""
+        """
+        Store a secondary object's body from an API response, with the keys of the primary objects that it belongs to.
+        """
         name = name_of(raw)
         scope = self._progress.scope_of(name[0])
         if (known := self._get(name)) is not None:
@@ -48,14 +56,14 @@ class Overlay:
             self._index.setdefault(key, {})[name] = raw
 
     def delete(self, uid: str) -> None:
-        """Record that an object no longer exists."""
+        """Record that a secondary object was deleted, so that reads omit it even while it is still cached."""
         self._deleted[uid] = None
         if len(self._deleted) > _MAX_TOMBSTONES:
             self._deleted.popitem(last=False)
 
     def uids(self, namespace: str | None, name: str | None) -> set[str]:
         """
-        Return the UIDs of the cached and overlaid objects with a namespace and name. `None` for either is a wildcard.
+        Return the UIDs with a namespace and name, from the cache and from newer API responses. `None` is a wildcard.
         """
         if name is not None:
             return {identity(raw) for raw in (self._get((namespace, name)), self._store.find(name, namespace)) if raw}
@@ -64,8 +72,9 @@ class Overlay:
 
     def merge(self, cached: Iterable[Raw], keys: Iterable[Key]) -> list[Raw]:
         """
-        Return one primary object's secondary objects: `cached`, updated with newer responses. `keys` identify the
-        primary.
+        Return one primary object's secondary objects: those in `cached`, updated with newer API responses.
+
+        `keys` are the primary object's UID and name.
         """
         found = {
             name_of(raw): raw
@@ -77,13 +86,15 @@ class Overlay:
         return [raw for raw in found.values() if identity(raw) not in self._deleted]
 
     def prune(self, scope: Scope) -> None:
-        """Drop a scope's entries, oldest first, up to the first that is still newer than the cache."""
+        """
+        Drop the stored API responses of a namespace that the cache has caught up with, stopping at the first newer one.
+        """
         entries = self._entries.get(scope)
         while entries and not self.is_ahead(entries[name := next(iter(entries))][0]):
             self._remove(scope, name)
 
     def clear(self, scope: Scope) -> None:
-        """Drop all entries of a scope."""
+        """Drop all stored API responses of a namespace (`None` for a cluster-wide watch)."""
         for name in list(self._entries.get(scope, ())):
             self._remove(scope, name)
         self._entries.pop(scope, None)

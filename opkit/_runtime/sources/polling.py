@@ -1,11 +1,12 @@
 """
-Poll external state on a timer, and reconcile the objects whose value has changed (guarantee 12.2).
+Poll external state on a timer, and reconcile the objects whose value has changed.
 
-An object is polled when it is first seen, and again right after each run. The first poll after a run sets the baseline
-that later values are compared with. If that poll starts too late, its value is compared with the one from before the
-run.
+An object is polled when it is first seen, and again right after each reconcile. The first poll after a reconcile sets
+the baseline that later values are compared with. If that poll starts too late, its value is compared with the one from
+before the reconcile.
 
-A failing poll backs off without affecting other objects. Polls have no filters, and don't run on a standby.
+A failing poll backs off without affecting other objects. Polls have no filters, and don't run on a standby. See rule
+12.2 in docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from opkit._runtime.sources.secondary import named
 from opkit._runtime.writer.field_managers import field_manager
 from opkit.errors import describe
 
-# A poll that starts within this many seconds after a run is assumed to show the state that the run left.
+# A poll that starts within this many seconds after a reconcile is assumed to show the state that the reconcile left.
 _AT_ONCE = 1.0
 
 _UNKNOWN = object()
@@ -46,24 +47,34 @@ class PolledValues:
     """Track the values that a poll handler returned for one object."""
 
     baseline: Any = _UNKNOWN
-    """The baseline: the value at the last run, or the first polled value if there was no run."""
+    """
+    The value that polls are compared with to detect a change: the one polled after the last reconcile, or else the
+    first.
+    """
     polled: Any = _UNKNOWN
     """The latest polled value."""
     ended: Moment | None = None
-    """The end time of the last run, until a poll has set the new baseline."""
+    """
+    The time when the object's last reconcile ended; reset to `None` once a later poll has set the value to compare
+    with.
+    """
     failed: bool = False
-    """Whether a poll has failed, or was in backoff, since the last run."""
+    """Whether the poll handler has failed, or was in backoff, since the object's last reconcile."""
 
     def note_run(self, now: Moment, *, is_blind: bool = False) -> None:
         """
-        Record the end of a run. `is_blind` means that the poll handler is in backoff, and can't set a new baseline now.
+        Record the end of a reconcile, so that the next polled value becomes the one that later polls are compared with.
+
+        `is_in_backoff` means that the poll handler is failing, so that poll will be late and may include an external
+        change.
         """
         self.ended, self.failed = now, is_blind
 
     def note_queued(self) -> None:
         """
-        Make the latest value the baseline, because a shared-queue worker reconciles the object and does not report
-        back.
+        Compare future polls with the latest polled value, because a reconcile for that value was just queued.
+
+        This is for a shared queue, where another worker may do the reconcile and its end is not reported here.
         """
         self.baseline = self.polled
 
@@ -72,7 +83,9 @@ class PolledValues:
         self.failed = True
 
     def take(self, value: Any, begun: Moment) -> bool:
-        """Record the value of a poll that started at `begun`, and return whether the object needs a run."""
+        """
+        Record the result of a poll that started at `begun`, and return whether it has changed and so needs a reconcile.
+        """
         value = copy.deepcopy(value)  # the user may modify it later
         before, self.polled = self.polled, value
         if self.ended is None:
@@ -81,12 +94,12 @@ class PolledValues:
                 return False
             return not is_same(value, self.baseline)
         if begun < self.ended:
-            return False  # the poll predates the end of the run, so it is no baseline
+            return False  # the poll predates the end of the reconcile, so it is no baseline
         at_once = begun[0] - self.ended[0] <= _AT_ONCE and not self.failed
         self.baseline, self.ended = value, None
         if at_once:
             return False
-        # Compare with the value from before the run. Without one, a failed poll may have hidden a change.
+        # Compare with the value from before the reconcile. Without one, a failed poll may have hidden a change.
         return self.failed if before is _UNKNOWN else not is_same(value, before)
 
 
@@ -108,21 +121,23 @@ _LONGEST_FETCH = 60.0
 
 # One extra poll is allowed per this fraction of the interval.
 _EXTRA_SHARE = 0.1
-# The number of extra polls that may follow runs in a burst.
+# The number of extra polls that may follow reconciles in a burst.
 _EXTRA_BURST = 10
 
-# Maximum seconds that a poll covering all objects waits for active runs to finish.
+# Maximum seconds that a poll covering all objects waits for active reconciles to finish.
 _CALM = 1.0
 
 _MISSING = object()
 
 _ALL = ""
-"""The key of a poll that covers all objects."""
+"""The key that replaces an object's UID in the schedule, when one poll handler call covers all objects."""
 
 
 @dataclasses.dataclass(eq=False, slots=True)
 class _Schedule:
-    """Store the poll schedule of one object, or of all objects together."""
+    """
+    Store when a poll handler is next due and how it has failed, for one object or for one call that covers all objects.
+    """
 
     due: float
     allowance: TokenBucket
@@ -134,7 +149,7 @@ class _Schedule:
 
 
 class Poller:
-    """Run one poll function for all controllers of a resource."""
+    """Call one `@opkit.poll` handler on a timer, and reconcile the objects for which its result has changed."""
 
     def __init__(self, poll: Poll, served: ServedResource, runtime: Runtime) -> None:
         self.name = poll.handler.name
@@ -155,7 +170,7 @@ class Poller:
         return next((schedule.error for schedule in self._schedules.values() if schedule.error is not None), None)
 
     async def run(self) -> None:
-        """Poll until cancelled."""
+        """Call the poll handler whenever it is due, until cancelled."""
         for controller in self._served.controllers:
             for uid in controller.store:
                 self.note_known(uid)
@@ -183,13 +198,13 @@ class Poller:
                 raise
 
     def note_known(self, uid: str) -> None:
-        """Poll a newly seen object at once."""
+        """Schedule an immediate poll handler call for an object that is seen for the first time."""
         if uid not in self._polled:
             self._polled[uid] = PolledValues()
             self._request_poll(uid if self._poll.each else _ALL)
 
     def note_run(self, uid: str) -> None:
-        """Poll an object after a run, to get the baseline value that later polls are compared with."""
+        """Poll an object again after its reconcile, to get the value that later polls are compared with."""
         values, key = self._polled.get(uid), uid if self._poll.each else _ALL
         if values is not None:
             values.note_run(self._moment(), is_blind=self._schedules[key].failures > 0)
@@ -246,7 +261,7 @@ class Poller:
         self._wake.set()
 
     async def _wait(self) -> None:
-        """Wait until a poll is due, is requested, or ends."""
+        """Wait until a poll handler call is due, is requested, or ends."""
         has_capacity = len(self._running) < self._runtime.settings.parallel.limit
         timer = None
         if self._heap and has_capacity:
@@ -308,7 +323,7 @@ class Poller:
         self._take(uid, value, begun)
 
     async def _fetch_all(self, schedule: _Schedule) -> None:
-        # Let a burst of runs finish, such as at startup, so that one poll covers them all.
+        # Let a burst of reconciles finish, such as at startup, so that one poll covers them all.
         await self._served.coordinator.wait_idle(_CALM)
         begun, schedule.is_wanted = self._moment(), False
         result = await self._call(None)
@@ -344,7 +359,9 @@ class Poller:
                     self._polled[uid].note_queued()
 
     def _body(self, uid: str) -> Raw | None:
-        """Return the newest body of an object that a controller on this replica handles."""
+        """
+        Return the newest cached body with this UID, or `None` unless a controller on this replica handles the object.
+        """
         for controller in self._served.controllers:
             raw = controller.store.get(uid)
             if raw is not None and controller.view.matches(raw) and controller.is_ours(raw):

@@ -1,9 +1,9 @@
 """
-Read the objects of one secondary resource for `secondary()`.
+Read the objects of one secondary resource for a handler's `secondary()`.
 
 The result is the cache plus the responses to this process's writes. If that could miss a write, the API server is
 queried before the handler is called: after a write with an unknown outcome, after a takeover from another replica, and
-for every run from a shared queue (guarantees 13.8, 13.9).
+for every reconcile from a shared queue. See rules 13.8 and 13.9 in docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from opkit.errors import ApiError, NotSynced
 logger = logging.getLogger("opkit.secondary")
 
 _Query = tuple[str | None, str | None]
-"""A namespace and a name to list. `None` for either is a wildcard."""
+"""The namespace and name of the secondary objects to list from the API server. `None` for either is a wildcard."""
 
 
 class SecondaryReader:
-    """Provide the objects of one secondary resource to the runs of one controller."""
+    """Read the objects of one secondary resource for the `secondary()` function of one controller's handlers."""
 
     def __init__(
         self, dependents: Dependents, store: Store, progress: WatchProgress, runtime: Runtime, wake: Callable[[], None]
@@ -44,15 +44,26 @@ class SecondaryReader:
         self._is_shared = runtime.queue_client is not None
         self._overlay = Overlay(store, progress)
         self._snapshots: dict[str, Overlay] = {}
-        """With a shared queue: the secondary objects listed for each active run, by the UID of its primary object."""
+        """
+        With a shared queue: the secondary objects listed from the API server for each active reconcile, by primary UID.
+        """
         self._listed_for: dict[str, list[str | None]] = {}
-        """The namespaces that each snapshot covers."""
+        """
+        With a shared queue: the namespaces whose secondary objects were listed for each active reconcile, by primary
+        UID.
+        """
         self._unknown: dict[str, set[_Query]] = {}
-        """Writes with an unknown outcome, by the UID of the primary object whose run sent them."""
+        """
+        By primary UID: the secondary objects to list again, because a handler's write to them may or may not have
+        succeeded.
+        """
         self._stale: set[_Query] = set()
-        """The namespaces and names that must be listed from the API server before any run uses the cache."""
+        """
+        The namespaces and names of secondary objects that may be stale in the cache, and must be listed before they are
+        read.
+        """
         self._unwatched: set[Scope] = set()
-        """The namespaces outside the watches in which this process has written secondary objects."""
+        """The unwatched namespaces in which this process has written secondary objects."""
         self._refreshing = asyncio.Lock()
 
     @property
@@ -65,7 +76,7 @@ class SecondaryReader:
         uid, kind = identity(primary), self.resource.kind_name
         if uid in self._unknown:
             raise NotSynced(
-                f"a write to {kind} failed with an unknown outcome; they are listed again before the next run"
+                f"a write to {kind} failed with an unknown outcome; they are listed again before the next reconcile"
             )
         if (snapshot := self._snapshots.get(uid)) is not None:
             return snapshot.merge((), keys_of(primary))
@@ -80,7 +91,10 @@ class SecondaryReader:
         return self._overlay.merge(self._dependents.of(primary), keys_of(primary))
 
     def needs_refresh(self, primary: Raw) -> bool:
-        """Return whether a run of this object needs `refresh` before `read`."""
+        """
+        Return whether a primary object's secondary objects must be listed from the API server before its handler reads
+        them.
+        """
         return self._is_shared or bool(self._stale) or self._refreshing.locked() or identity(primary) in self._unknown
 
     async def refresh(self, primary: Raw) -> None:
@@ -106,18 +120,21 @@ class SecondaryReader:
         self._unknown.pop(uid, None)
 
     def release(self, uid: str) -> None:
-        """Drop the secondary objects that were listed for a run, after the run has ended."""
+        """Drop the secondary objects that were listed from the API server for one reconcile, after it has ended."""
         if self._is_shared:
             self._snapshots.pop(uid, None)
             self._listed_for.pop(uid, None)
             self.forget(uid)
 
     def forget(self, uid: str) -> None:
-        """Drop the state of a primary object."""
+        """Forget the writes with an unknown outcome that a primary object's handler has sent."""
         self._unknown.pop(uid, None)
 
     def invalidate(self) -> None:
-        """Require a list before the next read, because the watch may lag behind another replica's writes."""
+        """
+        Require a list from the API server before secondary objects are next read, as the watch may lack another
+        replica's writes.
+        """
         self._stale.update((scope, None) for scope in self._progress.synced)
 
     def _namespaces(self, primary: Raw) -> list[str | None]:
@@ -132,7 +149,9 @@ class SecondaryReader:
 
     async def _list(self, query: _Query, overlay: Overlay, primary: Raw | None = None) -> None:
         """
-        List secondary objects from the API server into an overlay. With `primary`, keep only those that belong to it.
+        List secondary objects from the API server into `overlay`, the store of responses that are newer than the cache.
+
+        With `primary`, keep only the objects that belong to it.
         """
         namespace, name = query
         selector = "metadata.name=" + re.sub(r"[\\,=]", r"\\\g<0>", name) if name else None
@@ -159,8 +178,8 @@ class SecondaryReader:
         """
         Record a write to a secondary object, so that `secondary()` reflects it before the watch does.
 
-        `response` is `None` if the outcome is unknown. `primary` is the UID of the object whose run sent the write, if
-        any.
+        `response` is `None` if the outcome is unknown. `primary` is the UID of the object whose handler sent the write,
+        if any.
         """
         if not self._is_tracked(write, response, primary):
             return
@@ -207,7 +226,9 @@ class SecondaryReader:
             overlay.put(raw, self._dependents.related(raw))
 
     def on_synced(self) -> None:
-        """Reconcile the primary objects whose handlers got `NotSynced`, now that the list has finished."""
+        """
+        Reconcile the primary objects whose handlers got `NotSynced`, now that the secondary resource's cache is synced.
+        """
         self._wake()
 
     def on_advanced(self, scope: Scope) -> None:
@@ -215,7 +236,10 @@ class SecondaryReader:
         self._overlay.prune(scope)
 
     def on_reset(self, scope: Scope) -> None:
-        """Drop the stored write responses of a scope that is no longer watched or was rolled back."""
+        """
+        Drop the stored write responses of a namespace, because its watch has stopped or etcd was restored from a
+        backup.
+        """
         self._overlay.clear(scope)
         if scope not in self._progress.scopes:
             for queries in (self._stale, *self._unknown.values()):

@@ -1,8 +1,9 @@
 """
-Trigger runs of primary objects when their secondary objects change.
+Trigger reconciles of primary objects when their secondary objects change.
 
 A change triggers the primary objects of both its old and its new body. An index from primary to secondary objects
-serves the `secondary` argument. Secondary resources have their own filters, and no default filters (guarantee 2.18).
+serves the `secondary` argument of handlers. Secondary resources have their own filters, and no default filters (see
+rule 2.18 in docs/reference/guarantees.md).
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from opkit._runtime.observers.observer import Refusal
 
 logger = logging.getLogger("opkit.secondary")
 
-# The limit on objects that runs have used but the watch has not delivered. Deleted ones stay until the next list.
+# The limit on objects that handlers have used but the watch has not delivered. Deleted ones stay until the next list.
 _MAX_TRACKED = 10_000
 
 Name = tuple[str | None, str]
@@ -37,7 +38,9 @@ _WIRE = {ChangeType.ADDED: "ADDED", ChangeType.UPDATED: "MODIFIED", ChangeType.D
 
 
 def owners(resource: Resource) -> Relate:
-    """Return a function that yields the UIDs of an object's owners of this resource, not only of its controller."""
+    """
+    Return a function that yields the UIDs of an object's owners of the kind `resource`, whether controlling or not.
+    """
 
     def relate(raw: Raw) -> Iterator[Key]:
         for owner in metadata(raw).get("ownerReferences") or ():
@@ -55,7 +58,9 @@ def name_of(raw: Raw) -> Name:
 
 
 def keys_of(primary: Raw) -> tuple[Key, ...]:
-    """Return the keys under which secondary objects can refer to a primary object."""
+    """
+    Return the two keys by which secondary objects can refer to a primary object: its UID, and its namespace and name.
+    """
     return str(metadata(primary).get("uid")), name_of(primary)
 
 
@@ -95,7 +100,10 @@ class Dependents:
         predicates: PredicateChain,
         owner: str | None = None,
     ) -> None:
-        """Create the index. `owner` is the primary kind if `relate` follows owner references."""
+        """
+        Create the index. `relate` finds a secondary object's primaries; if it follows owner references, `owner` is
+        their kind.
+        """
         self._resource = resource
         self._store = store
         self._controller = controller
@@ -105,7 +113,10 @@ class Dependents:
         self._keys: dict[str, tuple[Key, ...]] = {}
         self._uids: dict[Key, set[str]] = {}
         self._tracked: dict[Name, tuple[Key, ...]] = {}
-        """The objects that runs have used but the watch has not delivered, each with its primary objects."""
+        """
+        The secondary objects that handlers have read or written but the watch has not delivered, each with its primary
+        objects.
+        """
 
     @property
     def resource(self) -> Resource:
@@ -113,13 +124,16 @@ class Dependents:
         return self._resource.now
 
     def adopt(self) -> None:
-        """Process the already cached objects as additions."""
+        """
+        Index the secondary objects that are already cached, and trigger their primary objects, as if they had just been
+        added.
+        """
         for uid in self._store:
             if (raw := self._store.get(uid)) is not None:
                 self.offer(Change(ChangeType.ADDED, uid, raw))
 
     def offer(self, change: Change) -> None:
-        """Index a change of a secondary object, and queue runs of its primary objects."""
+        """Index a change of a secondary object, and queue reconciles of its primary objects."""
         # Index before filtering, because a filtered-out change may still change the owner.
         concerned = self._index(change)
         name = name_of(change.body)
@@ -129,7 +143,7 @@ class Dependents:
         if not concerned:
             return
         result = self._predicates.evaluate(change)
-        # Skip the primary object whose own run wrote this change, but not the others.
+        # Skip the primary object whose own reconcile wrote this change, but not the others.
         others = [key for key in concerned if not self._is_writer(key, change.origin)]
         by = result.by if not result.accepted else "write-echo" if not others else ""
         if by:
@@ -146,10 +160,11 @@ class Dependents:
 
     def track(self, raw: Raw, is_late: bool) -> None:
         """
-        Track a secondary object that a run has read or written.
+        Remember a secondary object that a handler has read or written, until the watch delivers it.
 
         If the object is deleted while the watch is down, neither the cache nor the next list contains it, and only this
-        record reveals the change. `is_late` means that such a list ended before the run's request returned.
+        record reveals the deletion. `is_late` means that a list already ended during the handler's API call, so the
+        primary objects are reconciled at once.
         """
         namespace, name = name_of(raw)
         # The deletion of a cached object reaches only the primaries in the index, which lags behind a change of owner.
@@ -164,20 +179,23 @@ class Dependents:
 
     def end_list(self, namespace: str | None) -> None:
         """
-        Reconcile the primaries of secondary objects that a handler has used but that a complete list lacks.
+        After a list, reconcile the primary objects of each secondary object that a handler has seen but the list lacks.
 
-        A list that started before an object was created also lacks it, which costs one extra run.
+        The secondary object was probably deleted. If it was instead created after the list began, this costs one extra
+        reconcile.
         """
         for name in [name for name in self._tracked if namespace in (None, name[0])]:
             self._trigger(self._tracked.pop(name), name)
 
     def forget(self, uid: str) -> None:
-        """Remove an evicted object from the index, without triggering a run."""
+        """Remove a secondary object that was evicted from the cache from the index, without triggering a reconcile."""
         self._predicates.forget(uid)
         self._move(uid, self._keys.get(uid, ()), ())
 
     def _is_writer(self, key: Key, origin: Origin | None) -> bool:
-        """Return whether a change was written by this primary object's own run (guarantee 13.4)."""
+        """
+        Return whether a change of a secondary object was written by the reconcile of the primary object `key` itself.
+        """
         if origin is None or origin[0] != self._controller.full_name:
             return False
         if isinstance(key, str):
@@ -187,7 +205,10 @@ class Dependents:
         return raw is not None and identity(raw) == origin[1]
 
     def _index(self, change: Change) -> set[Key]:
-        """Update the index, and return the primary objects of the old and the new body."""
+        """
+        Update the index for a change of a secondary object, and return its primary objects from before and after the
+        change.
+        """
         before = self._keys.get(change.uid, ())
         # Also for a deletion: a mapper that uses an index may name other primaries than it did before.
         after = self.related(change.body, before)
@@ -208,7 +229,7 @@ class Dependents:
             self._keys.pop(uid, None)
 
     def related(self, raw: Raw, before: tuple[Key, ...] = ()) -> tuple[Key, ...]:
-        """Return the primaries of a secondary object, or `before` if the mapper raises."""
+        """Return the keys of a secondary object's primary objects, or `before` if the user's mapper function raises."""
         try:
             return tuple(dict.fromkeys(self._relate(raw)))  # two references to the same object are common
         except Exception:
@@ -217,7 +238,7 @@ class Dependents:
             return before
 
     def of(self, primary: Raw) -> list[Raw]:
-        """Return the cached secondary objects of a primary."""
+        """Return the cached secondary objects that belong to a primary object."""
         uids = {uid for key in keys_of(primary) for uid in self._uids.get(key, ())}
         return [raw for uid in uids if (raw := self._store.get(uid)) is not None]
 

@@ -36,7 +36,11 @@ _PAUSES = (0.1, 0.2, 0.4, 0.8)
 
 
 class Delivery:
-    """Send a controller's patches to one object. `only` pins them to that body's UID, to protect a recreated object."""
+    """
+    Send patches to one object or to its status subresource, whichever applies.
+
+    If `only` is given, the patches apply only to the object with that body's UID, never to a recreated one.
+    """
 
     def __init__(
         self,
@@ -127,7 +131,7 @@ class Delivery:
                 if error.status != 409 or not tries_left:
                     raise
                 known = await self._writer.after_refusal(error, self._resource, known)
-        raise AssertionError("the last try returns or raises")
+        raise AssertionError("unreachable: the last attempt to patch the conditions returns or raises")
 
     async def patch(self, patch: Raw | Sequence[Raw], type: PatchType = "merge") -> Raw:
         """Send a patch to the object itself, unmodified."""
@@ -173,7 +177,12 @@ class Delivery:
 
 
 def _missing(response: Raw, patch: Any, path: str = "") -> list[str]:
-    """Return the paths that a merge patch sets but the response lacks. Many kinds omit empty and zero values."""
+    """
+    Return the field paths that a merge patch sets but the server's response lacks, which means that the server dropped
+    them.
+
+    Empty and zero values are ignored, because many kinds omit them.
+    """
     if not isinstance(patch, dict):
         return []
     if not isinstance(response, dict):

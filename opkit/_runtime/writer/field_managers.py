@@ -14,15 +14,16 @@ _MAX_LENGTH = 128
 
 
 def field_manager(operator: str, controller: str) -> str:
-    """Return the field manager of a controller's writes (guarantee 7.11)."""
+    """Return the field manager name for a controller's writes: `<operator>/<controller>`."""
     return f"{operator}/{controller}"[:_MAX_LENGTH]
 
 
 def finalizer_manager(operator: str, controller: str, labels: str | None, fields: str | None) -> str:
     """
-    Return the field manager with which a controller attaches finalizers (guarantee 8.12).
+    Return the field manager name with which a controller attaches finalizers.
 
-    With a selector, the name identifies the installation, and survives a rename of the handler.
+    With a selector, the name contains a hash of it in place of the controller's name. That tells installations with
+    different selectors apart, and survives a rename of the handler.
     """
     if not labels and not fields:
         return field_manager(operator, controller)
@@ -38,7 +39,8 @@ def managers_of_finalizer(raw: Raw, name: str) -> set[str]:
 
 def former_managers(live: Raw, desired: Raw, owner: str, operator: str, current: Collection[str]) -> dict[str, bool]:
     """
-    Return the field managers of a child that may be earlier names of ours, each mapped to whether that is certain.
+    Return the field managers of a child object that may be earlier names of this operator's, each with whether that is
+    certain.
 
     The operator's name alone proves nothing, because all operators have the same default name. A former manager must
     also have set the owner reference to the UID `owner`, and have applied some of the same fields.
@@ -82,7 +84,7 @@ def _managers_of(raw: Raw, field: str, item: str) -> set[str]:
 
 def _significant(fields: Raw) -> Raw:
     """
-    Return the fields that indicate who a field manager is.
+    Reduce a `managedFields` entry to the fields that help to recognize its manager as a former name of this operator's.
 
     Metadata counts only if the manager owns nothing else, because unrelated managers often set the same labels.
     """
@@ -97,7 +99,10 @@ def _significant(fields: Raw) -> Raw:
 
 
 def _overlaps(fields: Raw, value: Any) -> bool:
-    """Return whether a manifest sets any field of a FieldsV1 set, apart from the keys of list items."""
+    """
+    Return whether a manifest sets any field that a `managedFields` entry (FieldsV1) lists, apart from the keys of list
+    items.
+    """
     for step, below in fields.items():
         kind, text = step[:2], step[2:]
         if kind == "f:" and isinstance(value, dict) and text in value:

@@ -40,7 +40,10 @@ async def remove(writer: Writer, resource: Resource, raw: Raw, name: str, manage
 async def _change(
     writer: Writer, resource: Resource, raw: Raw, patch_of: Callable[[Raw], list[Raw] | None], manager: str
 ) -> Raw:
-    """Send the patch that `patch_of` builds from the body. After a conflict, retry with a fresh body."""
+    """
+    Patch an object's finalizers with the JSON patch that `patch_of` builds. After a conflict, reread the object and
+    retry.
+    """
     tries = 0
     while (patch := patch_of(raw)) is not None:
         meta = metadata(raw)
@@ -62,7 +65,7 @@ async def _change(
             if error.status not in (409, 422) or tries >= _TRIES:
                 raise
             raw = await writer.fresh(resource, raw)
-            logger.debug("Retrying with a newer version of %s.", reference(raw))
+            logger.debug("The finalizer patch conflicted; retrying with a newer version of %s.", reference(raw))
     return raw
 
 

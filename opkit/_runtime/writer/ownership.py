@@ -1,8 +1,9 @@
 """
-Write children without taking them from another owner, and take over the fields of former field managers.
+Create and apply child objects without taking them from another owner, and adopt the fields of renamed field managers.
 
-All objects of a controller share one field manager, so the server would let an apply replace the owner reference. Each
-apply with an owner therefore carries a precondition, and the child is read only if that fails (guarantees 7.15, 7.16).
+All objects of a controller share one field manager, so the server would let an apply replace a child's owner reference.
+Each apply with an owner therefore carries a precondition, and the child is read only if that fails. See rules 7.15 and
+7.16 in docs/reference/guarantees.md.
 """
 
 from __future__ import annotations
@@ -36,7 +37,9 @@ _TAKEOVER_INTERVAL = 300.0
 
 
 class _AlreadyOwnedOnCreate(AlreadyOwned, AlreadyExists):
-    """Let handlers catch a rejected `create` as either error."""
+    """
+    Report that a child to create exists and has another owner. Handlers can catch `AlreadyOwned` or `AlreadyExists`.
+    """
 
 
 _AlreadyOwnedOnCreate.__name__ = AlreadyOwned.__name__
@@ -47,11 +50,13 @@ class Claim:
     """Describe the owner and the reconciled object on whose behalf a child is applied."""
 
     owner: Raw | None
-    """The controller reference that `owner=` has added."""
+    """The controller owner reference that `cluster.apply(..., owner=...)` has added to the child, if any."""
     handled: str | None
-    """The UID of the handled object, if the apply uses its controller's own field manager."""
+    """
+    The UID of the object being reconciled; `None` if there is none, or if the handler chose its own field manager.
+    """
     check_owner: Callable[[], Awaitable[object]]
-    """Raise `ApiError` if the owner no longer exists."""
+    """A function that raises `ApiError` if the child's owner no longer exists."""
 
 
 def controller_of(raw: Raw) -> Raw | None:
@@ -83,7 +88,7 @@ def _is_field_conflict(error: ApiError) -> bool:
 
 
 class ChildWriter:
-    """Send the creates and applies of children for one operator."""
+    """Create and apply child objects, without taking them away from another owner."""
 
     def __init__(self, cluster: ClusterApi, operator: str = "", controllers: Iterable[str] = ()) -> None:
         self._cluster = cluster
@@ -92,13 +97,17 @@ class ChildWriter:
         self._reported: set[str] = set()
         self._creating = asyncio.Lock()
         self._applied: collections.OrderedDict[str, tuple[str, str]] = collections.OrderedDict()
-        """By API path: the UID of each applied child that is not cached, and the UID of its owner."""
+        """By URL path: the UID of each applied child object that is not cached, and the UID of its owner."""
         self._forced: collections.OrderedDict[tuple[str, str], None] = collections.OrderedDict()
         """
-        The pairs of API path and field manager that were already checked for former managers and applied with `force`.
+        The children (by URL path) and field managers for which an apply with `force` has succeeded.
+
+        The first such apply is tried without `force`, which would erase the evidence of a renamed field manager.
         """
         self._taken: collections.OrderedDict[tuple[str, str], float] = collections.OrderedDict()
-        """By child UID and field manager: the time when the manager last took over a former manager's fields."""
+        """
+        By child UID and field manager: when the manager last adopted the child's fields from an earlier name of itself.
+        """
 
     async def create(self, resource: Resource, body: Raw, namespace: str | None, *, manager: str | None) -> Raw:
         """Create a child. Raises `AlreadyExists`, which is also `AlreadyOwned` if it has another controller."""
@@ -124,7 +133,11 @@ class ChildWriter:
         force: bool,
         fence: Callable[[], None],
     ) -> Raw:
-        """Apply a child. `fence` raises if this process may no longer write. Raises `AlreadyOwned`."""
+        """
+        Server-side apply a child object. Raises `AlreadyOwned` if another object controls it.
+
+        `fence` is called before each write, and raises if this replica is no longer the leader.
+        """
         self._current.add(manager)
         meta = metadata(body)
         path = resource.path(meta.get("namespace"), meta["name"])
@@ -165,7 +178,9 @@ class ChildWriter:
     async def _send(
         self, resource: Resource, body: Raw, precondition: Raw, manager: str, force: bool, fence: Callable[[], None]
     ) -> Raw:
-        """Send one apply with a precondition."""
+        """
+        Send one server-side apply of a child, with the UID or resource version in `precondition` added to its metadata.
+        """
         meta = metadata(body)
         apply = functools.partial(
             self._cluster.apply, resource, meta["name"], meta.get("namespace"), manager=manager, force=force
@@ -184,7 +199,9 @@ class ChildWriter:
 
     def _assume(self, path: str, claim: Claim, cached: Sequence[Raw]) -> Raw | None:
         """
-        Return an apply precondition from the cached or remembered state of a child, or `None` if it must be read first.
+        Return the UID or resource version precondition for applying a child, based on its cached or remembered owner.
+
+        Return `None` if the child must be read from the API server first.
         """
         if claim.owner is None:
             return {}
@@ -210,7 +227,9 @@ class ChildWriter:
 
     async def _check(self, live: Raw | None, claim: Claim) -> Raw:
         """
-        Return the apply precondition for a child that was just read. Raises `AlreadyOwned` if it has another owner.
+        Return the UID or resource version precondition for applying a child that was just read.
+
+        Raises `AlreadyOwned` if the child has another owner.
         """
         if claim.owner is None:
             return {}
@@ -221,14 +240,19 @@ class ChildWriter:
         if (other := controller_of(live)) is not None:
             if not has_same_name(other, claim.owner):
                 raise already_owned(live, other)
-            # A recreated owner inherits the child, but a late run of its predecessor must not take it back.
+            # A recreated owner inherits the child, but a late reconcile of its predecessor must not take it back.
             await claim.check_owner()
         return _pinned(live, "resourceVersion")
 
     async def _take_over(
         self, resource: Resource, live: Raw, body: Raw, claim: Claim, manager: str, fence: Callable[[], None]
     ) -> bool:
-        """Move a child's fields from our former field managers to `manager`. Return whether to send the apply again."""
+        """
+        Move a child's fields to `manager` from field managers that are earlier names of it, as after a handler's
+        rename.
+
+        Return whether the apply must be sent again.
+        """
         if claim.handled is None or not _is_controlled(live, claim.handled):
             return False
         candidates = former_managers(live, body, claim.handled, self._operator, self._current)

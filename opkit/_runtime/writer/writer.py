@@ -1,8 +1,8 @@
 """
 Send the API writes of opkit and of handlers.
 
-A merge patch that would not change the cached body is skipped (guarantee 7.4). Each response goes into the stores at
-once, so that they recognize the write's echo: the watch event that it causes.
+A merge patch that would not change the cached body is skipped (see rule 7.4 in docs/reference/guarantees.md). Each
+response goes into the caches at once, so that they can recognize the watch event that the write causes.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def is_ours(patch: object, subresource: str | None, bodies: Sequence[Raw], respo
     Return whether the resource version in a response was certainly created by this patch.
 
     A no-op write returns the current version, which may come from another client. That client's watch event must not be
-    ignored as our own: an extra run is cheap, and a missed one is not.
+    ignored as our own: an extra reconcile is cheap, and a missed one is not.
     """
     made_for = metadata(patch).get("resourceVersion") if isinstance(patch, dict) else None
     if made_for is not None and made_for == version_of(response):
@@ -85,12 +85,12 @@ class ObjectGone(NotFound):
 
     @classmethod
     def was(cls, raw: Raw) -> ObjectGone:
-        """Return the error for the object with this body."""
+        """Return an `ObjectGone` error for the object with this body."""
         return cls(f"{reference(raw)} is gone", details={"name": metadata(raw).get("name")})
 
 
 class WatchedResource(Protocol):
-    """Define what the writer needs from a watched resource."""
+    """Define how `Writer` reads and updates the caches of a watched resource."""
 
     @property
     def observer(self) -> Observer:
@@ -107,7 +107,9 @@ class WatchedResource(Protocol):
 
     def track(self, found: Sequence[Raw], since: float) -> None:
         """
-        Track objects that an API request returned to a handler. `since` is the loop time when the request started.
+        Remember objects that a handler has read or written, so that a later list can reveal their deletion.
+
+        `since` is the event loop's time when the API request started.
         """
 
 
@@ -117,10 +119,12 @@ class _PinnedPatch:
     def __init__(self, writer: Writer, write: Write, known: Raw, send: _Send) -> None:
         self._writer, self._write, self._known, self._send = writer, write, known, send
         self.patch: Raw | Sequence[Raw] = write.body
-        """The patch as it was last sent."""
+        """The patch as it was last sent, including its UID or resource version precondition."""
 
     async def send(self) -> Raw:
-        """Send the patch with its precondition, and retry if only the resource version was stale."""
+        """
+        Send the patch with its UID or resource version precondition, and retry if only the resource version was stale.
+        """
         write, known = self._write, self._known
         for tries_left in reversed(range(_TRIES)):
             self.patch = fenced(write.body, known, write.subresource)
@@ -133,7 +137,7 @@ class _PinnedPatch:
                 if not tries_left or version_of(found) == version_of(known):
                     raise  # the patch itself was rejected
                 known = found
-        raise AssertionError("the last attempt returns or raises")
+        raise AssertionError("unreachable: the last attempt to send the patch returns or raises")
 
 
 class Writer:
@@ -154,10 +158,15 @@ class Writer:
         self._lead = lead
         self._counts = counts if counts is not None else collections.Counter()
         self.not_kept: set[tuple[object, ...]] = set()
-        """The status fields that each resource is known to drop."""
+        """
+        The status fields that the API server is known to prune from each resource, so that patches of them are not
+        retried.
+        """
         self._ownership = ownership or ChildWriter(cluster)
         self.listeners: list[Callable[[Write, Raw | None, Origin | None], None]] = []
-        """The callbacks for each finished write. The response that they receive is `None` if the outcome is unknown."""
+        """
+        The callbacks to call after each API write. They get the response, or `None` if the write's outcome is unknown.
+        """
         self._epoch: int | None = None
         self._under_way: set[asyncio.Task[Any]] = set()
         self._watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
@@ -171,13 +180,19 @@ class Writer:
         return self._watched(resource) is not None
 
     def unobserved(self) -> Writer:
-        """Return a writer for opkit's own Events, whose writes are hidden from observers."""
+        """
+        Return a `Writer` for the Kubernetes Events that opkit itself posts, which does not report its writes to
+        observers.
+        """
         writer = Writer(self._cluster, Observer(), self._lead, self._counts)
         writer._under_way = self._under_way
         return writer
 
     def for_run(self) -> Writer:
-        """Return a writer for a new run. It rejects writes once the current leadership epoch ends."""
+        """
+        Return a `Writer` for one handler call. Once leadership is lost it rejects all writes, even if leadership is
+        regained.
+        """
         if not self._lead.is_elected:
             return self
         writer = copy.copy(self)
@@ -186,7 +201,7 @@ class Writer:
 
     def abandon(self) -> None:
         """
-        Cancel all requests in flight, because another replica may be the leader by the time they arrive.
+        Cancel all API requests in flight, because another replica may be the leader by the time they arrive.
 
         They raise `ApiError`, and the outcome of the writes is unknown.
         """
@@ -246,10 +261,10 @@ class Writer:
         self, resource: Resource, only: Raw, watched: WatchedResource, bodies: Sequence[Raw]
     ) -> tuple[Raw, Sequence[Raw]]:
         """
-        Return the newest cached body with the UID of `only`, and all cached bodies with its name.
+        Look up the object `only` in the caches, and return its newest body and all cached bodies with its name.
 
-        Raises `ObjectGone` if the object was recreated. If the caches disagree because one lags, the object is read
-        from the API server, which can raise `ApiError`.
+        Raises `ObjectGone` if the object was recreated with another UID. If the caches disagree because one lags, the
+        object is read from the API server, which can raise `ApiError`.
         """
         uid = identity(only)
         known = [body for body in bodies if identity(body) == uid]
@@ -383,7 +398,8 @@ class Writer:
 
     async def evict(self, pods: Resource, name: str, namespace: str | None, body: Raw) -> Raw:
         """
-        Post an Eviction and return the Status. As with a deletion, the resulting watch event is not treated as our own.
+        Post an Eviction and return the Status. Its watch event is not ignored as the operator's own write, as for a
+        deletion.
         """
         self._lead.check(self._epoch)
         write = Write("create", pods, name, namespace, "eviction", body)
@@ -441,13 +457,15 @@ class Writer:
         return settled
 
     def record(self, sent: ClientWrite, origin: Origin | None) -> None:
-        """Notify the listeners of a write that a handler has sent through a third-party client."""
+        """
+        Report a write that a handler sent with the `kubernetes` or pykube library, so that `secondary()` reflects it.
+        """
         watched = self._watched(sent.resource)
         if watched is None and sent.response is None:
             return
         if sent.is_confirmed and sent.response is None:
-            # Don't tie it to the run, or a handler that scales an object and then calls `secondary()` would always
-            # fail.
+            # Don't tie it to the reconcile, or a handler that scales an object and then calls `secondary()` would
+            # always fail.
             origin = None
         write = Write(sent.verb, sent.resource, sent.name, sent.namespace, sent.subresource, None)
         for listener in self.listeners:
@@ -456,7 +474,9 @@ class Writer:
             watched.track([sent.response], _now() - (time.monotonic() - sent.began))
 
     async def read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
-        """Read objects on behalf of a handler."""
+        """
+        Send a handler's get or list request, and remember the objects so that a later list can reveal their deletion.
+        """
         begun = _now()
         found = await self.bounded(request)
         if (watched := self._watched(resource)) is not None:
@@ -485,7 +505,7 @@ class Writer:
 
     def bounded(self, request: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """
-        Send a request so that `abandon` can cancel it, even on behalf of a handler thread, which can't be cancelled.
+        Send an API request in a way that lets opkit cancel it when leadership is lost, even for a handler in a thread.
         """
         return self._bounded(request) if self._lead.is_elected else request()
 
