@@ -125,12 +125,12 @@ class Coordinator:
                 return None
             request.due += self._requeue_delay
         if self._closed and request.body is not None:
-            self._keep_back(request.key, metadata(request.body).get("namespace"))
-        added = _hand_over(controller_queue, request)
+            self._hold_if_gated(request.key, metadata(request.body).get("namespace"))
+        added = _add_and_count(controller_queue, request)
         self.wake()
         return added
 
-    def _keep_back(self, key: str, namespace: str | None) -> None:
+    def _hold_if_gated(self, key: str, namespace: str | None) -> None:
         if namespace in self._closed and key not in self._running:
             self._gated[key] = namespace
             for controller_queue in self._queues:
@@ -255,7 +255,7 @@ class Coordinator:
             if again.triggers == RESYNC_ONLY:  # the common case, which is not counted
                 controller_queue.queue.add(again)
             else:
-                _hand_over(controller_queue, again)
+                _add_and_count(controller_queue, again)
         for other in self._queues:
             other.queue.release(key)
         if not self._running:
@@ -396,7 +396,7 @@ class Coordinator:
         )
 
 
-def _hand_over(controller_queue: ControllerQueue, request: Request) -> Added:
+def _add_and_count(controller_queue: ControllerQueue, request: Request) -> Added:
     """Add a reconcile request to a controller's queue, and update the queue's metrics. Periodic resyncs bypass this."""
     waiting, stats = controller_queue.queue.get(request.key), controller_queue.stats
     added = controller_queue.queue.add(request)

@@ -24,7 +24,7 @@ _BATCH = 500
 _PUTS, _ENDS = 0.01, 0.02
 
 
-class _Pace:
+class _RateLimiter:
     """Rate-limit the calls to the shared queue to one per `pause` seconds. The first call is not delayed."""
 
     def __init__(self, clock: Clock, pause: float) -> None:
@@ -46,10 +46,10 @@ class Outbox:
         self._backlog = backlog
         self._clock = clock
         self._limit = limit
-        self._pace = _Pace(clock, _PUTS)
+        self._pace = _RateLimiter(clock, _PUTS)
         self._entries: dict[Place, Entry] = {}
         self._cancelled: dict[Place, None] = {}
-        self._news = asyncio.Event()
+        self._has_items = asyncio.Event()
         self._next: asyncio.Future[None] | None = None
         """
         A future that completes when the shared queue has stored the buffered updates; `None` if no caller waits for
@@ -58,7 +58,7 @@ class Outbox:
         self._current: asyncio.Future[None] | None = None
         """A future that completes when the shared queue has stored the batch that is being sent."""
         self.is_unavailable = True
-        self.has_refused = False
+        self.has_overflowed = False
         """
         Whether the buffer overflowed during an outage and dropped an entry, so that all cached objects must be queued
         again.
@@ -82,10 +82,10 @@ class Outbox:
             merge_entries(waiting, entry)
             return Added.MERGED_EARLIER if waiting.request.due < before else Added.MERGED
         if self.is_unavailable and len(self._entries) >= self._limit:
-            self.has_refused = True
+            self.has_overflowed = True
             return Added.REFUSED
         self._entries[entry.place] = entry
-        self._news.set()
+        self._has_items.set()
         return Added.SCHEDULED
 
     def cancel(self, place: Place, *, everywhere: bool = True) -> Entry | None:
@@ -95,7 +95,7 @@ class Outbox:
         """
         if everywhere:
             self._cancelled[place] = None
-            self._news.set()
+            self._has_items.set()
         return self._entries.pop(place, None)
 
     async def stored(self) -> None:
@@ -114,16 +114,16 @@ class Outbox:
 
         Raises `BacklogUnavailable`, in which case they stay buffered.
         """
-        await self._news.wait()
+        await self._has_items.wait()
         await self._pace.keep()
-        self._news.clear()
+        self._has_items.clear()
         self._current, self._next = self._next or asyncio.get_running_loop().create_future(), None
         try:
             # Send cancellations first: they remove unsent entries, so any buffered entry is newer.
             await self._send_cancellations()
             await self._send_entries()
         except Exception as error:
-            self._news.set()
+            self._has_items.set()
             self._current.set_exception(error)
             self._current.exception()  # mark it as retrieved: there may be no waiter
             raise
@@ -148,9 +148,9 @@ class Outbox:
                 del left[:_BATCH]
         finally:
             if left:
-                self._take_back(left)
+                self._restore_unsent(left)
 
-    def _take_back(self, entries: list[Entry]) -> None:
+    def _restore_unsent(self, entries: list[Entry]) -> None:
         """Put the queue entries of a failed send back into the buffer, ahead of those that arrived in the meantime."""
         later, self._entries = self._entries, {entry.place: entry for entry in entries}
         for entry in later.values():
@@ -169,14 +169,14 @@ class Ends:
         self._backlog = backlog
         self._clock = clock
         self._on_lost = on_lost
-        self._pace = _Pace(clock, _ENDS)
+        self._pace = _RateLimiter(clock, _ENDS)
         self._ends: list[End] = []
-        self._news, self._empty = asyncio.Event(), asyncio.Event()
+        self._has_items, self._empty = asyncio.Event(), asyncio.Event()
         self._empty.set()
 
     def add(self, end: End) -> None:
         self._ends.append(end)
-        self._news.set()
+        self._has_items.set()
         self._empty.clear()
 
     async def sent(self) -> None:
@@ -189,7 +189,7 @@ class Ends:
 
         Raises `BacklogUnavailable`, in which case the batch stays buffered.
         """
-        await self._news.wait()
+        await self._has_items.wait()
         await self._pace.keep()
         ends, now = self._ends[:_BATCH], self._clock.now()
         lost = await self._backlog.done(
@@ -201,5 +201,5 @@ class Ends:
             if (end.hold.entry.place, end.hold.token) in gone:
                 self._on_lost(end)
         if not self._ends:
-            self._news.clear()
+            self._has_items.clear()
             self._empty.set()

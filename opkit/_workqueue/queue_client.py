@@ -135,7 +135,7 @@ class QueueClient:
         """
         await self._when_available(self._backlog.open)
         self._identity = await self._when_available(self._backlog.identity)
-        self._answered()
+        self._mark_available()
         self._opened.set()
         steps: list[Step] = [functools.partial(self._send, sender) for sender in (self.outbox.send, self._ends.send)]
         await asyncio.gather(*map(self._repeat, [*steps, self._maintain] + [self._count] * self._watches))
@@ -236,7 +236,7 @@ class QueueClient:
         self._maintain_now.set()
         await self._clock.sleep(_PAUSE)
 
-    def _answered(self) -> None:
+    def _mark_available(self) -> None:
         self.error, self.outbox.is_unavailable = "", False
         if self._logged:
             self._logged.clear()
@@ -259,19 +259,19 @@ class QueueClient:
         for hold in taken.holds:
             self._holds[resource, hold.entry.request.key] = hold
         if is_first and taken.holds:
-            self._sure_since(sent)  # existing claims expire earlier, so only the first sets the limit
+            self._restart_expiry_timer(sent)  # existing claims expire earlier, so only the first sets the limit
         return taken
 
     async def _may_take(self) -> bool:
         """Wait until the caches are synced and this process may reconcile. Return `False` if it is shutting down."""
         if self._begun.is_set() and self._lead.is_held:
             return not self._leaving.is_set()
-        await self._or_leave(self._begun.wait())
+        await self._await_until_shutdown(self._begun.wait())
         while not (self._lead.is_held or self._leaving.is_set()):
-            await self._or_leave(self._lead.wait())
+            await self._await_until_shutdown(self._lead.wait())
         return not self._leaving.is_set()
 
-    async def news(self, resource: str, controller: str, taken: Taken) -> None:
+    async def wait_for_work(self, resource: str, controller: str, taken: Taken) -> None:
         """
         Wait until a controller's shared queue may have new work. `taken` is the last fetch's result. Raises
         `BacklogError`.
@@ -279,9 +279,9 @@ class QueueClient:
         timeout = (
             _MAINTENANCE_INTERVAL if taken.next_in is None else min(max(0.0, taken.next_in), _MAINTENANCE_INTERVAL)
         )
-        await self._or_leave(self._backlog.wait(resource, controller, timeout))
+        await self._await_until_shutdown(self._backlog.wait(resource, controller, timeout))
 
-    async def _or_leave(self, waiting: Coroutine[Any, Any, Any]) -> None:
+    async def _await_until_shutdown(self, waiting: Coroutine[Any, Any, Any]) -> None:
         """Await a coroutine, but return early at shutdown."""
         tasks = {self._loop.create_task(waiting), self._loop.create_task(self._leaving.wait())}
         try:
@@ -331,9 +331,9 @@ class QueueClient:
         identity = await self._backlog.identity()
         if self._failed_senders:
             return
-        self._answered()  # first, because a full outbox rejects entries during an outage
-        if identity != self._identity or self.outbox.has_refused:
-            self.outbox.has_refused = False
+        self._mark_available()  # first, because a full outbox rejects entries during an outage
+        if identity != self._identity or self.outbox.has_overflowed:
+            self.outbox.has_overflowed = False
             if identity != self._identity:
                 again = "; queueing all cached objects again" if self._watches else ""
                 logger.warning("The shared queue was restarted, restored or emptied%s.", again)
@@ -362,9 +362,9 @@ class QueueClient:
                 del self._holds[key]
                 self._stats.lost += 1
                 self._listener.cancel(*key)
-        self._sure_since(sent)
+        self._restart_expiry_timer(sent)
 
-    def _sure_since(self, sent: float) -> None:
+    def _restart_expiry_timer(self, sent: float) -> None:
         """
         Restart the expiry timer of this worker's shared-queue claims, because the queue has just granted or extended
         them.

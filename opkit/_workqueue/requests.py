@@ -108,15 +108,15 @@ def merge(waiting: Request, arriving: Request) -> bool:
         # The fast path for nearly every event: neither request is in backoff.
         if arriving.due < before:
             waiting.due = arriving.due
-    elif _starts_afresh(waiting, arriving):
+    elif _resets_backoff(waiting, arriving):
         waiting.attempt, waiting.conflicts = 1, 0
         waiting.retry_due, waiting.overtaken = None, False
         waiting.due = min(waiting.due, arriving.due)
-    elif _revives(waiting, arriving):
+    elif _resets_exhausted_retries(waiting, arriving):
         waiting.attempt, waiting.conflicts = 1, 0
         waiting.due = min(waiting.due, arriving.due)
     elif waiting.in_backoff != arriving.in_backoff:
-        _overtake(waiting, arriving)
+        _merge_with_retry(waiting, arriving)
     else:
         waiting.due = min(waiting.due, arriving.due)
         waiting.attempt = max(waiting.attempt, arriving.attempt)
@@ -139,14 +139,14 @@ def merge(waiting: Request, arriving: Request) -> bool:
     return waiting.due < before
 
 
-def _starts_afresh(one: Request, other: Request) -> bool:
+def _resets_backoff(one: Request, other: Request) -> bool:
     """
     Return whether one reconcile request is for a new generation or a deletion, and so resets the other's retry backoff.
     """
-    return _is_news(one, other) or _is_news(other, one)
+    return _supersedes_failure(one, other) or _supersedes_failure(other, one)
 
 
-def _is_news(change: Request, failed: Request) -> bool:
+def _supersedes_failure(change: Request, failed: Request) -> bool:
     if change.triggers.isdisjoint(CHANGES) or not (failed.attempt > 1 or failed.in_backoff):
         return False
     if change.afresh:
@@ -154,7 +154,7 @@ def _is_news(change: Request, failed: Request) -> bool:
     return None not in (change.generation, failed.generation) and change.generation != failed.generation
 
 
-def _revives(one: Request, other: Request) -> bool:
+def _resets_exhausted_retries(one: Request, other: Request) -> bool:
     """
     Return whether merging two reconcile requests resets the attempt count of an object that ran out of retries.
 
@@ -167,7 +167,7 @@ def _revives(one: Request, other: Request) -> bool:
     return False
 
 
-def _overtake(waiting: Request, arriving: Request) -> None:
+def _merge_with_retry(waiting: Request, arriving: Request) -> None:
     """
     Merge two reconcile requests into `waiting`, when exactly one of them is a retry that waits for its backoff.
 

@@ -80,11 +80,11 @@ class SharedQueue:
     def take(self, now: float) -> Request | None:
         uid = self._next_free()
         if uid is None:
-            self._want(now)
+            self._request_prefetch(now)
             return None
         hold, entry = self._prefetched.pop(uid)
         if self._ahead > 1 and len(self._prefetched) <= self._ahead // 2:
-            self._want(now)
+            self._request_prefetch(now)
         self._running[uid] = hold
         request = entry.request
         request.body = {
@@ -152,7 +152,7 @@ class SharedQueue:
         Hand the prefetched entries back to the shared queue, and requeue the active reconciles, because leadership is
         lost.
         """
-        self._give_back()
+        self._release_prefetched()
         for key, hold in self._running.items():
             request = moved(hold.entry, self._clock.now()).request
             self._again.setdefault(key, request)
@@ -161,7 +161,7 @@ class SharedQueue:
         self._is_closed = True
         self._queue_client.leave()
         self._wanted.set()  # let the prefetch task exit
-        self._give_back()
+        self._release_prefetched()
 
     def open(self) -> None:
         self._is_closed = False
@@ -172,7 +172,7 @@ class SharedQueue:
     def __len__(self) -> int:
         return len(self._again) + len(self._prefetched)
 
-    def _want(self, now: float) -> None:
+    def _request_prefetch(self, now: float) -> None:
         """
         Ask the background task to prefetch more entries from the shared queue.
 
@@ -191,28 +191,28 @@ class SharedQueue:
         number = self._ahead
         taken = await self._queue_client.take(self._resource, self._controller, number)
         if taken.holds:
-            self._put_down(taken.holds)
+            self._store_prefetched(taken.holds)
         if len(taken.holds) < number:
-            await self._queue_client.news(self._resource, self._controller, taken)
+            await self._queue_client.wait_for_work(self._resource, self._controller, taken)
 
-    def _put_down(self, holds: Sequence[Hold]) -> None:
+    def _store_prefetched(self, holds: Sequence[Hold]) -> None:
         now = self._filled = self._clock.now()
         self._wanted.clear()
         for hold in holds:
             self._prefetched[hold.entry.request.key] = (hold, moved(hold.entry, now))
         if self._is_closed:
-            self._give_back()
+            self._release_prefetched()
             return
-        self._clock.call_at(now + _STALE, self._give_back_since, now)
+        self._clock.call_at(now + _STALE, self._release_stale_prefetch, now)
         self._wake()
 
-    def _give_back_since(self, filled: float) -> None:
+    def _release_stale_prefetch(self, filled: float) -> None:
         """Hand the entries that were prefetched at time `filled`, and are still not started, back to other workers."""
         if self._prefetched and self._filled == filled:
             self._ahead = 1
-            self._give_back()
+            self._release_prefetched()
 
-    def _give_back(self) -> None:
+    def _release_prefetched(self) -> None:
         for hold, entry in self._prefetched.values():
             self._queue_client.end(hold, entry)
         self._prefetched.clear()

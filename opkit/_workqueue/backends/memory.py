@@ -38,7 +38,7 @@ class Data:
     held: dict[tuple[str, str], _Claim] = dataclasses.field(default_factory=dict)
     tokens: Iterator[int] = dataclasses.field(default_factory=lambda: itertools.count(1))
     identity: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)
-    news: dict[MemoryBacklog, defaultdict[tuple[str, str], asyncio.Event]] = dataclasses.field(default_factory=dict)
+    wakeups: dict[MemoryBacklog, defaultdict[tuple[str, str], asyncio.Event]] = dataclasses.field(default_factory=dict)
     """The events that wake each waiting client when work arrives, by resource and controller."""
 
     def empty(self) -> None:
@@ -66,10 +66,10 @@ class MemoryBacklog:
 
     async def open(self) -> None:
         self._now()
-        self.data.news[self] = defaultdict(asyncio.Event)
+        self.data.wakeups[self] = defaultdict(asyncio.Event)
 
     async def close(self) -> None:
-        self.data.news.pop(self, None)
+        self.data.wakeups.pop(self, None)
 
     async def identity(self) -> str:
         self._now()
@@ -88,12 +88,12 @@ class MemoryBacklog:
         self._wake(entry.resource, entry.controller)
 
     def _wake(self, resource: str, controller: str) -> None:
-        for news in self.data.news.values():
-            news[resource, controller].set()
+        for wakeups in self.data.wakeups.values():
+            wakeups[resource, controller].set()
 
     async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
         now, data = self._now(), self.data
-        data.news[self][resource, controller].clear()
+        data.wakeups[self][resource, controller].clear()
         free = [
             entry
             for place, entry in data.waiting.items()
@@ -114,7 +114,7 @@ class MemoryBacklog:
         self._now()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout):
-                await self.data.news[self][resource, controller].wait()
+                await self.data.wakeups[self][resource, controller].wait()
         self._now()
 
     async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:

@@ -60,8 +60,8 @@ class PostgresBacklog:
             raise BacklogError("a queue in PostgreSQL needs asyncpg: pip install asyncpg") from None
         if not 0 < len(name.encode()) < 64:
             raise BacklogError(f"the name of a queue in PostgreSQL must have 1 to 63 bytes, not {name!r}")
-        self._connections = PostgresConnections(url, name, self._hear)
-        self._news: defaultdict[tuple[str, str], _PostgresWakeup] = defaultdict(_PostgresWakeup)
+        self._connections = PostgresConnections(url, name, self._on_notification)
+        self._wakeups: defaultdict[tuple[str, str], _PostgresWakeup] = defaultdict(_PostgresWakeup)
 
     async def open(self) -> None:
         await self._connections.open()
@@ -80,24 +80,24 @@ class PostgresBacklog:
             await self._write(sql.PUT, queue, {(entry.request.key, 0): entry for entry in batch})
 
     async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
-        news = self._news[resource, controller]
-        look = news.begin()
+        wakeup = self._wakeups[resource, controller]
+        fetch_number = wakeup.begin()
         *rows, others = await self._connections.fetch(sql.TAKE, resource, controller, limit, holder, hold)
         holds = [Hold(_entry(row, resource, controller), row["token"]) for row in rows]
         holds.sort(key=lambda hold: (hold.entry.priority, hold.entry.request.due))
         if len(holds) < limit:
-            news.end(look, others["rest"], others["is_stuck"])
+            wakeup.end(fetch_number, others["rest"], others["is_stuck"])
         return Taken(holds, others["rest"])
 
     async def wait(self, resource: str, controller: str, timeout: float) -> None:
-        news, until = self._news[resource, controller], time.monotonic() + timeout
-        while not news.is_there.is_set() and (left := until - time.monotonic()) > 0:
+        wakeup, until = self._wakeups[resource, controller], time.monotonic() + timeout
+        while not wakeup.has_work.is_set() and (left := until - time.monotonic()) > 0:
             await self._connections.listen()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(min(left, sql.SILENCE)):
-                    await news.is_there.wait()
+                    await wakeup.has_work.wait()
 
-    def _hear(self, message: str | None) -> None:
+    def _on_notification(self, message: str | None) -> None:
         """
         Wake the controllers that a NOTIFY message has work for. `None` means that messages may have been missed: wake
         all.
@@ -106,12 +106,12 @@ class PostgresBacklog:
             resource, controller, due, is_over = json.loads(message or "")
         except (ValueError, TypeError):
             # Another program or opkit version may use the same channel.
-            for news in self._news.values():
-                news.is_there.set()
+            for wakeup in self._wakeups.values():
+                wakeup.has_work.set()
             return
-        for place, news in self._news.items():
+        for place, wakeup in self._wakeups.items():
             if place[0] == resource:
-                news.hear(due if place[1] == controller else math.inf, is_over)
+                wakeup.notify(due if place[1] == controller else math.inf, is_over)
 
     async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
         given = [(one.entry.request.key, one.entry.resource, one.token) for one in holds]
@@ -147,10 +147,10 @@ class PostgresBacklog:
         silent: list[_Key] = []
         moment = None
         while drafts:
-            news = json.dumps([*queue, min(_due(draft) for draft in drafts.values()), statement is sql.END])
+            notification = json.dumps([*queue, min(_due(draft) for draft in drafts.values()), statement is sql.END])
             # A common order prevents deadlocks.
             given = _encode([_row(key, drafts[key]) for key in sorted(drafts)])
-            rows = await self._connections.fetch(statement, *queue, news, moment, given, *more)
+            rows = await self._connections.fetch(statement, *queue, notification, moment, given, *more)
             silent += drafts.keys() - {(row["uid"], row["token"]) for row in rows}
             left = [row for row in rows if not row["is_over"]]
             drafts = {(row["uid"], row["token"]): _draft(row, queue, entries) for row in left}
@@ -185,31 +185,31 @@ class _PostgresWakeup:
     """Track whether a controller's shared queue may have new work since this worker last fetched entries from it."""
 
     def __init__(self) -> None:
-        self.is_there = asyncio.Event()
-        self._looks = 0
+        self.has_work = asyncio.Event()
+        self._last_fetch = 0
         self.begin()
 
     def begin(self) -> int:
         """
         Reset the wake-up flag before entries are fetched from the queue, and return a sequence number for that fetch.
         """
-        self.is_there.clear()
+        self.has_work.clear()
         self._next, self._is_stuck = math.inf, True
-        self._looks += 1
-        return self._looks
+        self._last_fetch += 1
+        return self._last_fetch
 
-    def end(self, look: int, next_in: float | None, is_stuck: bool) -> None:
+    def end(self, fetch_number: int, next_in: float | None, is_stuck: bool) -> None:
         """
-        Record what the fetch with sequence number `look` left in the queue, unless a newer fetch has begun.
+        Record what the fetch with sequence number `fetch_number` left in the queue, unless a newer fetch has begun.
 
         `next_in` is the seconds until the next entry is due. `is_stuck` means that due entries are blocked, because
         their objects are being reconciled.
         """
-        if look == self._looks:
+        if fetch_number == self._last_fetch:
             self._next = math.inf if next_in is None else time.monotonic() + next_in
             self._is_stuck = is_stuck
 
-    def hear(self, due: float, is_over: bool) -> None:
+    def notify(self, due: float, is_over: bool) -> None:
         """
         Set the wake-up flag if a PostgreSQL notification means new work for this controller.
 
@@ -217,7 +217,7 @@ class _PostgresWakeup:
         (`is_over`) that may have blocked an entry.
         """
         if time.monotonic() + due < self._next or (is_over and self._is_stuck):
-            self.is_there.set()
+            self.has_work.set()
 
 
 def _batches(items: Iterable[T], queue_of: Callable[[T], tuple[str, str]]) -> Iterator[tuple[tuple[str, str], list[T]]]:

@@ -25,7 +25,7 @@ from opkit.errors import BacklogError, BacklogUnavailable
 TIMEOUT = 10.0
 """The seconds after which a server that does not respond counts as unavailable."""
 
-MOST = 4
+MAX_CONNECTIONS = 4
 """The maximum number of concurrent statements. It is low because a server allows 100 connections by default."""
 
 _TRANSIENT = (
@@ -59,14 +59,14 @@ _POOLER_ADVICE = {
 class PostgresConnections:
     """Manage a process's connections to the PostgreSQL schema that stores a shared work queue."""
 
-    def __init__(self, url: str, name: str, hear: Callable[[str | None], None]) -> None:
+    def __init__(self, url: str, name: str, notify: Callable[[str | None], None]) -> None:
         self._target, self._name = postgres_url.parse(url), name
         self._where = self._target.name
-        self._hear = hear
+        self._notify = notify
         """The callback for PostgreSQL NOTIFY messages. It receives `None` if messages may have been missed."""
         self._idle: list[Any] = []
         self._is_closed = False
-        self._slots = asyncio.Semaphore(MOST)
+        self._slots = asyncio.Semaphore(MAX_CONNECTIONS)
         self._listener: Any = None
         self._listening = asyncio.Lock()
         self._heard = 0.0
@@ -79,7 +79,7 @@ class PostgresConnections:
             try:
                 version = await connection.fetchval(sql.READ_LAYOUT)
             except (asyncpg.UndefinedTableError, asyncpg.InvalidSchemaNameError):
-                version = await self._make(connection)
+                version = await self._create_tables(connection)
         if version > sql.LAYOUT:
             raise BacklogError(
                 f"the queue {self._name!r} at {self._where} was created by a newer opkit: upgrade opkit, "
@@ -87,7 +87,7 @@ class PostgresConnections:
             )
         await self.listen()
 
-    async def _make(self, connection: Any) -> int:
+    async def _create_tables(self, connection: Any) -> int:
         """Create the missing schema and tables, and return the schema version."""
         async with connection.transaction():
             # Several clients may try to create the tables at once.
@@ -115,7 +115,7 @@ class PostgresConnections:
                     pass
                 except asyncpg.UndefinedTableError:
                     # The table was dropped.
-                    await self._make(connection)
+                    await self._create_tables(connection)
 
     async def listen(self) -> None:
         """Check the connection that listens for PostgreSQL notifications, and reconnect it if it is closed."""
@@ -127,15 +127,15 @@ class PostgresConnections:
                     await self._listener.fetchval("SELECT 1")
             else:
                 self._listener = await self._connect()
-                self._listener.add_termination_listener(lambda _: self._hear(None))
+                self._listener.add_termination_listener(lambda _: self._notify(None))
                 async with self._closed_by_errors(self._listener):
                     await self._listener.add_listener(self._name, self._on_message)
-                self._hear(None)
+                self._notify(None)
             self._heard = time.monotonic()
 
     def _on_message(self, _connection: object, _pid: int, _channel: str, message: object) -> None:
         self._heard = time.monotonic()
-        self._hear(str(message))
+        self._notify(str(message))
 
     @contextlib.asynccontextmanager
     async def _use(self) -> AsyncIterator[Any]:

@@ -22,7 +22,7 @@ from opkit.errors import BacklogError
 _BATCH = 500
 """The maximum number of queue updates per Lua script call, because a running script blocks all other Redis clients."""
 
-_FURTHEST = 1e9
+_MAX_SECONDS = 1e9
 """The largest delay in seconds, positive or negative, that is sent to Redis. Larger ones are clamped."""
 
 
@@ -65,7 +65,7 @@ class _RedisWakeup:
 
 
 def _microseconds(seconds: float) -> int:
-    return round(min(max(seconds, -_FURTHEST), _FURTHEST) * 1e6)
+    return round(min(max(seconds, -_MAX_SECONDS), _MAX_SECONDS) * 1e6)
 
 
 def _held(hold: Hold) -> list[object]:
@@ -98,8 +98,8 @@ class RedisBacklog:
             raise BacklogError("a queue in Redis needs redis-py: pip install redis") from None
         if not name or "}" in name:
             raise BacklogError(f"the name of a queue in Redis must be non-empty and without braces, not {name!r}")
-        self._connections = RedisConnections(url, name, self._hear)
-        self._news: defaultdict[tuple[str, str], _RedisWakeup] = defaultdict(_RedisWakeup)
+        self._connections = RedisConnections(url, name, self._on_notification)
+        self._wakeups: defaultdict[tuple[str, str], _RedisWakeup] = defaultdict(_RedisWakeup)
 
     async def open(self) -> None:
         await self._connections.open()
@@ -134,38 +134,38 @@ class RedisBacklog:
         return lost
 
     async def take(self, resource: str, controller: str, limit: int, *, holder: str, hold: float) -> Taken:
-        news = self._news[resource, controller]
-        news.event.clear()
-        news.next_due = math.inf
+        wakeup = self._wakeups[resource, controller]
+        wakeup.event.clear()
+        wakeup.next_due = math.inf
         now, found, next_due = await self._connections.run(
             "take", resource, controller, limit, holder, _microseconds(hold)
         )
         holds = [Hold(_read(Place(resource, controller, uid), stored, now), int(token)) for uid, token, stored in found]
         if next_due is None:
             return Taken(holds)
-        news.next_due = int(next_due)
+        wakeup.next_due = int(next_due)
         return Taken(holds, (int(next_due) - now) / 1e6)
 
-    def _hear(self, message: str | None) -> None:
+    def _on_notification(self, message: str | None) -> None:
         """
         Wake the controller that a pub/sub message has work for. `None` means that messages may have been missed: wake
         all.
         """
         if message is None:
-            for news in self._news.values():
-                news.event.set()
+            for wakeup in self._wakeups.values():
+                wakeup.event.set()
             return
         due, _, queue = message.partition(" ")
         resource, controller = json.loads(queue)
-        news = self._news[resource, controller]
-        if int(due) < news.next_due:
-            news.event.set()
+        wakeup = self._wakeups[resource, controller]
+        if int(due) < wakeup.next_due:
+            wakeup.event.set()
 
     async def wait(self, resource: str, controller: str, timeout: float) -> None:
-        await self._connections.hears()
+        await self._connections.wait_subscribed()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout):
-                await self._news[resource, controller].event.wait()
+                await self._wakeups[resource, controller].event.wait()
 
     async def extend(self, holds: Sequence[Hold], hold: float) -> Sequence[Hold]:
         _, lost = await self._connections.run("extend", [_held(one) for one in holds], _microseconds(hold))

@@ -89,7 +89,7 @@ class RedisConnections:
     def __init__(self, url: str, name: str, notify: Callable[[str | None], None]) -> None:
         self._name, self._notify = f"{{{name}}}", notify
         try:
-            self._clients = [_client(reading) for reading in redis_url.readings(url)]
+            self._clients = [_client(reading) for reading in redis_url.interpretations(url)]
         except (TypeError, ValueError):  # the message may contain part of the password
             raise BacklogError(
                 "the queue's URL can't be read: use redis://user:password@host:6379/0, with %40 for an @ "
@@ -101,7 +101,7 @@ class RedisConnections:
         if "path" not in options:
             self._where += f":{options.get('port', 6379)}"
         self._script = self._client.register_script(SCRIPT)
-        self._hears = asyncio.Event()
+        self._subscribed = asyncio.Event()
         self._breaks = 0
         self._listener: asyncio.Task[None] | None = None
 
@@ -116,7 +116,7 @@ class RedisConnections:
         except BaseException:
             await self._client.aclose()
             raise
-        self._hears.set()
+        self._subscribed.set()
         self._listener = asyncio.create_task(self._listen(channel), name="opkit queue notifications")
 
     async def _authenticate(self) -> None:
@@ -169,10 +169,10 @@ class RedisConnections:
         started = server.get("run_id", self._breaks) if isinstance(server, dict) else self._breaks
         return f"{mark.decode()}-{started}"
 
-    async def hears(self) -> None:
+    async def wait_subscribed(self) -> None:
         """Wait until the subscription to the Redis pub/sub channel is active."""
         async with self._mapped_errors():
-            await self._hears.wait()
+            await self._subscribed.wait()
 
     async def _subscribe(self) -> PubSub:
         channel = self._client.pubsub()
@@ -188,18 +188,18 @@ class RedisConnections:
     async def _listen(self, channel: PubSub) -> None:
         while True:
             try:
-                await self._hear(channel)
+                await self._receive_messages(channel)
             except Exception:  # any error: clients must not keep waiting on a dead subscription
-                self._hears.clear()
+                self._subscribed.clear()
                 self._breaks += 1
                 self._notify(None)  # woken clients detect the outage themselves
             finally:
                 await channel.aclose()
             channel = await self._subscribe_again()
-            self._hears.set()
+            self._subscribed.set()
             self._notify(None)
 
-    async def _hear(self, channel: PubSub) -> None:
+    async def _receive_messages(self, channel: PubSub) -> None:
         """
         Forward Redis pub/sub messages to the `notify` callback, until the connection breaks or a ping gets no response.
         """

@@ -9,7 +9,7 @@ from urllib.parse import quote
 _LATE_AT = re.compile(r"[^/?#]*+(?!(/\d*)?\?\w+=[^#]*$).*@")
 
 
-def readings(url: str) -> list[str]:
+def interpretations(url: str) -> list[str]:
     """
     Return the redis-py URLs that a redis-cli URL may mean, in the order to try them.
 
