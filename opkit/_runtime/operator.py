@@ -338,7 +338,7 @@ class Operator:
         loop, manager = self._loop, self._manager
         if loop is not None and manager is not None:
             # Block new reconciles immediately: hundreds could start before the loop runs the callback.
-            manager.hold_back()
+            manager.block_new_runs()
             loop.call_soon_threadsafe(manager.stop)
 
     @property

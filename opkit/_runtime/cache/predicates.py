@@ -43,7 +43,7 @@ _BY_ECHO = PredicateResult(False, "write-echo")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Behind:
+class _UnreconciledChanges:
     """
     Track an object with changes that were never reconciled, because a filter rejected them or the queue dropped them.
     """
@@ -81,7 +81,7 @@ class PredicateChain:
         self._now = now
         self._logged: dict[str, float] = {}
         self._errors = errors if errors is not None else collections.Counter()
-        self.behind: dict[str, _Behind] = {}
+        self.behind: dict[str, _UnreconciledChanges] = {}
         """
         By UID: the objects with changes that were filtered out or dropped by the work queue, and so never reconciled.
         """
@@ -107,10 +107,10 @@ class PredicateChain:
         # Remember the rejection, because the default filters could drop the later change that makes the user's filter
         # pass.
         if self._default_filters and not result.accepted and result is not _BY_DEFAULT:
-            self.behind[change.uid] = behind or _Behind(change.old, dropped=False)
+            self.behind[change.uid] = behind or _UnreconciledChanges(change.old, dropped=False)
         return result
 
-    def _evaluate_all_since(self, change: Change, behind: _Behind) -> PredicateResult:
+    def _evaluate_all_since(self, change: Change, behind: _UnreconciledChanges) -> PredicateResult:
         if behind.dropped:
             # Replay the whole difference, or filters that look for a specific transition would miss it.
             return self._evaluate_difference(change.body, behind.accepted)
@@ -123,27 +123,27 @@ class PredicateChain:
     def _evaluate_difference(self, new: Raw, old: Raw | None) -> PredicateResult:
         filters = self._filters
         if old is None:
-            if (filters.generic is None and filters.add is None) or self._is_for_finalizers(new):
+            if (filters.generic is None and filters.add is None) or self._awaits_our_finalizers(new):
                 return _ACCEPTED
             return self._run_filters((filters.generic, (new,)), (filters.add, (new,)))
         if self._default_filters:
-            wanted = self._wanted_on(new) if self._conditional else self._always
-            if not self._accepts(new, old, wanted) and not self._becomes_admitted(new, old):
+            wanted = self._required_finalizers(new) if self._conditional else self._always
+            if not self._accepts(new, old, wanted) and not self._starts_meeting_condition(new, old):
                 return _BY_DEFAULT
         if filters.generic is None and filters.update is None:
             return _ACCEPTED
-        if self._is_for_finalizers(new) and advances_deletion(new, old):
+        if self._awaits_our_finalizers(new) and advances_deletion(new, old):
             return _ACCEPTED
         return self._run_filters((filters.generic, (new,)), (filters.update, (new, old)))
 
-    def _is_for_finalizers(self, raw: Raw) -> bool:
+    def _awaits_our_finalizers(self, raw: Raw) -> bool:
         """
         Return whether an object's deletion waits for one of this operator's finalizers. The user's filters can't block
         that.
         """
         return is_deleting(raw) and not self._ours.isdisjoint(finalizers(raw))
 
-    def _wanted_on(self, raw: Raw) -> tuple[str, ...]:
+    def _required_finalizers(self, raw: Raw) -> tuple[str, ...]:
         """
         Return the names of this operator's finalizers that an object should have, according to their `when=`
         conditions.
@@ -152,7 +152,7 @@ class PredicateChain:
             return self._always
         return self._always + tuple(one.name for one in self._conditional if self.wants(one, raw))
 
-    def _becomes_admitted(self, new: Raw, old: Raw) -> bool:
+    def _starts_meeting_condition(self, new: Raw, old: Raw) -> bool:
         """Return whether the controller's `when=` condition was false for the old body and is true for the new one."""
         return self._when is not None and not self.admits(old).accepted and self.admits(new).accepted
 
@@ -174,7 +174,9 @@ class PredicateChain:
         later.
         """
         behind = self.behind.get(change.uid)
-        self.behind[change.uid] = _Behind(behind.accepted if behind is not None else change.old, dropped=True)
+        self.behind[change.uid] = _UnreconciledChanges(
+            behind.accepted if behind is not None else change.old, dropped=True
+        )
 
     def lost(self) -> list[str]:
         """Return the UIDs of the objects with a change that passed the filters, but that the work queue dropped."""

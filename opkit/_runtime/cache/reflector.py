@@ -85,7 +85,7 @@ class Reflector:
         sink: Callable[[Batch], None],
         stats: ResourceCounters | None = None,
         on_progress: Callable[[], None] = lambda: None,
-        goes_on: bool = False,
+        is_continuation: bool = False,
     ) -> None:
         """
         Create the reflector.
@@ -104,7 +104,7 @@ class Reflector:
         self._listed = False
         self._is_list_incomplete = False
         self._has_list_failed = False
-        self._nothing_seen = not goes_on
+        self._nothing_seen = not is_continuation
         self._last_sign = clock.now()
         self._backoff = Backoff(settings.reconnect_backoff, random.random)
         self._empty = 0
@@ -123,23 +123,23 @@ class Reflector:
     async def run(self) -> None:
         """List and watch until cancelled."""
         while True:
-            started, shown = self._clock.now(), False
+            started, has_events = self._clock.now(), False
             try:
-                shown = await self._connect()
+                has_events = await self._connect()
             except ApiError as error:
                 await self._fail(error, self._clock.now() - started)
             except Exception as error:
                 logger.exception("The watch of %s failed with an unexpected error.", self.scope)
                 await self._fail(ApiError(str(error), status=500), self._clock.now() - started)
             else:
-                await self._end(self._clock.now() - started, shown)
+                await self._end(self._clock.now() - started, has_events)
 
     async def _connect(self) -> bool:
         """
         List the objects if there is no resource version to resume from, then watch. Return whether any watch event
         arrived.
         """
-        since, shown = self._version, False
+        since, has_events = self._version, False
         self._is_list_incomplete = since is None
         if since is None:
             self._lists += 1
@@ -158,14 +158,14 @@ class Reflector:
                 self._last_sign = self._clock.now()
                 if batch is not Mark.BEGIN_LIST:  # this mark precedes the request
                     self._problem = None
-                shown = self._take(batch) or shown
-        return shown
+                has_events = self._forward_batch(batch) or has_events
+        return has_events
 
     def _next_scope(self) -> WatchScope:
         """Return the resource, namespace and selectors for the next list or watch request."""
         return self.scope
 
-    def _take(self, batch: Batch) -> bool:
+    def _forward_batch(self, batch: Batch) -> bool:
         """
         Forward a batch of events to the cache, and record its resource version. Return whether it is from the watch,
         not a list.
@@ -200,12 +200,12 @@ class Reflector:
             self._reported = None
             logger.info("The watch of %s has recovered.", self.scope)
 
-    async def _end(self, lasted: float, shown: bool) -> None:
+    async def _end(self, lasted: float, has_events: bool) -> None:
         """Handle a watch that the server ended cleanly. Relist if watches keep ending immediately without events."""
         pause = self._backoff.ended(lasted)
         if lasted >= TOO_SHORT:
             self._report_recovery()  # an idle watch gives no other sign of health
-        self._empty = 0 if shown or lasted >= TOO_SHORT else self._empty + 1
+        self._empty = 0 if has_events or lasted >= TOO_SHORT else self._empty + 1
         if self._empty >= _SUSPICIOUS:
             self._empty, self._version = 0, None
         await self._pause(pause)
@@ -217,7 +217,7 @@ class Reflector:
             self._version = None
             if self._backoff.failures == 1:
                 return  # an expired version is normal: relist at once
-        elif self._backoff.failures >= _RELIST_AFTER or _is_of_the_future(error):
+        elif self._backoff.failures >= _RELIST_AFTER or _is_version_too_new(error):
             self._version = None
         self._has_list_failed = self._is_list_incomplete
         self._report(error)
@@ -266,7 +266,7 @@ class Reflector:
         )
 
 
-def _is_of_the_future(error: ApiError) -> bool:
+def _is_version_too_new(error: ApiError) -> bool:
     """
     Return whether the server rejected a resource version as too new, as after an etcd restore. Only a relist helps
     then.

@@ -46,20 +46,20 @@ class ShardedReflector(Reflector):
         Create the reflector. `evict` removes objects of other shards from the cache, after `sink` has got their last
         event.
         """
-        super().__init__(scope, sink=self._sift, **options)
+        super().__init__(scope, sink=self._filter_batch, **options)
         self.shard_filter = shard_filter
         self._store = store
         self._pass = sink
-        self._let_go = let_go
-        self._shown: frozenset[int] | None = None
+        self._evict = let_go
+        self._listed_shards: frozenset[int] | None = None
         """The shards that are completely listed; `None` before the first list."""
-        self._asked = _NOTHING
+        self._requested_shards = _NOTHING
         """The shards whose objects the current list request asks for."""
-        self._missed = _NOTHING
+        self._failed_shards = _NOTHING
         """The shards whose objects could not be listed. Reconciles no longer wait for their cache to sync."""
         self._is_listing = False
         self._interruption: asyncio.Timeout | None = None
-        self._is_refused = False
+        self._is_selector_rejected = False
         """
         Whether the API server has rejected the `shardSelector` parameter, so that all objects are requested instead.
         """
@@ -70,27 +70,27 @@ class ShardedReflector(Reflector):
         """
         Return the shards that reconciles need not wait for: those whose objects were listed, or could not be listed.
         """
-        return (self._shown or _NOTHING) | self._missed
+        return (self._listed_shards or _NOTHING) | self._failed_shards
 
     @property
     def is_synced(self) -> bool:
-        return super().is_synced and self._shown is not None and self._missed <= self._shown
+        return super().is_synced and self._listed_shards is not None and self._failed_shards <= self._listed_shards
 
     def adjust(self) -> None:
         """Apply a change of the shard filter. If shards were added, relist as soon as any list in progress ends."""
         wanted = self.shard_filter.wanted
         # A shard that is lost and regained must be listed again.
-        self._asked &= wanted
-        self._missed &= wanted
-        if self._shown is not None:
-            self._shown &= wanted
+        self._requested_shards &= wanted
+        self._failed_shards &= wanted
+        if self._listed_shards is not None:
+            self._listed_shards &= wanted
         if not (self._is_listing or self._is_complete) and self._interruption is not None:
             self._interruption.reschedule(asyncio.get_running_loop().time())
             self._interruption = None
 
     @property
     def _is_complete(self) -> bool:
-        return self._shown is not None and self.shard_filter.wanted <= self._shown
+        return self._listed_shards is not None and self.shard_filter.wanted <= self._listed_shards
 
     async def _connect(self) -> bool:
         while True:
@@ -110,25 +110,25 @@ class ShardedReflector(Reflector):
     def _next_scope(self) -> WatchScope:
         shard_filter, fields = self.shard_filter, self.scope.field_selector
         if self._version is None:
-            self._asked, self._is_listing = shard_filter.wanted, True
-        self._sent = None if self._is_refused else shard_filter.selector
+            self._requested_shards, self._is_listing = shard_filter.wanted, True
+        self._sent = None if self._is_selector_rejected else shard_filter.selector
         if not shard_filter.wanted:
             fields = f"{fields},{_MATCH_NOTHING}" if fields else _MATCH_NOTHING
         return dataclasses.replace(self.scope, field_selector=fields, shards=self._sent)
 
-    def _take(self, batch: Batch) -> bool:
+    def _forward_batch(self, batch: Batch) -> bool:
         if batch is Mark.END_LIST:
-            self._shown, self._missed, self._is_listing = self._asked, _NOTHING, False
+            self._listed_shards, self._failed_shards, self._is_listing = self._requested_shards, _NOTHING, False
         elif self._just_listed and self._sent is not None and not isinstance(batch, Mark) and batch:
             self._note_shard_info("shardInfo" in batch[-1][1]["metadata"])
-        shown = super()._take(batch)
-        if not self._shown:
+        has_events = super()._forward_batch(batch)
+        if not self._listed_shards:
             self._nothing_seen = True  # the cache is empty, so a stale list is safe
         if batch is Mark.END_LIST:
             self.adjust()
-        return shown
+        return has_events
 
-    def _sift(self, batch: Batch) -> None:
+    def _filter_batch(self, batch: Batch) -> None:
         """
         Forward only the watch events of objects in this replica's shards. Evict any other cached object after its
         event.
@@ -148,18 +148,18 @@ class ShardedReflector(Reflector):
         if kept:
             self._pass(kept)
         if last:
-            self._let_go(last)
+            self._evict(last)
 
-    def _note_shard_info(self, is_there: bool) -> None:
+    def _note_shard_info(self, is_applied: bool) -> None:
         """Record whether the API server applied the `shardSelector` parameter, and log when that changes."""
-        before, self._shards = self._shards, "server" if is_there else "client"
+        before, self._shards = self._shards, "server" if is_applied else "client"
         if before != self._shards:
-            does = (
+            message = (
                 "the API server sends only this replica's shards"
-                if is_there
+                if is_applied
                 else ("the API server sends all objects, and opkit filters them by shard")
             )
-            logger.info("%s: %s.", self.scope, does)
+            logger.info("%s: %s.", self.scope, message)
 
     async def _fail(self, error: ApiError, lasted: float) -> None:
         if self._sent is not None and error.status in (400, 500) and "shard" in error.message.lower():
@@ -168,7 +168,7 @@ class ShardedReflector(Reflector):
                 self.scope,
                 error,
             )
-            self._is_refused, self._shards = True, "client"
+            self._is_selector_rejected, self._shards = True, "client"
         if self._backoff.failures and error.status != 410:  # a single failure may be transient
-            self._missed = self.shard_filter.wanted
+            self._failed_shards = self.shard_filter.wanted
         await super()._fail(error, lasted)

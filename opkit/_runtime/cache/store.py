@@ -37,7 +37,7 @@ class Bodies:
 
     def __init__(self) -> None:
         self._kept: dict[str, Raw | bytes] = {}
-        self._open: collections.OrderedDict[str, bytes | None] = collections.OrderedDict()
+        self._decoded: collections.OrderedDict[str, bytes | None] = collections.OrderedDict()
         """
         The UIDs of the cached objects that are decoded, oldest first, each with its serialized form if that is still
         valid.
@@ -64,7 +64,7 @@ class Bodies:
 
     def pop(self, uid: str) -> Raw:
         """Remove a body and return it. Raises `KeyError`."""
-        self._open.pop(uid, None)
+        self._decoded.pop(uid, None)
         kept = self._kept.pop(uid)
         return _unpacked(kept) if isinstance(kept, bytes) else kept
 
@@ -79,14 +79,14 @@ class Bodies:
 
     def _hold(self, uid: str, raw: Raw, packed: bytes | None) -> None:
         self._kept[uid] = raw
-        self._open[uid] = packed
-        self._open.move_to_end(uid)
-        if len(self._open) > OPEN:
-            self._pack_one()
+        self._decoded[uid] = packed
+        self._decoded.move_to_end(uid)
+        if len(self._decoded) > OPEN:
+            self._serialize_oldest()
 
-    def _pack_one(self) -> None:
+    def _serialize_oldest(self) -> None:
         """Serialize the oldest decoded body. Serializing only one per call avoids blocking the event loop."""
-        uid, packed = self._open.popitem(last=False)
+        uid, packed = self._decoded.popitem(last=False)
         self._kept[uid] = packed or _packed(self._kept[uid])
 
 
@@ -188,7 +188,7 @@ class Store:
         self._members: dict[Scope, set[str]] = {}
         self._listing: dict[Scope, set[str]] = {}
         self._own: dict[str, _OwnWrites] = {}
-        self._born: dict[str, tuple[str, Origin | None]] = {}
+        self._created: dict[str, tuple[str, Origin | None]] = {}
         self._writing: dict[_Name, list[tuple[Scope, EventType | str, Raw]]] = {}
         self._writers: dict[_Name, int] = {}
         self.outdated: dict[str, str] = {}
@@ -212,7 +212,7 @@ class Store:
         own = self._own.get(uid) if own_writes else None
         return own.latest if own is not None else self._seen.get(uid)
 
-    def holds_events(self, name: str, namespace: str | None) -> bool:
+    def is_buffering_events(self, name: str, namespace: str | None) -> bool:
         """
         Return whether watch events of an object are buffered, because this operator's write to it awaits its response.
         """
@@ -241,7 +241,7 @@ class Store:
             objects=len(self._seen),
             names=len(self._uids),
             members=sum(map(len, (*self._members.values(), *self._listing.values()))),
-            expected_echoes=sum(len(own.expected) for own in self._own.values()) + len(self._born),
+            expected_echoes=sum(len(own.expected) for own in self._own.values()) + len(self._created),
             writes_under_way=len(self._writers),
         )
 
@@ -266,9 +266,9 @@ class Store:
         for held in self._writing.values():
             held[:] = [event for event in held if event[0] != scope]
         gone = self._members.pop(scope, set())
-        return [self._vanish(uid) for uid in sorted(gone)]
+        return [self._infer_deletion(uid) for uid in sorted(gone)]
 
-    def show(self, raw: Raw) -> None:
+    def insert(self, raw: Raw) -> None:
         """
         Cache an object that was fetched with a GET and not by a watch, without reporting a change. `evict` removes it.
         """
@@ -293,7 +293,7 @@ class Store:
             # Events held back from before the list must not revive objects that are now deleted.
             held[:] = [event for event in held if event[0] != scope or identity(event[2]) in listed]
         # Sorted, because set order varies between processes and randomized tests must be reproducible.
-        return [self._vanish(uid) for uid in sorted(known - listed)]
+        return [self._infer_deletion(uid) for uid in sorted(known - listed)]
 
     def _take(self, scope: Scope, event: WatchEvent, changes: list[Change]) -> None:
         type_, raw = event
@@ -391,11 +391,11 @@ class Store:
 
     def _add(self, scope: Scope, uid: str, name: _Name, raw: Raw, changes: list[Change]) -> None:
         if (replaced := self._uids.get(name)) is not None:
-            changes.append(self._vanish(replaced))
+            changes.append(self._infer_deletion(replaced))
         self._seen.add(uid, raw)
         self._uids[name] = uid
         self._members.setdefault(scope, set()).add(uid)
-        version, origin = self._born.pop(uid, (None, None))
+        version, origin = self._created.pop(uid, (None, None))
         if version != raw["metadata"].get("resourceVersion"):
             origin = None  # another client changed it before the watch delivered it
         changes.append(Change(ChangeType.ADDED, uid, raw, origin=origin))
@@ -405,9 +405,9 @@ class Store:
             self._forget(uid)
             changes.append(Change(ChangeType.DELETED, uid, raw, seen))
         else:
-            self._born.pop(uid, None)
+            self._created.pop(uid, None)
 
-    def _vanish(self, uid: str) -> Change:
+    def _infer_deletion(self, uid: str) -> Change:
         seen = self._seen.get(uid)
         return Change(ChangeType.DELETED, uid, self._forget(uid), seen, final_state_unknown=True)
 
@@ -478,7 +478,7 @@ class Store:
         seen = self._seen.get(uid)
         if seen is None:
             if created:  # otherwise it is already deleted, and a response must not revive it
-                self._remember_birth(uid, version, origin)
+                self._remember_creation(uid, version, origin)
             return
         if version == seen["metadata"].get("resourceVersion"):
             return  # the write changed nothing, so no event will come
@@ -486,10 +486,10 @@ class Store:
         if all(version != expected for expected, _, _ in own.expected):
             own.expected.append((version, origin, response))
 
-    def _remember_birth(self, uid: str, version: str, origin: Origin | None) -> None:
-        self._born[uid] = (version, origin)
-        while len(self._born) > 10_000:  # bounded, because objects outside the selector have no echo
-            del self._born[next(iter(self._born))]
+    def _remember_creation(self, uid: str, version: str, origin: Origin | None) -> None:
+        self._created[uid] = (version, origin)
+        while len(self._created) > 10_000:  # bounded, because objects outside the selector have no echo
+            del self._created[next(iter(self._created))]
 
 
 def _common_origin(own: _OwnWrites) -> Origin | None:

@@ -32,7 +32,7 @@ class View:
         keeps: Callable[[Raw], bool] = lambda raw: False,
     ) -> None:
         self._selector = selector
-        self._keeps = keeps
+        self._needs_finalizing = keeps
         self.may_leave_unseen = (selector is not None and by_server) or fields
         """
         Whether the watch has a selector, so that a DELETED event may only mean that the object stopped matching it.
@@ -53,7 +53,7 @@ class View:
         Return whether an object matches the label selector, or is being deleted and still has this operator's
         finalizers.
         """
-        return self.selects(raw) or (is_deleting(raw) and self._keeps(raw))
+        return self.selects(raw) or (is_deleting(raw) and self._needs_finalizing(raw))
 
     def of(self, change: Change) -> Change | None:
         """

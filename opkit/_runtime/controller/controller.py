@@ -26,7 +26,7 @@ from opkit._runtime.cache.predicates import PredicateChain
 from opkit._runtime.cache.store import Change, ChangeType, Store
 from opkit._runtime.cache.view import View
 from opkit._runtime.controller.delete_queue import DeleteQueue
-from opkit._runtime.controller.failure_events import Failures
+from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.controller.foreign_finalizers import attached_by
 from opkit._runtime.controller.kind import Kind
@@ -105,7 +105,7 @@ class UncachedReader:
         raw = await self._read(request)
         if not isinstance(raw, dict):
             return raw
-        self._controller.store.show(raw)
+        self._controller.store.insert(raw)
         try:
             return await self._serve(request)
         finally:
@@ -166,13 +166,13 @@ _FINALIZER = frozenset({Trigger.FINALIZER})
 class Polls(Protocol):
     """Tell a poller (the timer that calls an `@opkit.poll` handler) when an object is first seen or was reconciled."""
 
-    def note_known(self, uid: str) -> None: ...
+    def note_first_seen(self, uid: str) -> None: ...
 
     def note_run(self, uid: str) -> None: ...
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class Shared:
+class SharedResourceState:
     """Store the state that the controllers of one resource share."""
 
     resource: TrackedResource
@@ -193,7 +193,7 @@ class Shared:
 class Controller:
     """Filter, queue and reconcile objects for one reconcile handler."""
 
-    def __init__(self, plan: ControllerPlan, shared: Shared, store: Store, view: View) -> None:
+    def __init__(self, plan: ControllerPlan, shared: SharedResourceState, store: Store, view: View) -> None:
         self.plan = plan
         self.name = plan.name
         self.store = store
@@ -248,7 +248,7 @@ class Controller:
             manager=self.manager,
             now=self._now,
             random=runtime.random,
-            failures=Failures(runtime.events, self.store.get) if runtime.settings.events.failures else None,
+            failures=FailureEvents(runtime.events, self.store.get) if runtime.settings.events.failures else None,
         )
 
     def _make_reconciler(self) -> Reconciler:
@@ -319,10 +319,10 @@ class Controller:
                 self._report_refusal(_WIRE[change.type], result.by, change.uid, change.body)
         elif change.type is not ChangeType.DELETED:
             self._accept(change)
-        elif self._deletions is not None and not self._is_of_another(change):
+        elif self._deletions is not None and not self._is_selected_only_by_others(change):
             self._deletions.add(change)
 
-    def _is_of_another(self, change: Change) -> bool:
+    def _is_selected_only_by_others(self, change: Change) -> bool:
         """
         Return whether an object matches another controller's selector, but not this one's.
 
@@ -343,7 +343,7 @@ class Controller:
         if self._deletions is not None:
             self._deletions.cancel(uid)
         for poll in self._shared.polls:
-            poll.note_known(uid)
+            poll.note_first_seen(uid)
 
     def offer_lost(self) -> None:
         """
@@ -411,7 +411,7 @@ class Controller:
         """Return whether an object is in this replica's shards. This is always true without sharding."""
         return self._shares is None or self._shares.has(self._shared.resource.now.kind_name, raw)
 
-    def let_go(self, uids: Iterable[str] | None = None) -> None:
+    def drop_reassigned(self, uids: Iterable[str] | None = None) -> None:
         """
         Drop the queued reconciles of objects whose shard moved to another replica. `uids` limits the objects to check.
         """
@@ -419,7 +419,7 @@ class Controller:
             if (raw := self.store.get(uid)) is not None and not self.is_ours(raw):
                 self._forget(uid)
         if self._deletions is not None:
-            self._deletions.let_go(self.is_ours)
+            self._deletions.drop_reassigned(self.is_ours)
 
     def take(self, uid: str) -> None:
         """Take over an object whose shard moved to this replica, and reconcile it as if it were new."""

@@ -124,7 +124,7 @@ class DeleteQueue:
         for uid in list(self._pending):
             self._drop(uid)
 
-    def let_go(self, is_ours: Callable[[Raw], bool]) -> None:
+    def drop_reassigned(self, is_ours: Callable[[Raw], bool]) -> None:
         """
         Drop the delete handler calls for objects whose shard moved to another replica. Such calls are best effort.
         """
@@ -157,7 +157,7 @@ class DeleteQueue:
 
     async def _call_handler(self, request: Request, call: _PendingCall) -> Request | None:
         """Call the delete handler, and return a queue request for its retry, or `None` if no retry is needed."""
-        if not await self._is_sure(request, call):
+        if not await self._confirm_deletion(request, call):
             return self._again(request, call.failed_checks, request.attempt)
         if self._pending.get(request.key) is not call:
             return None
@@ -180,7 +180,7 @@ class DeleteQueue:
         due = self._runtime.clock.now() + self._results.delay(failures)
         return dataclasses.replace(request, due=due, attempt=attempt, entry=None)
 
-    async def _is_sure(self, request: Request, call: _PendingCall) -> bool:
+    async def _confirm_deletion(self, request: Request, call: _PendingCall) -> bool:
         """
         Find out whether an object was really deleted, and return whether the delete handler can be called now.
 
@@ -196,11 +196,11 @@ class DeleteQueue:
         except ObjectGone:
             return True
         except ApiError as error:
-            return self._gives_up(body, call, error)
+            return self._count_failed_check(body, call, error)
         call.reason = DeleteReason.LEFT_SELECTOR
         return True
 
-    def _gives_up(self, body: Raw, call: _PendingCall, error: ApiError) -> bool:
+    def _count_failed_check(self, body: Raw, call: _PendingCall, error: ApiError) -> bool:
         """
         Count a failed GET that was to confirm an object's deletion, and return whether to give up on confirming it.
         """

@@ -24,10 +24,10 @@ _DIGIT = re.compile(r"\d")
 # Distinct failures remembered per object. Beyond this number, the recorder combines the Events anyway.
 _REMEMBERED = 10
 
-_Way = tuple[str, type, int | None, str]
+_FailureKey = tuple[str, type, int | None, str]
 
 
-class Failures:
+class FailureEvents:
     """Post a Kubernetes Event when a reconcile fails, unless the object has already failed for the same cause."""
 
     def __init__(self, events: EventRecorder, body_of: Callable[[str], Raw | None]) -> None:
@@ -39,10 +39,10 @@ class Failures:
 
     def post(self, uid: str, report: Report) -> None:
         """Post an Event for a failed reconcile, unless the same failure was already posted."""
-        way, posted = hash(way_of(report)), self._posted.get(uid, ())
-        if way in posted:
+        key, posted = hash(failure_key(report)), self._posted.get(uid, ())
+        if key in posted:
             return
-        self._posted[uid] = (*posted, way)[-_REMEMBERED:]
+        self._posted[uid] = (*posted, key)[-_REMEMBERED:]
         raw = report.subject.body if report.subject is not None else self._body_of(uid)
         if raw is not None and not _is_event(raw):
             handler, why = report.handler, report.why
@@ -55,19 +55,19 @@ class Failures:
                 "Warning",
                 action=as_word(handler),
                 is_ours=True,
-                on_loss=functools.partial(self._take_back, uid, way),
+                on_loss=functools.partial(self._forget_unposted, uid, key),
             )
 
     def forget(self, uid: str) -> None:
         """Forget the failures of an object that has recovered or was deleted."""
         self._posted.pop(uid, None)
 
-    def _take_back(self, uid: str, way: int) -> None:
+    def _forget_unposted(self, uid: str, key: int) -> None:
         """
         Forget a reconcile failure whose Kubernetes Event could not be posted, so that it is posted if it happens again.
         """
         if uid in self._posted:
-            self._posted[uid] = tuple(one for one in self._posted[uid] if one != way)
+            self._posted[uid] = tuple(one for one in self._posted[uid] if one != key)
 
 
 def _is_event(raw: Raw) -> bool:
@@ -75,7 +75,7 @@ def _is_event(raw: Raw) -> bool:
     return raw.get("kind") == "Event" and str(raw.get("apiVersion")).partition("/")[0] in ("v1", "events.k8s.io")
 
 
-def way_of(report: Report) -> _Way:
+def failure_key(report: Report) -> _FailureKey:
     """
     Return a key that is equal for reconcile failures with the same cause, so that each cause gets only one Event.
 

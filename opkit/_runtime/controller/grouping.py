@@ -16,11 +16,11 @@ from opkit._runtime.cache.store import Origin
 from opkit._runtime.observers.observer import Observer
 from opkit._runtime.writer.writer import WatchedResource
 
-Naming = tuple[str, str, str | None]
+ResourceKey = tuple[str, str, str | None]
 """The key of a watched resource: its API group, its plural, and the version that the decorator named, if any."""
 
 
-def naming_of(selector: ResourceSelector, resource: Resource) -> Naming:
+def resource_key_of(selector: ResourceSelector, resource: Resource) -> ResourceKey:
     """
     Return the key that groups the handlers of one resource: API group, plural, and the version that the decorator
     named.
@@ -30,13 +30,13 @@ def naming_of(selector: ResourceSelector, resource: Resource) -> Naming:
     return (*resource.kind_key, selector.version if resource.group else None)
 
 
-def means(selector: ResourceSelector, naming: Naming, resource: Resource) -> bool:
+def refers_to(selector: ResourceSelector, resource_key: ResourceKey, resource: Resource) -> bool:
     """
-    Return whether a decorator's resource selector refers to `resource`, with the group, plural and version in `naming`.
+    Return whether a decorator's resource selector refers to `resource`, with the group, plural and version given.
     """
-    return naming_of(selector, resource) == naming and dataclasses.replace(selector, version=resource.version).matches(
-        resource
-    )
+    return resource_key_of(selector, resource) == resource_key and dataclasses.replace(
+        selector, version=resource.version
+    ).matches(resource)
 
 
 class WatchedVersions:

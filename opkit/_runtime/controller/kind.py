@@ -20,7 +20,7 @@ from opkit._runtime.observers.observer import Observers
 from opkit._workqueue.coordinator import Coordinator
 
 
-class KindVersion(Protocol):
+class WatchedKindVersion(Protocol):
     """Expose the caches and pending delete handler calls of one watched API version of a kind."""
 
     @property
@@ -54,9 +54,9 @@ class Kind:
         self.memos: dict[str, Memo] = {}
         self.cleanups = Cleanups()
         self.unknown_finalizers = UnknownFinalizers()
-        self._members: list[KindVersion] = []
+        self._members: list[WatchedKindVersion] = []
 
-    def join(self, member: KindVersion) -> None:
+    def join(self, member: WatchedKindVersion) -> None:
         """Register a watched API version of this kind."""
         self._members.append(member)
 

@@ -66,7 +66,7 @@ class ReconcilerOwner(Protocol):
         """Return whether any controller of the resource handles an object."""
 
 
-class Interrupts(Protocol):
+class CancellationTracker(Protocol):
     """Tell whether opkit cancelled a reconcile, or whether the handler raised `CancelledError` itself."""
 
     def is_cancelling(self, key: str) -> bool:
@@ -102,7 +102,7 @@ class Reconciler:
         predicates: PredicateChain,
         finalizers: Finalizers,
         results: Results,
-        interrupts: Interrupts,
+        interrupts: CancellationTracker,
         invoker: Invoker,
         observer: Observer,
         stats: ControllerCounters,

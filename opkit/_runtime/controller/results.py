@@ -14,7 +14,7 @@ from opkit._core.api.body import identity
 from opkit._core.api.conditions import Conditions
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._core.reconcile.report import Outcome, Report, Subject
-from opkit._runtime.controller.failure_events import Failures
+from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.controller.retry_policy import RetryPolicy, is_throttled, logger
 from opkit._runtime.writer.delivery import Delivery
 from opkit._runtime.writer.writer import ObjectGone, Writer
@@ -40,7 +40,7 @@ class Results:
         manager: str,
         now: Callable[[], float],
         random: random.Random,
-        failures: Failures | None = None,
+        failures: FailureEvents | None = None,
     ) -> None:
         """
         Create the result processor. Without `failures`, failed reconciles are logged but no Kubernetes Events are

@@ -64,7 +64,7 @@ class RetryPolicy:
         failures = request.attempt
         delay = _requested_delay(report, rng)
         if delay is None and request.retry_due is not None and request.retry_due > now:
-            return _back_to_backoff(request, request.retry_due)
+            return _restore_retry(request, request.retry_due)
         # Finalizers are retried forever, or the object could never be deleted.
         is_final = report.is_invalid or is_permanent(report.error) or self.retry.exhausted(failures)
         if is_final and not report.finalizing and not isinstance(report.error, NotSynced):
@@ -131,7 +131,7 @@ def _requested_delay(report: Report, rng: random.Random) -> float | None:
     return None
 
 
-def _back_to_backoff(request: Request, retry_due: float) -> Request:
+def _restore_retry(request: Request, retry_due: float) -> Request:
     """
     Return the originally scheduled retry, after an event caused an early reconcile during the backoff and that failed
     too.

@@ -107,7 +107,7 @@ class SelectorExit:
             if request.key.startswith(_SWEEP):
                 await self._sweep(request.key.removeprefix(_SWEEP) or None)
                 return None
-            if (again := await self._let_go(request)) is None:
+            if (again := await self._remove_finalizers(request)) is None:
                 self._terminating.discard(request.key)
             return again
         except ApiError as error:
@@ -122,7 +122,7 @@ class SelectorExit:
         due = self._runtime.clock.now() + delay
         return Request(request.key, due, _FINALIZER, attempt=attempt, body=request.body, listed=request.listed)
 
-    async def _let_go(self, request: Request) -> Request | None:
+    async def _remove_finalizers(self, request: Request) -> Request | None:
         """
         Remove this operator's finalizers from an object, if it still matches no selector. Return a retry request if
         needed.

@@ -23,7 +23,7 @@ from opkit._registry.plan.parts import ControllerPlan, ResourcePlan
 from opkit._runtime.cache.progress import WatchProgress
 from opkit._runtime.cache.store import Change, ChangeType, Origin, Store
 from opkit._runtime.cache.view import View
-from opkit._runtime.controller.controller import Controller, Polls, Shared
+from opkit._runtime.controller.controller import Controller, Polls, SharedResourceState
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.controller.kind import Kind
 from opkit._runtime.controller.selector_exit import SelectorExit
@@ -81,7 +81,7 @@ class ServedResource:
         declared = [finalizer for plan in plans for finalizer in plan.finalizers]
         self.finalizers = Finalizers(self.served_as, declared, runtime.writer, kind.cleanups)
         kind.unknown_finalizers.declared.update(finalizer.name for finalizer in declared)
-        self._shared = Shared(self.served_as, runtime, kind, self.finalizers)
+        self._shared = SharedResourceState(self.served_as, runtime, kind, self.finalizers)
         self.stores: dict[Selector, Store] = {}
         self.controllers: list[Controller] = []
         self._readers: dict[Selector, list[Controller]] = {}
@@ -123,19 +123,19 @@ class ServedResource:
             controller.secondaries.follow([*controller.plan.owns, *mapped], topology)
 
     def _add_controller(self, plan: ControllerPlan, alone: bool) -> None:
-        selector = self._watch_of(plan, alone)
+        selector = self._watch_selector(plan, alone)
         labels = LabelSelector.parse(plan.label_selector) if plan.label_selector else None
         view = View(
             labels,
             by_server=selector != EVERYTHING,
             fields=plan.field_selector is not None,
-            keeps=self._keeps,
+            keeps=self._needs_finalizing,
         )
         controller = Controller(plan, self._shared, self._store(selector), view)
         self.controllers.append(controller)
         self._readers.setdefault(selector, []).append(controller)
 
-    def _watch_of(self, plan: ControllerPlan, alone: bool) -> Selector:
+    def _watch_selector(self, plan: ControllerPlan, alone: bool) -> Selector:
         """Return the label and field selectors of the watch that feeds a controller."""
         if plan.field_selector is not None:
             return (None, plan.field_selector)
@@ -147,7 +147,7 @@ class ServedResource:
     def _store(self, selector: Selector) -> Store:
         return self.stores.setdefault(selector, Store(self._runtime.settings.watch.keep_managed_fields))
 
-    def _keeps(self, raw: Raw) -> bool:
+    def _needs_finalizing(self, raw: Raw) -> bool:
         is_kept = self._runtime.settings.finalizers.on_leave == OnLeave.KEEP and bool(self.finalizers.of(raw))
         return is_kept and self._shared.kept.get(identity(raw), True)
 
@@ -192,12 +192,12 @@ class ServedResource:
         if selector == EVERYTHING:
             self.progress.advance(scope.namespace, batch)
             if isinstance(batch, Mark):
-                self._see_list(scope.namespace, batch)
+                self._track_list(scope.namespace, batch)
         if batch is Mark.END_LIST:
             for controller in self._readers.get(selector, ()):
                 controller.offer_lost()
 
-    def _see_list(self, namespace: str | None, mark: Mark) -> None:
+    def _track_list(self, namespace: str | None, mark: Mark) -> None:
         if mark is Mark.BEGIN_LIST:
             self._listed.setdefault(namespace, -math.inf)
             return
@@ -229,13 +229,13 @@ class ServedResource:
         dependents = self._dependents if selector == EVERYTHING else ()
         for change in changes:
             if self.finalizers.declared:
-                self._see_deletion(change)
+                self._track_terminating(change)
             for controller in readers:
                 controller.offer(change)
             for one in dependents:
                 one.offer(change)
             if readers and self._leaving is not None and change.type is not ChangeType.ADDED:
-                self._see_leaving(change, readers)
+                self._check_selector_exit(change, readers)
             if change.type is ChangeType.DELETED:
                 # Last, because the receivers above still need this state.
                 self._shared.kept.pop(change.uid, None)
@@ -243,7 +243,7 @@ class ServedResource:
             elif readers and is_deleting(change.body) and readers[0].is_selected(change.body):
                 self.kind.unknown_finalizers.check(change.body, self.resource)
 
-    def _see_deletion(self, change: Change) -> None:
+    def _track_terminating(self, change: Change) -> None:
         """Track the objects whose deletion waits for our finalizers."""
         since = change.body["metadata"].get("deletionTimestamp")
         if since and change.type is not ChangeType.DELETED and self.finalizers.of(change.body):
@@ -251,7 +251,7 @@ class ServedResource:
         else:
             self.terminating.pop(change.uid, None)
 
-    def _see_leaving(self, change: Change, readers: Iterable[Controller]) -> None:
+    def _check_selector_exit(self, change: Change, readers: Iterable[Controller]) -> None:
         """
         Queue the removal of this operator's finalizers if a change may mean that an object no longer matches any
         selector.
@@ -364,18 +364,18 @@ class ServedResource:
             for uid in controller.store:
                 controller.schedule(uid, 0.0, Trigger.ADDED)
 
-    def let_go(self, uids: Collection[str] | None = None) -> None:
+    def drop_reassigned(self, uids: Collection[str] | None = None) -> None:
         """
         Drop the queued reconciles of objects whose shard moved to another replica. `uids` limits the objects to check.
         """
         for controller in self.controllers:
-            controller.let_go(uids)
+            controller.drop_reassigned(uids)
 
-    def let_leave(self, selector: Selector, uids: Collection[str]) -> None:
+    def evict_reassigned(self, selector: Selector, uids: Collection[str]) -> None:
         """
         Evict objects from the cache because their shard moved to another replica, without reporting them as deleted.
         """
-        self.let_go(uids)
+        self.drop_reassigned(uids)
         for raw in self.stores[selector].let_go(uids):
             uid = identity(raw)
             self.terminating.pop(uid, None)

@@ -27,7 +27,7 @@ from opkit._runtime.handlers.manifests import add_owner, encode_string_data, is_
 from opkit._runtime.handlers.run import Calls
 from opkit._runtime.writer import finalizer_list
 from opkit._runtime.writer.delivery import Delivery
-from opkit._runtime.writer.ownership import Claim, controller_of
+from opkit._runtime.writer.ownership import ApplyOwnership, controller_of
 from opkit._runtime.writer.writer import ObjectGone, Writer
 from opkit.errors import ApiError, NotFound
 
@@ -154,7 +154,7 @@ Typed = TypeVar("Typed", bound=Object)
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class Handled:
+class HandledObject:
     """Describe the object that a handler is called for."""
 
     resource: Resource
@@ -199,7 +199,7 @@ class Cluster:
         manager: str,
         namespace: str | None = None,
         origin: Origin | None = None,
-        handled: Handled | None = None,
+        handled: HandledObject | None = None,
         calls: Calls | None = None,
     ) -> None:
         self._server = server
@@ -235,7 +235,7 @@ class Cluster:
             return self._read(target, get)
 
         (found,) = await self._request(resource, read)
-        return _given(resource, found)
+        return _wrap_response(resource, found)
 
     @overload
     def list(
@@ -272,7 +272,7 @@ class Cluster:
             return self._read(target, lambda: self._server.list(target, namespace, labels, fields))
 
         found = await self._request(resource, read)
-        return [_given(resource, raw) for raw in found]
+        return [_wrap_response(resource, raw) for raw in found]
 
     async def _read(self, resource: Resource, request: Callable[[], Awaitable[Sequence[Raw]]]) -> Sequence[Raw]:
         found = await self._writer.read(resource, request)
@@ -301,7 +301,7 @@ class Cluster:
             return await self._evict(prepared)
         target = await self._complete(prepared, owner)
         namespace = metadata(prepared).get("namespace")
-        with _known_path():
+        with _convert_unknown_path_error():
             return Body.of(
                 await self._writer.create(
                     target, prepared, namespace, origin=self._origin, manager=self._manager, has_owner=owner is not None
@@ -314,7 +314,7 @@ class Cluster:
         def send(pods: Resource) -> Awaitable[Raw]:
             namespace = meta["namespace"] = self._within(pods, meta.get("namespace"))
             # As in `delete`, the name of the handled Pod does not mean a recreated one.
-            if (handled := self._meant(pods, meta["name"], namespace)) is not None:
+            if (handled := self._handled_body_if_named(pods, meta["name"], namespace)) is not None:
                 options = eviction.get("deleteOptions") or {}
                 preconditions = {"uid": identity(handled), **(options.get("preconditions") or {})}
                 eviction["deleteOptions"] = {**options, "preconditions": preconditions}
@@ -343,7 +343,7 @@ class Cluster:
         prepared = manifest_of(body, "apply")
         target = await self._complete(prepared, owner)
         meta = metadata(prepared)
-        if (handled := self._meant(target, meta["name"], meta.get("namespace"))) is not None:
+        if (handled := self._handled_body_if_named(target, meta["name"], meta.get("namespace"))) is not None:
             # With the UID, the server rejects the apply if the object was recreated.
             meta.setdefault("uid", identity(handled))
         # Copy the response only if the cache keeps it too. This is the most common call, so the saving matters.
@@ -351,7 +351,7 @@ class Cluster:
         if target.kind_key == ("", "secrets"):
             encode_string_data(prepared)
         claim = self._claim(controller_of(prepared) if owner is not None else None, manager)
-        with _known_path(), _no_own_conflict(prepared):
+        with _convert_unknown_path_error(), _unmask_own_conflict(prepared):
             return own(
                 await self._writer.apply(
                     target,
@@ -365,7 +365,7 @@ class Cluster:
                 )
             )
 
-    def _claim(self, owner: Raw | None, manager: str | None) -> Claim:
+    def _claim(self, owner: Raw | None, manager: str | None) -> ApplyOwnership:
         handled = self._handled
         uid = identity(handled.raw) if handled is not None else None
 
@@ -373,7 +373,7 @@ class Cluster:
             if handled is not None and owner is not None and owner["uid"] == uid:
                 await self._writer.fresh(handled.resource, handled.raw)
 
-        return Claim(owner, uid if not manager else None, check_owner)
+        return ApplyOwnership(owner, uid if not manager else None, check_owner)
 
     def patch(
         self,
@@ -414,7 +414,7 @@ class Cluster:
         prepared = manifest_of(body, "replace")
         target = await self._complete(prepared, None)
         meta = metadata(prepared)
-        with _known_path(), _no_own_conflict(prepared):
+        with _convert_unknown_path_error(), _unmask_own_conflict(prepared):
             response = await self._writer.replace(
                 target, meta["name"], meta.get("namespace"), prepared, origin=self._origin, manager=self._manager
             )
@@ -446,7 +446,7 @@ class Cluster:
         def send(target: Resource) -> Awaitable[Raw]:
             within = self._within(target, namespace)
             # The handled object's name means that exact object, not a recreated one.
-            meant = self._meant(target, name, within) if uid is None else None
+            meant = self._handled_body_if_named(target, name, within) if uid is None else None
             wanted = metadata(meant).get("uid") if meant else uid
             return self._writer.delete(target, name, within, uid=wanted, propagation=propagation, origin=self._origin)
 
@@ -457,7 +457,7 @@ class Cluster:
         return self._calls.note("attach_finalizer", self._attach_finalizer(name))
 
     async def _attach_finalizer(self, name: str) -> None:
-        handled = self._one_handled()
+        handled = self._require_handled_object()
         found = await self._writer.fresh(handled.resource, handled.raw)
 
         def missing(body: Raw) -> list[str]:
@@ -471,14 +471,14 @@ class Cluster:
         return self._calls.note("detach_finalizer", self._detach_finalizer(name))
 
     async def _detach_finalizer(self, name: str) -> None:
-        handled = self._one_handled()
+        handled = self._require_handled_object()
         try:
             found = await self._writer.fresh(handled.resource, handled.raw)
             await finalizer_list.remove(self._writer, handled.resource, found, name, self._manager)
         except ObjectGone:
             pass  # the finalizer is gone with the object
 
-    def _one_handled(self) -> Handled:
+    def _require_handled_object(self) -> HandledObject:
         if self._handled is None:
             raise TypeError("can't change finalizers here, because this handler is not called for an object")
         return self._handled
@@ -507,14 +507,14 @@ class Cluster:
                 where,
                 origin=self._origin,
                 manager=self._manager,
-                only=None if has_own_fence else self._meant(target, name, where),
+                only=None if has_own_fence else self._handled_body_if_named(target, name, where),
                 seen=self._seen.get((target.kind_name, where, name), 0),
             )
             if subresource is not None:
                 return delivery.patch_status(wanted, type)
             return delivery.patch(wanted, type)
 
-        with _no_own_conflict(wanted):
+        with _unmask_own_conflict(wanted):
             return Body.of(await self._request(resource, send))
 
     async def _request(self, resource: AnyResource, request: Callable[[Resource], Awaitable[T]]) -> T:
@@ -529,13 +529,13 @@ class Cluster:
             if error.is_about_an_object:
                 raise
             renewed = await self._resolve(resource)
-            with _known_path():
+            with _convert_unknown_path_error():
                 # The same request would get the same response.
                 if renewed.shape == target.shape:
                     raise
                 return await request(renewed)
 
-    def _meant(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
+    def _handled_body_if_named(self, resource: Resource, name: str, namespace: str | None) -> Raw | None:
         return self._handled.named(resource, name, namespace) if self._handled is not None else None
 
     async def _resolve(self, resource: AnyResource) -> Resource:
@@ -571,7 +571,7 @@ class Cluster:
         return target
 
 
-def _given(resource: AnyResource, raw: Raw) -> Any:
+def _wrap_response(resource: AnyResource, raw: Raw) -> Any:
     """
     Wrap an object from the API server in the `opkit.Object` subclass that the caller asked for, or else in a `Body`.
     """
@@ -579,7 +579,7 @@ def _given(resource: AnyResource, raw: Raw) -> Any:
 
 
 @contextlib.contextmanager
-def _known_path() -> Iterator[None]:
+def _convert_unknown_path_error() -> Iterator[None]:
     """
     Raise a plain `ApiError` for a 404 about an unknown URL path, which must not be mistaken for a missing object.
 
@@ -595,7 +595,7 @@ def _known_path() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _no_own_conflict(payload: Any) -> Iterator[None]:
+def _unmask_own_conflict(payload: Any) -> Iterator[None]:
     """
     If a retried write conflicts with its own first attempt, raise that attempt's error instead of `Conflict`.
 

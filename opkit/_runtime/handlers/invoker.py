@@ -196,7 +196,7 @@ class Invoker:
         try:
             arguments = self._bind(handler, source)
             if not handler.is_async:
-                result = await self._call_plain(function, arguments, handler, source, timeout)
+                result = await self._call_sync(function, arguments, handler, source, timeout)
             elif timeout is None:
                 result = function(**arguments)
                 # A mock may return anything.
@@ -204,7 +204,7 @@ class Invoker:
                     result = await result
             else:
                 async with asyncio.timeout(timeout):
-                    result = await _settle(function(**arguments))
+                    result = await _await_if_needed(function(**arguments))
             # Present only if the function requested `cluster`.
             if calls := source.__dict__.get("calls"):
                 await calls.check()
@@ -266,7 +266,7 @@ class Invoker:
             raise TypeError(f"a {library} client is only available with a real API server")
         return self._clients(library)
 
-    async def _call_plain(
+    async def _call_sync(
         self,
         function: Callable[..., Any],
         arguments: dict[str, Any],
@@ -284,8 +284,8 @@ class Invoker:
                     raise
                 self._needs_loop.add(handler)
             else:
-                return await _await_rest(result, source, deadline) if inspect.isawaitable(result) else result
-        return await _await_rest(function(**arguments), source, deadline)
+                return await _await_returned(result, source, deadline) if inspect.isawaitable(result) else result
+        return await _await_returned(function(**arguments), source, deadline)
 
     async def _in_thread(
         self,
@@ -305,7 +305,11 @@ class Invoker:
             # After a cancellation the thread keeps running, and stays listed under this name.
             future = self.pool.activities.start(call, source.what or handler.name)
         try:
-            return await (_in_time(future, source, timeout) if isinstance(source, Run) else asyncio.shield(future))
+            return await (
+                _await_thread_with_timeout(future, source, timeout)
+                if isinstance(source, Run)
+                else asyncio.shield(future)
+            )
         except BaseException:
             future.add_done_callback(_close_coroutine)
             raise
@@ -322,12 +326,12 @@ def _is_outside_coroutines(error: BaseException) -> bool:
     return not any(frame.f_code.co_flags & inspect.CO_COROUTINE for frame in in_thread)
 
 
-async def _await_rest(result: Any, source: Source, deadline: float | None) -> Any:
+async def _await_returned(result: Any, source: Source, deadline: float | None) -> Any:
     """Await the awaitable that a synchronous function has returned, until the deadline of the handler call."""
     if (calls := source.__dict__.get("calls")) is not None:
         calls.may_await = True
     async with asyncio.timeout_at(deadline):
-        return await _settle(result)
+        return await _await_if_needed(result)
 
 
 def _close_coroutine(future: asyncio.Future[Any]) -> None:
@@ -339,18 +343,18 @@ def _close_coroutine(future: asyncio.Future[Any]) -> None:
         future.result().close()
 
 
-async def _in_time(future: asyncio.Future[Any], run: Run, timeout: float | None) -> Any:
+async def _await_thread_with_timeout(future: asyncio.Future[Any], run: Run, timeout: float | None) -> Any:
     """
     Await a handler's thread and return its result. It can't be interrupted, so `TimeoutError` is raised only after it
     ends.
     """
     if timeout is None:
-        return await _uncancelled(future, run)
+        return await _await_thread(future, run)
     loop = asyncio.get_running_loop()
     late = loop.call_later(timeout, run.stop)
     started = loop.time()
     try:
-        result = await _uncancelled(future, run)
+        result = await _await_thread(future, run)
     finally:
         late.cancel()
     if loop.time() - started >= timeout:
@@ -358,12 +362,12 @@ async def _in_time(future: asyncio.Future[Any], run: Run, timeout: float | None)
     return result
 
 
-async def _settle(result: Any) -> Any:
+async def _await_if_needed(result: Any) -> Any:
     """Return a handler's result, awaiting it first if it is awaitable. A mock or a decorator may return either kind."""
     return await result if inspect.isawaitable(result) else result
 
 
-async def _uncancelled(future: asyncio.Future[Any], run: Run) -> Any:
+async def _await_thread(future: asyncio.Future[Any], run: Run) -> Any:
     """
     Await a handler's thread. If cancelled, set the handler's `stopping` flag and keep waiting until a second
     cancellation.

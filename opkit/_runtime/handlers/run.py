@@ -189,7 +189,7 @@ def typed_values(handler: Handler, source: ObjectSource) -> dict[str, Any]:
 
 def _value(one: TypedArgument, source: ObjectSource, made: dict[type[Object], Object]) -> Any:
     if not one.part:
-        return _whole(made[one.type])
+        return _validate_all_parts(made[one.type])
     if one.cls is not None and ((value := getattr(made[one.cls], one.part)) is not None or one.takes_none):
         return value
     stored = source.raw.get(one.part)
@@ -199,7 +199,7 @@ def _value(one: TypedArgument, source: ObjectSource, made: dict[type[Object], Ob
     return read(one.type, stored or {}, one.part)
 
 
-def _whole(found: Object) -> Object:
+def _validate_all_parts(found: Object) -> Object:
     """
     Validate the spec, status and other parts of a typed object now, so that accessing them can't raise in the handler.
     """

@@ -13,7 +13,7 @@ from opkit._core.api.resource import TrackedResource
 from opkit._core.crd.objects import Object, body_of
 from opkit._core.reconcile.results import seconds
 from opkit._core.reconcile.triggers import Trigger
-from opkit._runtime.handlers.cluster import BlockingCluster, Cluster, Handled
+from opkit._runtime.handlers.cluster import BlockingCluster, Cluster, HandledObject
 from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
@@ -79,7 +79,7 @@ class HandlerTools:
             manager=self._controller.manager,
             namespace=run.namespace,
             origin=(self._controller.full_name, identity(run.raw)),
-            handled=Handled(
+            handled=HandledObject(
                 self._resource.now, run.raw, self._controller.is_wanted, self._controller.finalizer_manager
             ),
             calls=run.calls,

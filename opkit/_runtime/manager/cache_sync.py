@@ -11,14 +11,14 @@ import asyncio
 from collections.abc import Iterable, Mapping
 
 from opkit._core.api.protocol import WatchScope
-from opkit._runtime.controller.grouping import Naming
+from opkit._runtime.controller.grouping import ResourceKey
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
 
 # Seconds to wait for a list to finish or fail. After that, the first reconciles start without it.
 _SYNC_TIMEOUT = 30.0
 
-_Part = tuple[Naming, str | None]
+_CacheKey = tuple[ResourceKey, str | None]
 """The key of one cache that can be synced: a resource, and a namespace or `None` for all namespaces."""
 
 
@@ -29,59 +29,62 @@ class CacheSync:
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
-        self._sources: dict[Naming, set[Naming]] = {}
-        self._expected: dict[tuple[Naming, WatchScope], asyncio.TimerHandle] = {}
-        self._settled: set[_Part] = set()
-        self._opened: set[_Part] = set()
-        self._served: Mapping[Naming, ServedResource] = {}
-        self._watched: set[Naming] = set()
+        self._sources: dict[ResourceKey, set[ResourceKey]] = {}
+        self._expected: dict[tuple[ResourceKey, WatchScope], asyncio.TimerHandle] = {}
+        self._settled: set[_CacheKey] = set()
+        self._opened: set[_CacheKey] = set()
+        self._served: Mapping[ResourceKey, ServedResource] = {}
+        self._watched: set[ResourceKey] = set()
         self._namespaces: frozenset[str | None] = frozenset()
 
-    def add_source(self, primary: Naming, source: Naming) -> None:
+    def add_source(self, primary: ResourceKey, source: ResourceKey) -> None:
         """
         Make the first reconciles of a primary resource wait until the cache of the secondary resource `source` is
         synced.
         """
         self._sources.setdefault(primary, set()).add(source)
 
-    def expect(self, naming: Naming, scope: WatchScope) -> None:
+    def expect(self, resource_key: ResourceKey, scope: WatchScope) -> None:
         """
         Record that reconciles must wait, up to a timeout, for a new watch's initial list, unless its objects are
         already cached.
         """
-        if (naming, scope.namespace) not in self._settled:
+        if (resource_key, scope.namespace) not in self._settled:
             due = self._runtime.clock.now() + _SYNC_TIMEOUT
-            self._expected[naming, scope] = self._runtime.clock.call_at(due, self.settle, naming, scope)
+            self._expected[resource_key, scope] = self._runtime.clock.call_at(due, self.settle, resource_key, scope)
 
-    def settle(self, naming: Naming, scope: WatchScope) -> None:
+    def settle(self, resource_key: ResourceKey, scope: WatchScope) -> None:
         """Stop waiting for a watch's initial list, because it has finished, failed or timed out."""
-        timer = self._expected.pop((naming, scope), None)
+        timer = self._expected.pop((resource_key, scope), None)
         if timer is not None:
             timer.cancel()
-            if not any(place[0] == naming and place[1].namespace == scope.namespace for place in self._expected):
-                self._settled.add((naming, scope.namespace))
+            if not any(
+                watch_key[0] == resource_key and watch_key[1].namespace == scope.namespace
+                for watch_key in self._expected
+            ):
+                self._settled.add((resource_key, scope.namespace))
             self._adjust()
 
-    def forget(self, naming: Naming, scope: WatchScope) -> None:
+    def forget(self, resource_key: ResourceKey, scope: WatchScope) -> None:
         """Forget that a stopped watch was synced, so that reconciles wait for its list again if it restarts."""
-        timer = self._expected.pop((naming, scope), None)
+        timer = self._expected.pop((resource_key, scope), None)
         if timer is not None:
             timer.cancel()
-        self._settled.discard((naming, scope.namespace))
-        self._opened.discard((naming, scope.namespace))
+        self._settled.discard((resource_key, scope.namespace))
+        self._opened.discard((resource_key, scope.namespace))
 
     def set(
         self,
-        served: Mapping[Naming, ServedResource],
-        places: Iterable[tuple[Naming, WatchScope]],
+        served: Mapping[ResourceKey, ServedResource],
+        watch_keys: Iterable[tuple[ResourceKey, WatchScope]],
         namespaces: frozenset[str | None],
     ) -> None:
         """Update the watched resources, their watches and the namespaces after API discovery."""
-        wanted = set(places)
-        for place in [place for place in self._expected if place not in wanted]:
-            self._expected.pop(place).cancel()
+        wanted = set(watch_keys)
+        for watch_key in [watch_key for watch_key in self._expected if watch_key not in wanted]:
+            self._expected.pop(watch_key).cancel()
         self._served, self._namespaces = served, namespaces
-        self._watched = {naming for naming, _ in wanted}
+        self._watched = {resource_key for resource_key, _ in wanted}
         self._adjust()
 
     def _adjust(self) -> None:
@@ -103,12 +106,12 @@ class CacheSync:
         for served in self._served.values():
             served.coordinator.set_gates(frozenset(closed[id(served.coordinator)]))
 
-    def _is_missing(self, primary: Naming, namespace: str | None) -> bool:
+    def _is_missing(self, primary: ResourceKey, namespace: str | None) -> bool:
         """Return whether a secondary resource is still being listed in `namespace`, or anywhere if that is `None`."""
         return any(
-            naming in self._sources.get(primary, ())
+            resource_key in self._sources.get(primary, ())
             and (None in (namespace, scope.namespace) or scope.namespace == namespace)
-            for naming, scope in self._expected
+            for resource_key, scope in self._expected
         )
 
     def stop_waiting(self) -> None:

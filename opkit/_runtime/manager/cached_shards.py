@@ -31,7 +31,7 @@ class CachedShards:
         self._busy: frozenset[int] = frozenset()
         self.streams: Callable[[], Iterable[Reflector]] = tuple
         """A function that returns the operator's running watches."""
-        self.on_news: Callable[[], None] = lambda: None
+        self.on_synced_change: Callable[[], None] = lambda: None
         """The callback to call when the set of shards whose caches are synced has changed."""
 
     def stream(self, served: ServedResource, scope: WatchScope, **options: Any) -> ShardedReflector:
@@ -41,17 +41,17 @@ class CachedShards:
             shard_filter = self._shard_filters[served] = ShardFilter(
                 shards.slots, self._slots.slot, by_uid=shards.by == "uid"
             )
-            self._define(served, shard_filter)
+            self._configure_filter(served, shard_filter)
         selector = (scope.label_selector, scope.field_selector)
         return ShardedReflector(
             scope,
             shard_filter=self._shard_filters[served],
             store=served.stores[selector],
-            let_go=functools.partial(served.let_leave, selector),
+            let_go=functools.partial(served.evict_reassigned, selector),
             **options,
         )
 
-    def _define(self, served: ServedResource, shard_filter: ShardFilter) -> None:
+    def _configure_filter(self, served: ServedResource, shard_filter: ShardFilter) -> None:
         """
         Compute which shards of a resource to cache: its own shards if it is primary, and its owners' shards if it is
         secondary.
@@ -83,7 +83,7 @@ class CachedShards:
         }
         for served, shard_filter in self._shard_filters.items():
             had = shard_filter.wanted
-            self._define(served, shard_filter)
+            self._configure_filter(served, shard_filter)
             if not had <= shard_filter.wanted:
                 self._clear(served, shard_filter)
         for stream in self._streams():
@@ -93,17 +93,17 @@ class CachedShards:
     def _clear(self, served: ServedResource, shard_filter: ShardFilter) -> None:
         """Evict the cached objects of shards that this replica no longer owns."""
         for selector, store in served.stores.items():
-            served.let_leave(selector, [uid for uid in store if not shard_filter.keeps(store.get(uid) or {})])
+            served.evict_reassigned(selector, [uid for uid in store if not shard_filter.keeps(store.get(uid) or {})])
 
     def progress(self) -> None:
         """
         Recompute which shards have synced caches after a list has finished or failed, and notify the listener of a
         change.
         """
-        if self._learn():
-            self.on_news()
+        if self._recompute_synced():
+            self.on_synced_change()
 
-    def _learn(self) -> bool:
+    def _recompute_synced(self) -> bool:
         """Recompute which shards have synced caches, and return whether that has changed."""
         before, streams = self._slots.known or {}, list(self._streams())
         known = {}

@@ -25,7 +25,7 @@ logger = logging.getLogger("opkit.lease")
 # Seconds between warnings about a reconcile that blocks another replica.
 _REMINDER = 60.0
 
-GaveUp = Callable[[str | None, Collection[int]], None]
+AcknowledgeAssignment = Callable[[str | None, Collection[int]], None]
 """
 A callback that confirms to the other replicas that this one has applied a version of the shard assignment.
 
@@ -44,7 +44,7 @@ class ShardHandover:
         shares: ShardOwnership,
         clock: Clock,
         grace: float,
-        acknowledge_map: GaveUp,
+        acknowledge_map: AcknowledgeAssignment,
         stats: LeaseCounters,
         cached_shards: CachedShards | None = None,
     ) -> None:
@@ -54,7 +54,7 @@ class ShardHandover:
         self.shares = shares
         self.cached_shards = cached_shards
         if cached_shards is not None:
-            cached_shards.on_news = self._divide
+            cached_shards.on_synced_change = self._apply_assignment
         self._stats = stats
         self._awaited_since: float | None = None
         self._clock = clock
@@ -77,15 +77,15 @@ class ShardHandover:
         if status.epoch != self._epoch:
             self._epoch, self._acknowledged = status.epoch, None  # nothing is acknowledged yet in a new epoch
         self._status, self._map, self._served = status, status.map, list(served)
-        self._divide()
+        self._apply_assignment()
         self._measure(is_waiting=bool(status.awaited))
 
-    def _divide(self) -> None:
+    def _apply_assignment(self) -> None:
         change_of = self.shares.follow(self._status)
         for one in self._served:
             change = change_of(one.resource.kind_name)
             if change.has_lost:
-                one.let_go()
+                one.drop_reassigned()
             if change.is_new is not None:
                 one.take(change.is_new)
         self._acknowledge()
@@ -106,18 +106,18 @@ class ShardHandover:
         owners wait.
         """
         if self.cached_shards is not None:
-            self.cached_shards.adjust(frozenset(self._kept()))  # this may return some shards to us
-        keeps = frozenset(self._kept())
-        if self._map is not None and (self._map, keeps) != self._acknowledged:
-            self._acknowledged = (self._map, keeps)
+            self.cached_shards.adjust(frozenset(self._busy_lost_shards()))  # this may return some shards to us
+        busy_shards = frozenset(self._busy_lost_shards())
+        if self._map is not None and (self._map, busy_shards) != self._acknowledged:
+            self._acknowledged = (self._map, busy_shards)
             self._gave_up(*self._acknowledged)
-        if keeps and self._timer is None:
-            self._timer = self._clock.call_at(self._clock.now() + self._grace, self._hurry)
-        elif not keeps and self._timer is not None:
+        if busy_shards and self._timer is None:
+            self._timer = self._clock.call_at(self._clock.now() + self._grace, self._cancel_overdue)
+        elif not busy_shards and self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
-    def _kept(self) -> Iterator[int]:
+    def _busy_lost_shards(self) -> Iterator[int]:
         """Yield the shards that moved to another replica but still have active reconciles here."""
         for served in self._served:
             for raw, task in served.foreign_runs():
@@ -132,16 +132,16 @@ class ShardHandover:
         it.
         """
         self._foreign.discard(task)
-        served.let_go([uid])
+        served.drop_reassigned([uid])
         self._acknowledge()
 
-    def _hurry(self) -> None:
+    def _cancel_overdue(self) -> None:
         """
         Cancel the reconciles in shards that moved to another replica, once the handover grace period is over.
 
         Handlers in threads can't be interrupted.
         """
-        self._timer = self._clock.call_at(self._clock.now() + _REMINDER, self._hurry)
+        self._timer = self._clock.call_at(self._clock.now() + _REMINDER, self._cancel_overdue)
         for served in self._served:
             for name in served.cancel_foreign_runs():
                 logger.warning("The reconcile of %s has not finished, and another replica is waiting for it.", name)

@@ -129,7 +129,7 @@ class LeadershipManager:
             else "that holder is not an opkit replica; if it is an unrelated application, set another lease_name"
         )
 
-        def look() -> None:
+        def warn_if_still_held() -> None:
             if (
                 self._latest_status is not None
                 and self._latest_status.state is ElectionState.STANDBY
@@ -138,7 +138,7 @@ class LeadershipManager:
                 self._log(logging.WARNING, "%s still holds the Lease, and %s.", holder, why)
 
         clock, duration = self._runtime.clock, self._runtime.settings.leader_election.lease_duration
-        clock.call_at(clock.now() + 2 * duration, look)
+        clock.call_at(clock.now() + 2 * duration, warn_if_still_held)
 
     def _log(self, level: int, message: str, *args: object) -> None:
         if not self.lead.is_leaving:  # losing leadership is expected during shutdown

@@ -321,21 +321,21 @@ class Manager:
             self._lead.is_elected = True
             self._lead.lose()  # until the election is won
         if self.settings.leader_election.mode is LeaderElectionMode.SCOPED:
-            self._share()
+            self._set_up_sharding()
         if self.settings.queue.is_shared and self.settings.queue.role is not Role.WATCH:
             self._lead.is_elected = True  # claims on queue entries can be lost, like leadership
         # Connect only now, because a startup handler may have changed the login settings.
         async with contextlib.AsyncExitStack() as connection:
             connecting = connection.enter_async_context(self._connect(self.settings, self._lead))
             cluster = await stop.bound(connecting, "The login")
-            connection.push_async_callback(self._give_back)
+            connection.push_async_callback(self._release_lease)
             try:
                 await self._serve(cluster)
             finally:
                 # Concurrently, so that a hanging server can't use up the pod's termination grace period.
                 await asyncio.gather(self._finish_writes(), self._shut_down())
 
-    def _share(self) -> None:
+    def _set_up_sharding(self) -> None:
         """Set up sharding, so that this replica handles only its part of the objects."""
         from opkit._leaderelection.shard_ownership import ScopeOwnership, ShardMapOwnership, Shards
         from opkit._runtime.manager.cached_shards import CachedShards
@@ -345,9 +345,9 @@ class Manager:
         scope = settings.scope or Shards()
         self._lead.shares = shares = ShardMapOwnership(scope) if isinstance(scope, Shards) else ScopeOwnership(scope)
 
-        def acknowledge_map(map: str | None, keeps: Collection[int]) -> None:
+        def acknowledge_map(map: str | None, busy_shards: Collection[int]) -> None:
             if self._election is not None:
-                self._election.acknowledge_map(map, keeps)
+                self._election.acknowledge_map(map, busy_shards)
 
         cached_shards = CachedShards(shares) if isinstance(shares, ShardMapOwnership) and not settings.warm else None
         self.leading.sharing = ShardHandover(
@@ -360,7 +360,7 @@ class Manager:
         if self._election is not None:
             self._election.serve(kinds)
 
-    async def _give_back(self) -> None:
+    async def _release_lease(self) -> None:
         """Release the Lease, unless a reconcile or a handler thread is still active."""
         if self._election is not None:
             self.leading.retire()
@@ -502,13 +502,13 @@ class Manager:
             for queue, uid in left:
                 logger.warning("%s on %s did not end within %g s and was cancelled.", queue, served.name_of(uid), grace)
 
-    def hold_back(self) -> None:
+    def block_new_runs(self) -> None:
         """Prevent new reconciles from starting. This is safe in any thread and in a signal handler."""
         self._lead.is_leaving = True
 
     def stop(self) -> None:
         """Request shutdown. Call it in the event loop's thread; repeated calls have no effect."""
-        self.hold_back()
+        self.block_new_runs()
         self._stop.request()
 
     def stuck(self) -> list[str]:

@@ -22,7 +22,7 @@ from opkit._core.timing.backoff import Backoff
 from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.cache.reflector import Reflector
-from opkit._runtime.controller.grouping import Naming, WatchedVersions, means, naming_of
+from opkit._runtime.controller.grouping import ResourceKey, WatchedVersions, refers_to, resource_key_of
 from opkit._runtime.controller.kind import Kind
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
@@ -45,7 +45,7 @@ class _Running:
     task: asyncio.Task[None]
 
 
-_Place = tuple[Naming, WatchScope]
+_WatchKey = tuple[ResourceKey, WatchScope]
 
 
 class Watches:
@@ -71,12 +71,12 @@ class Watches:
         self._namespaces = namespaces
         self._clusterwide = clusterwide
         self._kinds: dict[tuple[str, str], Kind] = {}
-        self._served: dict[Naming, ServedResource] = {}
+        self._served: dict[ResourceKey, ServedResource] = {}
         self._found: dict[Resource, WatchedResource | None] = {}
-        self._running: dict[_Place, _Running] = {}
-        self._links: set[tuple[Naming, str, Naming, object]] = set()
+        self._running: dict[_WatchKey, _Running] = {}
+        self._links: set[tuple[ResourceKey, str, ResourceKey, object]] = set()
         self._gates = CacheSync(runtime)
-        self._polls: dict[tuple[Naming, Poll], tuple[Poller, asyncio.Task[None]]] = {}
+        self._polls: dict[tuple[ResourceKey, Poll], tuple[Poller, asyncio.Task[None]]] = {}
         self._cleaning_up: set[asyncio.Task[None]] = set()
         """
         The cancelled tasks of poll handlers, for resources that were removed from the cluster, that have not ended yet.
@@ -85,7 +85,7 @@ class Watches:
         self._reported = False
         self._announced = False
         self._on_listed = on_listed
-        self._reads = runtime.settings.queue.role is Role.WORK
+        self._is_worker = runtime.settings.queue.role is Role.WORK
         """Whether this is a shared-queue worker, which has no watches and reads each object from the API server."""
         self._cached_shards = cached_shards
         if cached_shards is not None:
@@ -103,7 +103,7 @@ class Watches:
             return found
 
     def _look_up(self, resource: Resource) -> WatchedResource | None:
-        kind = [served for naming, served in self._served.items() if naming[:2] == resource.kind_key]
+        kind = [served for resource_key, served in self._served.items() if resource_key[:2] == resource.kind_key]
         found = [served for served in kind if served.resource.version == resource.version] or kind
         return found[0] if len(found) == 1 else WatchedVersions(found) if found else None
 
@@ -180,28 +180,31 @@ class Watches:
         # The lookup results may change with the topology.
         self._found.clear()
         resources = self._resources(topology)
-        for naming, resource in resources.items():
-            self._serve(naming, resource)
+        for resource_key, resource in resources.items():
+            self._serve(resource_key, resource)
         self._relate(topology)
         if self._cached_shards is not None:
             self._cached_shards.adjust()  # the dependents may have changed
         wanted = {
-            (naming, scope): self._served[naming]
-            for naming in resources
-            if not self._reads
-            for scope in self._served[naming].scopes(topology.namespaces)
+            (resource_key, scope): self._served[resource_key]
+            for resource_key in resources
+            if not self._is_worker
+            for scope in self._served[resource_key].scopes(topology.namespaces)
         }
         # Stop the old watches first, so that their last batches can't follow those of their replacements.
-        await self._end([place for place in self._running if place not in wanted], {_part(place) for place in wanted})
-        for place, served in wanted.items():
-            if place not in self._running:
-                self._start(place, served)
+        await self._end(
+            [watch_key for watch_key in self._running if watch_key not in wanted],
+            {_versionless_key(watch_key) for watch_key in wanted},
+        )
+        for watch_key, served in wanted.items():
+            if watch_key not in self._running:
+                self._start(watch_key, served)
         self._gates.set(self._served, wanted, topology.namespaces)
-        for naming, served in self._served.items():
-            served.follow(topology, is_served=naming in resources)
-        self._adjust_polls({} if self._reads else resources)
+        for resource_key, served in self._served.items():
+            served.follow(topology, is_served=resource_key in resources)
+        self._adjust_polls({} if self._is_worker else resources)
 
-    def _resources(self, topology: Topology) -> dict[Naming, Resource]:
+    def _resources(self, topology: Topology) -> dict[ResourceKey, Resource]:
         """
         Return the resources that handlers name and the API server serves, keyed by group, plural and named version.
 
@@ -209,15 +212,15 @@ class Watches:
         """
         claims = [(one, resource) for one in self._plan.named_resources() if (resource := topology.resource_for(one))]
         claims.sort(key=lambda claim: (str(claim[1]), str(claim[0])))
-        return {naming_of(selector, resource): resource for selector, resource in claims}
+        return {resource_key_of(selector, resource): resource for selector, resource in claims}
 
-    def _serve(self, naming: Naming, resource: Resource) -> None:
+    def _serve(self, resource_key: ResourceKey, resource: Resource) -> None:
         """Create the `ServedResource` of a new resource, or update it if its API version or CRD has changed."""
-        served = self._served.get(naming)
+        served = self._served.get(resource_key)
         if served is None:
-            plans = [plan for plan in self._plan.resources if means(plan.resource, naming, resource)]
+            plans = [plan for plan in self._plan.resources if refers_to(plan.resource, resource_key, resource)]
             kind = self._kinds.setdefault(resource.kind_key, Kind(self._runtime))
-            self._served[naming] = ServedResource(resource, plans, self._runtime, kind)
+            self._served[resource_key] = ServedResource(resource, plans, self._runtime, kind)
             logger.debug("Serving %s.", resource)
         elif served.resource.shape != resource.shape:
             if served.resource != resource:
@@ -229,20 +232,20 @@ class Watches:
 
         def served_for(selector: ResourceSelector) -> ServedResource | None:
             resource = topology.resource_for(selector)
-            return self._served.get(naming_of(selector, resource)) if resource is not None else None
+            return self._served.get(resource_key_of(selector, resource)) if resource is not None else None
 
-        namings = {id(served): naming for naming, served in self._served.items()}
-        for naming, primary in self._served.items():
+        resource_keys = {id(served): resource_key for resource_key, served in self._served.items()}
+        for resource_key, primary in self._served.items():
             for link in links_of(primary, served_for):
-                source = namings[id(link.secondary)]
+                source = resource_keys[id(link.secondary)]
                 # Links are permanent, so a resource that is removed and reinstalled keeps them.
-                key = (naming, link.controller.name, source, link.mapper)
+                key = (resource_key, link.controller.name, source, link.mapper)
                 if key not in self._links:
                     self._links.add(key)
                     link.connect(self._runtime)
-                    self._gates.add_source(naming, source)
+                    self._gates.add_source(resource_key, source)
 
-    def _adjust_polls(self, resources: dict[Naming, Resource]) -> None:
+    def _adjust_polls(self, resources: dict[ResourceKey, Resource]) -> None:
         """Start the poll handlers of these resources, and stop those of any other resource."""
         for key in [key for key in self._polls if key[0] not in resources]:
             poller, task = self._polls.pop(key)
@@ -250,14 +253,14 @@ class Watches:
             task.cancel()
             self._cleaning_up.add(task)
             task.add_done_callback(self._cleaning_up.discard)
-        for naming in resources:
-            served = self._served[naming]
+        for resource_key in resources:
+            served = self._served[resource_key]
             for poll in (poll for plan in served.plans for poll in plan.polls):
-                if (naming, poll) not in self._polls:
+                if (resource_key, poll) not in self._polls:
                     poller = Poller(poll, served, self._runtime)
                     served.add_poll(poller)
                     task = self._runtime.loop.create_task(poller.run(), name=f"poll {poller.name}")
-                    self._polls[naming, poll] = (poller, task)
+                    self._polls[resource_key, poll] = (poller, task)
 
     def kinds(self) -> frozenset[str]:
         """Return the kinds that have controllers, such as `webapps.example.com`."""
@@ -266,8 +269,8 @@ class Watches:
     def pollers(self) -> Iterable[Poller]:
         return [poller for poller, _ in self._polls.values()]
 
-    def _start(self, place: _Place, served: ServedResource) -> None:
-        runtime, (naming, scope) = self._runtime, place
+    def _start(self, watch_key: _WatchKey, served: ServedResource) -> None:
+        runtime, (resource_key, scope) = self._runtime, watch_key
         make = Reflector if self._cached_shards is None else functools.partial(self._cached_shards.stream, served)
         stream: Reflector = make(
             scope,
@@ -277,25 +280,25 @@ class Watches:
             settings=runtime.settings.watch,
             sink=functools.partial(served.apply, scope),
             stats=runtime.counters.resource(scope.resource.kind_name),
-            on_progress=lambda: self._progress(place, served, stream),
+            on_progress=lambda: self._progress(watch_key, served, stream),
             # A list from the server's cache could lack children that the previous process has just created.
-            goes_on=served.count() > 0 or bool(served.progress.listeners),
+            is_continuation=served.count() > 0 or bool(served.progress.listeners),
         )
         task = runtime.loop.create_task(stream.run(), name=f"watch of {scope}")
-        self._running[place] = _Running(stream, task)
-        self._gates.expect(naming, scope)
+        self._running[watch_key] = _Running(stream, task)
+        self._gates.expect(resource_key, scope)
 
-    def _progress(self, place: _Place, served: ServedResource, stream: Reflector) -> None:
+    def _progress(self, watch_key: _WatchKey, served: ServedResource, stream: Reflector) -> None:
         """
         Update the cache sync state after a watch's list has finished or failed, and unblock the reconciles that wait
         for it.
         """
-        naming, scope = place
+        resource_key, scope = watch_key
         if stream.statistics().listed:
             served.listed(scope)
         if scope.label_selector is None and scope.field_selector is None:
             served.progress.set_synced(scope.namespace, stream.is_synced)
-        self._gates.settle(naming, scope)
+        self._gates.settle(resource_key, scope)
         self._announce()
         if self._cached_shards is not None:
             self._cached_shards.progress()
@@ -308,7 +311,7 @@ class Watches:
         if self._announced:
             return
         self._announced = True
-        if self._reads:
+        if self._is_worker:
             _operator_logger.info(
                 "Processing the shared queue for: %s.", ", ".join(sorted(self.kinds())) or "no resources yet"
             )
@@ -321,7 +324,7 @@ class Watches:
         found = ", ".join(f"{name} ({count})" for name, count in counts.items())
         _operator_logger.info("Caches synced: %s.", found or "the cluster serves none of the operator's resources yet")
 
-    async def _end(self, places: Iterable[_Place], going_on: set[_Part]) -> None:
+    async def _end(self, watch_keys: Iterable[_WatchKey], continued: set[_VersionlessKey]) -> None:
         """
         Stop watches and wait for them to end.
 
@@ -329,13 +332,13 @@ class Watches:
         selectors.
         """
         tasks = []
-        for place in list(places):
-            running = self._running.pop(place)
+        for watch_key in list(watch_keys):
+            running = self._running.pop(watch_key)
             running.task.cancel()
             tasks.append(running.task)
-            if _part(place) not in going_on:
-                self._served[place[0]].drop(place[1])
-                self._gates.forget(*place)
+            if _versionless_key(watch_key) not in continued:
+                self._served[watch_key[0]].drop(watch_key[1])
+                self._gates.forget(*watch_key)
         if tasks:
             await asyncio.wait(tasks)
 
@@ -351,10 +354,10 @@ class Watches:
         return [*tasks, *self._cleaning_up]
 
 
-_Part = tuple[Naming, str | None, str | None, str | None]
+_VersionlessKey = tuple[ResourceKey, str | None, str | None, str | None]
 
 
-def _part(place: _Place) -> _Part:
+def _versionless_key(watch_key: _WatchKey) -> _VersionlessKey:
     """Return the resource, namespace and selectors of a watch, as a key that is the same for every API version."""
-    naming, scope = place
-    return (naming, scope.namespace, scope.label_selector, scope.field_selector)
+    resource_key, scope = watch_key
+    return (resource_key, scope.namespace, scope.label_selector, scope.field_selector)

@@ -28,7 +28,7 @@ _NOISE = frozenset({"metadata.resourceVersion", "metadata.managedFields"})
 
 
 @dataclasses.dataclass(slots=True)
-class _Trail:
+class _RecentUpdates:
     """Record the times and changed paths of an object's updates in the last minute, within one generation."""
 
     seen: collections.deque[tuple[float, tuple[str, ...]]]
@@ -41,7 +41,7 @@ class LoopDetector:
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
         self._first: dict[str, tuple[int | None, float]] = {}
-        self._trails: dict[str, _Trail] = {}
+        self._trails: dict[str, _RecentUpdates] = {}
         self.repeated = 0
         """
         The number of updates, during or right after a reconcile, that kept the generation and so suggest a reconcile
@@ -66,7 +66,7 @@ class LoopDetector:
         self.repeated += 1
         trail = self._trails.get(uid)
         if trail is None:
-            trail = self._trails[uid] = _Trail(collections.deque([(first[1], ())], maxlen=_KEPT))
+            trail = self._trails[uid] = _RecentUpdates(collections.deque([(first[1], ())], maxlen=_KEPT))
         trail.seen.append((now, tuple(path for path in differing_paths(old, new) if path not in _NOISE)))
         # Drop the updates that have left the window.
         while trail.seen[0][0] <= now - WINDOW:

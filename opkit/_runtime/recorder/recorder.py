@@ -178,7 +178,7 @@ class Series:
     """The Event's `count` as last written to the API server, or 0 before the Event is created."""
     written_at: float = 0.0
     """The time when the Event was last written to the API server, in monotonic seconds."""
-    refusals: int = 0
+    failed_writes: int = 0
     """The number of consecutive failed attempts to write the Event to the API server."""
     is_combined: bool = False
     """Whether this Event aggregates similar ones with different messages, as client-go does for noisy objects."""
@@ -207,7 +207,7 @@ class SeriesIndex:
         Return `None` if a new Event would exceed the object's rate limit.
         """
         key, is_combined = event.identity, False
-        if not self._is_one_of_few(event, now):
+        if not self._is_posted_separately(event, now):
             event = dataclasses.replace(event, message=cut(_COMBINED + event.message))
             key, is_combined = (*event.identity[:4], _COMBINED, event.identity[5]), True
         series = self._unwritten.get(key) or self._written.pop(key, None)
@@ -233,7 +233,7 @@ class SeriesIndex:
         self._unwritten.pop(series.key, None)
         self._written.pop(series.key, None)
 
-    def _is_one_of_few(self, event: EventOccurrence, now: float) -> bool:
+    def _is_posted_separately(self, event: EventOccurrence, now: float) -> bool:
         """
         Return whether an Event is posted separately, because its object has had few distinct messages for that reason
         lately.
@@ -421,7 +421,7 @@ class EventRecorder:
         self._manager = cut(source, _LONGEST_MANAGER)
         self._instance = cut(os.environ.get("POD_NAME") or platform.node() or source, _LONGEST_INSTANCE)
         self._random = random or _RANDOM
-        self._book = SeriesIndex(source)
+        self._index = SeriesIndex(source)
         self._backlog = SeriesQueue()
         # Use a neutral context, so that the task neither keeps the first posting handler call alive nor logs under its
         # name.
@@ -448,7 +448,7 @@ class EventRecorder:
     def take(self, event: EventOccurrence) -> None:
         """Queue an already built Event for posting, or count it as a repeat of an identical one."""
         now = self._clock.now()
-        series = self._book.enter(event, now, self._clock.wall())
+        series = self._index.enter(event, now, self._clock.wall())
         if series is None:
             self.outcomes["dropped"] += 1
             _lose(event)
@@ -494,20 +494,20 @@ class EventRecorder:
         try:
             await self._bring_up_to_date(series)
         except ApiError as error:
-            if _is_passing(error) and series.refusals < _TRIES and not self._is_flushing:
-                series.refusals += 1
+            if _is_transient(error) and series.failed_writes < _TRIES and not self._is_flushing:
+                series.failed_writes += 1
                 self._backlog.put_back(series, now + _RETRY * (0.75 + 0.5 * self._random.random()))
                 return
             self._log_failure(series, error)
             self._give_up(series, "dropped" if _is_pointless(error) else "failed")
-            if (_is_passing(error) or is_not_leading(error)) and not series.written:
+            if (_is_transient(error) or is_not_leading(error)) and not series.written:
                 _lose(series.event)
         else:
-            series.refusals, series.written_at = 0, now
+            series.failed_writes, series.written_at = 0, now
             if series.count > series.written:
                 self._backlog.add_count(series, now + _PAUSE)
             else:
-                self._book.settle(series)
+                self._index.settle(series)
         self._backlog.finish(series, now)
 
     async def _bring_up_to_date(self, series: Series) -> None:
@@ -533,7 +533,9 @@ class EventRecorder:
         # The response to this patch contains the existing count.
         known = await self._patch(series, {"lastTimestamp": body["lastTimestamp"]})
         # Don't add it if this is our own create, whose response was lost.
-        if not series.refusals or any(known.get(key) != body[key] for key in ("firstTimestamp", "reportingInstance")):
+        if not series.failed_writes or any(
+            known.get(key) != body[key] for key in ("firstTimestamp", "reportingInstance")
+        ):
             series.count += known.get("count") or 0
         await self._count(series)
 
@@ -556,7 +558,7 @@ class EventRecorder:
 
     def _give_up(self, series: Series, outcome: str) -> None:
         self.outcomes[outcome] += 1
-        self._book.forget(series)
+        self._index.forget(series)
 
     def _log_failure(self, series: Series, error: ApiError) -> None:
         if isinstance(error, Forbidden) and not _is_pointless(error) and not self._was_forbidden:
@@ -620,7 +622,7 @@ def _lose(event: EventOccurrence) -> None:
         event.on_loss()
 
 
-def _is_passing(error: ApiError) -> bool:
+def _is_transient(error: ApiError) -> bool:
     """Return whether an API error is transient, so that posting the Event is worth retrying."""
     return error.status in (0, 409, 429) or error.status >= 500
 

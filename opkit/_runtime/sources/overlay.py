@@ -39,7 +39,7 @@ class Overlay:
         if version <= (version_number(self._store.find(name, namespace, own_writes=False)) or 0):
             return False
         reached = self._progress.versions.get(self._progress.scope_of(namespace), 0)
-        return version > reached or self._store.holds_events(name, namespace)
+        return version > reached or self._store.is_buffering_events(name, namespace)
 
     def put(self, raw: Raw, keys: tuple[Key, ...]) -> None:
         """

@@ -144,7 +144,7 @@ class _Schedule:
     failures: int = 0
     error: str | None = None
     is_running: bool = False
-    is_wanted: bool = False
+    is_repeat_requested: bool = False
     """Whether another poll was requested while this one was running."""
 
 
@@ -173,7 +173,7 @@ class Poller:
         """Call the poll handler whenever it is due, until cancelled."""
         for controller in self._served.controllers:
             for uid in controller.store:
-                self.note_known(uid)
+                self.note_first_seen(uid)
         if not self._poll.each:
             self._request_poll(_ALL)
         try:
@@ -197,7 +197,7 @@ class Poller:
                 await self._end_calls()
                 raise
 
-    def note_known(self, uid: str) -> None:
+    def note_first_seen(self, uid: str) -> None:
         """Schedule an immediate poll handler call for an object that is seen for the first time."""
         if uid not in self._polled:
             self._polled[uid] = PolledValues()
@@ -222,7 +222,7 @@ class Poller:
                 now, TokenBucket(_EXTRA_BURST, self._poll.interval * _EXTRA_SHARE)
             )
         elif schedule.is_running:
-            schedule.is_wanted = True
+            schedule.is_repeat_requested = True
             return
         elif schedule.failures:
             return
@@ -287,9 +287,9 @@ class Poller:
 
     def _schedule_next(self, key: str, schedule: _Schedule) -> None:
         now = self._runtime.clock.now()
-        is_extra = schedule.is_wanted and not schedule.failures
+        is_extra = schedule.is_repeat_requested and not schedule.failures
         schedule.due = now + (schedule.allowance.wait(now) if is_extra else self._pause(schedule))
-        schedule.is_wanted = False
+        schedule.is_repeat_requested = False
         self._enter(key, schedule)
 
     def _pause(self, schedule: _Schedule) -> float:
@@ -325,7 +325,7 @@ class Poller:
     async def _fetch_all(self, schedule: _Schedule) -> None:
         # Let a burst of reconciles finish, such as at startup, so that one poll covers them all.
         await self._served.coordinator.wait_idle(_CALM)
-        begun, schedule.is_wanted = self._moment(), False
+        begun, schedule.is_repeat_requested = self._moment(), False
         result = await self._call(None)
         if not isinstance(result, Mapping):
             raise TypeError(f"a poll must return a mapping of primary objects to values, not {type(result).__name__}")

@@ -130,7 +130,7 @@ class Delivery:
             except ApiError as error:
                 if error.status != 409 or not tries_left:
                     raise
-                known = await self._writer.after_refusal(error, self._resource, known)
+                known = await self._writer.read_after_rejection(error, self._resource, known)
         raise AssertionError("unreachable: the last attempt to patch the conditions returns or raises")
 
     async def patch(self, patch: Raw | Sequence[Raw], type: PatchType = "merge") -> Raw:
@@ -149,7 +149,7 @@ class Delivery:
             except NotFound:
                 # A 404 can mean a deleted object or a removed subresource. Patching the object distinguishes them.
                 response = await self._send(patch, type=type)
-                if _dropped(response, patch) is None:
+                if _ignored_status_patch(response, patch) is None:
                     return response
             await asyncio.sleep(pause)
         # Don't raise the 404, which callers would take for a deleted object.
@@ -161,16 +161,16 @@ class Delivery:
         if "." not in self._resource.group:
             return response
         for pause in _PAUSES:
-            if (status := _dropped(response, patch)) is None:
+            if (status := _ignored_status_patch(response, patch)) is None:
                 return response
             with contextlib.suppress(NotFound):
                 return await self._send(status, type=type, subresource="status")
-            lost = (self._resource.shape, *_parts(response, status))
+            lost = (self._resource.shape, *_unwritten_status_fields(response, status))
             if lost in self._writer.not_kept:
                 return response
             await asyncio.sleep(pause)
             response = await self._send(status, type=type)
-        if _dropped(response, patch) is not None:
+        if _ignored_status_patch(response, patch) is not None:
             # There is no subresource, so the schema lacks these fields. Don't wait for them again.
             self._writer.not_kept.add(lost)
         return response
@@ -197,7 +197,7 @@ def _missing(response: Raw, patch: Any, path: str = "") -> list[str]:
     return found
 
 
-def _parts(response: Raw, patch: Raw | Sequence[Raw]) -> list[str]:
+def _unwritten_status_fields(response: Raw, patch: Raw | Sequence[Raw]) -> list[str]:
     """Return the status fields that a patch sets but the response does not reflect."""
     if not isinstance(patch, dict):
         return sorted(str(operation.get("path")) for operation in patch)
@@ -205,7 +205,7 @@ def _parts(response: Raw, patch: Raw | Sequence[Raw]) -> list[str]:
     return sorted(key for key, value in status.items() if would_change(response, {"status": {key: value}}))
 
 
-def _dropped(response: Raw, patch: Raw | Sequence[Raw]) -> Raw | Sequence[Raw] | None:
+def _ignored_status_patch(response: Raw, patch: Raw | Sequence[Raw]) -> Raw | Sequence[Raw] | None:
     """Return the part of a patch to resend if the server accepted it but left the status unchanged."""
     if not isinstance(patch, dict):
         return patch if is_safe_to_resend(response, patch) else None

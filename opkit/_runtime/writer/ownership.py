@@ -46,7 +46,7 @@ _AlreadyOwnedOnCreate.__name__ = AlreadyOwned.__name__
 
 
 @dataclasses.dataclass(frozen=True, eq=False, slots=True)
-class Claim:
+class ApplyOwnership:
     """Describe the owner and the reconciled object on whose behalf a child is applied."""
 
     owner: Raw | None
@@ -126,7 +126,7 @@ class ChildWriter:
         self,
         resource: Resource,
         body: Raw,
-        claim: Claim,
+        claim: ApplyOwnership,
         cached: Sequence[Raw],
         *,
         manager: str,
@@ -141,9 +141,9 @@ class ChildWriter:
         self._current.add(manager)
         meta = metadata(body)
         path = resource.path(meta.get("namespace"), meta["name"])
-        precondition = self._assume(path, claim, cached)
+        precondition = self._cached_precondition(path, claim, cached)
         if precondition is None or ("resourceVersion" in meta and precondition is _IF_ABSENT):
-            precondition = await self._check(await self._read(resource, body, fence), claim)
+            precondition = await self._live_precondition(await self._read(resource, body, fence), claim)
         # Force takes the conflicting fields from a former manager, and with them the evidence that it is ours.
         defers_force = force and claim.handled is not None and (path, manager) not in self._forced
         for _ in range(_ATTEMPTS):
@@ -160,7 +160,7 @@ class ChildWriter:
                 except ApiError as failure:
                     is_expected = needs_force or (precondition is _IF_ABSENT and error.status == 409)
                     raise failure if is_expected else error from None
-                tried, precondition = precondition, await self._check(live, claim)
+                tried, precondition = precondition, await self._live_precondition(live, claim)
                 is_taken = live is not None and await self._take_over(resource, live, body, claim, manager, fence)
                 if needs_force and not is_taken:
                     defers_force = False
@@ -172,7 +172,7 @@ class ChildWriter:
                 if force and claim.handled is not None:
                     self._remember_forced(path, manager)
                 return response
-            precondition = await self._check(response, claim)  # the next apply removes the dropped fields
+            precondition = await self._live_precondition(response, claim)  # the next apply removes the dropped fields
         raise Conflict(f"{body.get('kind')} {reference(body)} keeps changing while it is applied")
 
     async def _send(
@@ -197,7 +197,7 @@ class ChildWriter:
             fence()
             return await apply(body)
 
-    def _assume(self, path: str, claim: Claim, cached: Sequence[Raw]) -> Raw | None:
+    def _cached_precondition(self, path: str, claim: ApplyOwnership, cached: Sequence[Raw]) -> Raw | None:
         """
         Return the UID or resource version precondition for applying a child, based on its cached or remembered owner.
 
@@ -225,7 +225,7 @@ class ChildWriter:
         if len(self._forced) > _MAX_REMEMBERED:
             self._forced.popitem(last=False)
 
-    async def _check(self, live: Raw | None, claim: Claim) -> Raw:
+    async def _live_precondition(self, live: Raw | None, claim: ApplyOwnership) -> Raw:
         """
         Return the UID or resource version precondition for applying a child that was just read.
 
@@ -245,7 +245,7 @@ class ChildWriter:
         return _pinned(live, "resourceVersion")
 
     async def _take_over(
-        self, resource: Resource, live: Raw, body: Raw, claim: Claim, manager: str, fence: Callable[[], None]
+        self, resource: Resource, live: Raw, body: Raw, claim: ApplyOwnership, manager: str, fence: Callable[[], None]
     ) -> bool:
         """
         Move a child's fields to `manager` from field managers that are earlier names of it, as after a handler's

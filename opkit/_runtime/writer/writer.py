@@ -25,7 +25,7 @@ from opkit._leaderelection.leader_state import LeaderState
 from opkit._runtime.cache.progress import version_number
 from opkit._runtime.cache.store import EVERYONE, Origin
 from opkit._runtime.observers.observer import Observer, Write
-from opkit._runtime.writer.ownership import ChildWriter, Claim
+from opkit._runtime.writer.ownership import ApplyOwnership, ChildWriter
 from opkit.errors import ApiError, NotFound, not_leading
 
 if TYPE_CHECKING:
@@ -133,7 +133,7 @@ class _PinnedPatch:
             except ApiError as error:
                 if error.status not in (409, 422) or own_conflict(error, write.body):
                     raise
-                found = await self._writer.after_refusal(error, write.resource, known)
+                found = await self._writer.read_after_rejection(error, write.resource, known)
                 if not tries_left or version_of(found) == version_of(known):
                     raise  # the patch itself was rejected
                 known = found
@@ -168,7 +168,7 @@ class Writer:
         The callbacks to call after each API write. They get the response, or `None` if the write's outcome is unknown.
         """
         self._epoch: int | None = None
-        self._under_way: set[asyncio.Task[Any]] = set()
+        self._in_flight: set[asyncio.Task[Any]] = set()
         self._watched: Callable[[Resource], WatchedResource | None] = lambda resource: None
 
     def set_lookup(self, watched: Callable[[Resource], WatchedResource | None]) -> None:
@@ -185,7 +185,7 @@ class Writer:
         observers.
         """
         writer = Writer(self._cluster, Observer(), self._lead, self._counts)
-        writer._under_way = self._under_way
+        writer._in_flight = self._in_flight
         return writer
 
     def for_run(self) -> Writer:
@@ -205,7 +205,7 @@ class Writer:
 
         They raise `ApiError`, and the outcome of the writes is unknown.
         """
-        for request in self._under_way:
+        for request in self._in_flight:
             request.cancel()
 
     def newest(self, resource: Resource, raw: Raw) -> Raw:
@@ -238,7 +238,7 @@ class Writer:
         watched = self._watched(resource)
         bodies = watched.bodies(name, namespace) if watched is not None else ()
         if only is not None and watched is not None and bodies:
-            only, bodies = await self._meant(resource, only, watched, bodies)
+            only, bodies = await self._cached_target(resource, only, watched, bodies)
         write = Write("patch", resource, name, namespace, subresource, patch)
         if type == "merge" and bodies:
             for body in bodies:
@@ -257,7 +257,7 @@ class Writer:
         aimed = _PinnedPatch(self, write, only, send)
         return await self._send(write, aimed.send, watched, origin, aimed=aimed)
 
-    async def _meant(
+    async def _cached_target(
         self, resource: Resource, only: Raw, watched: WatchedResource, bodies: Sequence[Raw]
     ) -> tuple[Raw, Sequence[Raw]]:
         """
@@ -294,7 +294,7 @@ class Writer:
             raise ObjectGone.was(raw)
         return found
 
-    async def after_refusal(self, error: ApiError, resource: Resource, raw: Raw) -> Raw:
+    async def read_after_rejection(self, error: ApiError, resource: Resource, raw: Raw) -> Raw:
         """Read an object after a rejected write. If the read fails, raise the write's error instead."""
         try:
             return await self.fresh(resource, raw)
@@ -333,7 +333,7 @@ class Writer:
         manager: str,
         force: bool = False,
         origin: Origin | None = EVERYONE,
-        claim: Claim | None = None,
+        claim: ApplyOwnership | None = None,
     ) -> Raw:
         """
         Server-side apply an object.
@@ -514,8 +514,8 @@ class Writer:
             return await request()
 
         sending = asyncio.get_running_loop().create_task(send(), name="request")
-        self._under_way.add(sending)
-        sending.add_done_callback(self._under_way.discard)
+        self._in_flight.add(sending)
+        sending.add_done_callback(self._in_flight.discard)
         try:
             return await sending
         except asyncio.CancelledError:
