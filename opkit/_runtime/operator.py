@@ -477,7 +477,7 @@ class Operator:
         """
         if self._manager is None or (served := self._internals.resource(resource)) is None:
             return None
-        found = await self._manager.leading.seek(served, name, namespace if served.resource.namespaced else None)
+        found = await self._manager.leading.find_owner(served, name, namespace if served.resource.namespaced else None)
         return found.address if found is not None and found.process != self.leadership().identity else None
 
     def _member(self, resource: ResourceName, name: str, namespace: str | None) -> ShardMember | None:

@@ -158,7 +158,7 @@ class Outbox:
             self._entries[entry.place] = entry if waiting is None else merge_entries(waiting, entry)
 
 
-class Ends:
+class CompletionBuffer:
     """Report finished reconciles to the shared queue in batches, which frees their objects for other workers."""
 
     def __init__(self, backlog: Backlog, clock: Clock, on_lost: Callable[[End], None]) -> None:

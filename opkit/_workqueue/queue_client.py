@@ -19,7 +19,7 @@ from opkit._core.counters import BacklogCounters
 from opkit._core.timing.clock import Clock
 from opkit._leaderelection.leader_state import LeaderState
 from opkit._workqueue.backlog import MAX_EXPIRIES, Backlog, End, Entry, Hold, Taken, WritesRejectedError, moved
-from opkit._workqueue.outbox import Ends, Outbox
+from opkit._workqueue.outbox import CompletionBuffer, Outbox
 from opkit.errors import BacklogError, BacklogUnavailable
 
 logger = logging.getLogger("opkit.backlog")
@@ -112,7 +112,7 @@ class QueueClient:
         self._watches = watches
         self._loop = asyncio.get_running_loop()
         self.outbox = Outbox(backlog, clock, limit)
-        self._ends = Ends(backlog, clock, self._ended_late)
+        self._ends = CompletionBuffer(backlog, clock, self._ended_late)
         self._holds: dict[tuple[str, str], Hold] = {}
         self._identity: str | None = None
         self._opened, self._begun, self._leaving = asyncio.Event(), asyncio.Event(), asyncio.Event()
@@ -376,7 +376,7 @@ class QueueClient:
             self._lead.limit(sent + _SURE * self._hold)
             start = self._clock.now() - (self._lead.now() - sent)
             last = start + _LAST * self._hold
-            self._timer = self._clock.call_at(start + _SURE * self._hold, self._doubt, last)
+            self._timer = self._clock.call_at(start + _SURE * self._hold, self._pause_before_expiry, last)
         else:
             self._lead.limit(math.inf)
         if self._is_paused:
@@ -388,7 +388,7 @@ class QueueClient:
             self._timer.cancel()
             self._timer = None
 
-    def _doubt(self, last: float) -> None:
+    def _pause_before_expiry(self, last: float) -> None:
         """
         Cancel the active reconciles, because this worker could not extend its shared-queue claims and they will soon
         expire.

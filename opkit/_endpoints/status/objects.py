@@ -20,7 +20,7 @@ from opkit._core.api.body import Raw, is_deleting, metadata, reference
 from opkit._core.timing.clock import Clock, time_of
 from opkit._endpoints.status.controllers import ControllerSnapshot, ObjectState, snapshots
 from opkit._endpoints.status.formatting import because
-from opkit._runtime.controller.failure_events import alike
+from opkit._runtime.controller.failure_events import normalize_message
 from opkit._workqueue.requests import Request
 
 if TYPE_CHECKING:
@@ -137,7 +137,7 @@ async def _matching(
 @functools.lru_cache(maxsize=10_000)  # the same messages recur in every query
 def group_id(message: str) -> str:
     """Return the ID by which failing objects are grouped. Equivalent messages have the same ID."""
-    return hashlib.blake2s(alike(message).encode("utf-8", "replace"), digest_size=6).hexdigest()
+    return hashlib.blake2s(normalize_message(message).encode("utf-8", "replace"), digest_size=6).hexdigest()
 
 
 def _matches(one: ControllerSnapshot, query: Query, uid: str, raw: Raw) -> bool:

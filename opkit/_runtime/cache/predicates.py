@@ -81,7 +81,7 @@ class PredicateChain:
         self._now = now
         self._logged: dict[str, float] = {}
         self._errors = errors if errors is not None else collections.Counter()
-        self.behind: dict[str, _UnreconciledChanges] = {}
+        self.unreconciled: dict[str, _UnreconciledChanges] = {}
         """
         By UID: the objects with changes that were filtered out or dropped by the work queue, and so never reconciled.
         """
@@ -99,25 +99,25 @@ class PredicateChain:
                 (self._filters.delete, (change.body,)),
                 final_state_unknown=change.final_state_unknown,
             )
-        behind = self.behind.get(change.uid) if self.behind else None
-        if behind is None:
+        unreconciled = self.unreconciled.get(change.uid) if self.unreconciled else None
+        if unreconciled is None:
             result = self._evaluate_difference(change.body, change.old)
         else:
-            result = self._evaluate_all_since(change, behind)
+            result = self._evaluate_all_since(change, unreconciled)
         # Remember the rejection, because the default filters could drop the later change that makes the user's filter
         # pass.
         if self._default_filters and not result.accepted and result is not _BY_DEFAULT:
-            self.behind[change.uid] = behind or _UnreconciledChanges(change.old, dropped=False)
+            self.unreconciled[change.uid] = unreconciled or _UnreconciledChanges(change.old, dropped=False)
         return result
 
-    def _evaluate_all_since(self, change: Change, behind: _UnreconciledChanges) -> PredicateResult:
-        if behind.dropped:
+    def _evaluate_all_since(self, change: Change, unreconciled: _UnreconciledChanges) -> PredicateResult:
+        if unreconciled.dropped:
             # Replay the whole difference, or filters that look for a specific transition would miss it.
-            return self._evaluate_difference(change.body, behind.accepted)
+            return self._evaluate_difference(change.body, unreconciled.accepted)
         result = self._evaluate_difference(change.body, change.old)
         if result is _BY_DEFAULT:
             # This change may unblock an earlier rejected one, for example by removing a label that paused the object.
-            return self._evaluate_difference(change.body, behind.accepted)
+            return self._evaluate_difference(change.body, unreconciled.accepted)
         return result
 
     def _evaluate_difference(self, new: Raw, old: Raw | None) -> PredicateResult:
@@ -166,25 +166,25 @@ class PredicateChain:
 
     def seen(self, uid: str) -> None:
         """Forget an object's filtered-out and dropped changes, because a reconcile is about to see its newest body."""
-        self.behind.pop(uid, None)
+        self.unreconciled.pop(uid, None)
 
     def dropped(self, change: Change) -> None:
         """
         Remember a change that passed the filters but that the work queue dropped, so that it can be evaluated again
         later.
         """
-        behind = self.behind.get(change.uid)
-        self.behind[change.uid] = _UnreconciledChanges(
-            behind.accepted if behind is not None else change.old, dropped=True
+        unreconciled = self.unreconciled.get(change.uid)
+        self.unreconciled[change.uid] = _UnreconciledChanges(
+            unreconciled.accepted if unreconciled is not None else change.old, dropped=True
         )
 
     def lost(self) -> list[str]:
         """Return the UIDs of the objects with a change that passed the filters, but that the work queue dropped."""
-        return [uid for uid, behind in self.behind.items() if behind.dropped]
+        return [uid for uid, unreconciled in self.unreconciled.items() if unreconciled.dropped]
 
     def forget(self, uid: str) -> None:
         """Forget the filtered-out and dropped changes of a deleted object."""
-        self.behind.pop(uid, None)
+        self.unreconciled.pop(uid, None)
 
     def _run_filters(
         self, *checks: tuple[Filter | None, tuple[Raw, ...]], final_state_unknown: bool | None = None

@@ -37,7 +37,7 @@ class ShardFilter:
         self.is_whole = False
         """Whether this replica must cache all objects of the resource, regardless of their shard."""
 
-    def keeps(self, raw: Raw) -> bool:
+    def should_cache(self, raw: Raw) -> bool:
         """
         Return whether this replica should cache an object. Malformed objects are kept, so that the cache logs them.
         """

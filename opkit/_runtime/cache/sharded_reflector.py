@@ -39,7 +39,7 @@ class ShardedReflector(Reflector):
         shard_filter: ShardFilter,
         store: Store,
         sink: Callable[[Batch], None],
-        let_go: Callable[[Sequence[str]], None],
+        evict: Callable[[Sequence[str]], None],
         **options: Any,
     ) -> None:
         """
@@ -50,7 +50,7 @@ class ShardedReflector(Reflector):
         self.shard_filter = shard_filter
         self._store = store
         self._pass = sink
-        self._evict = let_go
+        self._evict = evict
         self._listed_shards: frozenset[int] | None = None
         """The shards that are completely listed; `None` before the first list."""
         self._requested_shards = _NOTHING
@@ -140,7 +140,7 @@ class ShardedReflector(Reflector):
         last: list[str] = []
         for event in batch:
             type_, raw = event
-            if type_ != "BOOKMARK" and not self.shard_filter.keeps(raw):
+            if type_ != "BOOKMARK" and not self.shard_filter.should_cache(raw):
                 if (uid := identity(raw)) not in self._store:
                     continue
                 last.append(uid)

@@ -279,7 +279,7 @@ class Store:
             self._forget(uid)
         self._add(None, uid, (meta.get("namespace"), meta["name"]), raw, [])
 
-    def let_go(self, uids: Collection[str]) -> list[Raw]:
+    def evict(self, uids: Collection[str]) -> list[Raw]:
         """Remove objects from the cache without reporting them as deleted, and return their newest bodies."""
         gone = set(uids)
         for held in self._writing.values():

@@ -29,10 +29,10 @@ class View:
         *,
         by_server: bool,
         fields: bool = False,
-        keeps: Callable[[Raw], bool] = lambda raw: False,
+        needs_finalizing: Callable[[Raw], bool] = lambda raw: False,
     ) -> None:
         self._selector = selector
-        self._needs_finalizing = keeps
+        self._needs_finalizing = needs_finalizing
         self.may_leave_unseen = (selector is not None and by_server) or fields
         """
         Whether the watch has a selector, so that a DELETED event may only mean that the object stopped matching it.

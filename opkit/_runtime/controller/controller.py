@@ -29,8 +29,8 @@ from opkit._runtime.controller.delete_queue import DeleteQueue
 from opkit._runtime.controller.failure_events import FailureEvents
 from opkit._runtime.controller.finalizers import Finalizers
 from opkit._runtime.controller.foreign_finalizers import attached_by
-from opkit._runtime.controller.kind import Kind
-from opkit._runtime.controller.reconciler import Reconciler, Steps, undecodable
+from opkit._runtime.controller.kind import KindState
+from opkit._runtime.controller.reconciler import Reconciler, ReconcilerConfig, undecodable
 from opkit._runtime.controller.results import Results
 from opkit._runtime.controller.retry_policy import RetryPolicy, logger
 from opkit._runtime.handlers.run import Run
@@ -51,7 +51,7 @@ _WATCH_LAG = 1.0
 
 
 def make_controller_queue(
-    controller: Controller, serve: Serve, resource: TrackedResource, runtime: Runtime, kind: Kind
+    controller: Controller, serve: Serve, resource: TrackedResource, runtime: Runtime, kind: KindState
 ) -> ControllerQueue:
     """Create a controller's work queue. `serve` is the callback that reconciles a cached object."""
     settings, queue_client = runtime.settings.queue, runtime.queue_client
@@ -76,7 +76,7 @@ class UncachedReader:
     """
 
     def __init__(
-        self, controller: Controller, serve: Serve, resource: TrackedResource, runtime: Runtime, kind: Kind
+        self, controller: Controller, serve: Serve, resource: TrackedResource, runtime: Runtime, kind: KindState
     ) -> None:
         self._controller = controller
         self._serve = serve
@@ -150,7 +150,7 @@ class UncachedReader:
     def _forget(self, raw: Raw) -> None:
         """Drop all local state of an object, because another shared-queue worker may reconcile it next."""
         uid = identity(raw)
-        self._controller.store.let_go([uid])
+        self._controller.store.evict([uid])
         self._controller.results.forget(uid)
         self._kind.forget(uid, reference(raw))
 
@@ -177,7 +177,7 @@ class SharedResourceState:
 
     resource: TrackedResource
     runtime: Runtime
-    kind: Kind
+    kind: KindState
     finalizers: Finalizers
     controllers: list[Controller] = dataclasses.field(default_factory=list)
     polls: list[Polls] = dataclasses.field(default_factory=list)
@@ -255,7 +255,7 @@ class Controller:
         plan, settings, shared = self.plan, self._runtime.settings, self._shared
         return Reconciler(
             self,
-            steps=Steps(
+            steps=ReconcilerConfig(
                 reconcile=plan.reconcile,
                 on_invalid=plan.on_invalid,
                 delete=plan.delete,
@@ -345,7 +345,7 @@ class Controller:
         for poll in self._shared.polls:
             poll.note_first_seen(uid)
 
-    def offer_lost(self) -> None:
+    def retry_dropped_changes(self) -> None:
         """
         Filter and queue again the changes that the work queue dropped earlier. This is called after each complete list.
         """
@@ -394,8 +394,8 @@ class Controller:
             request.key, self.name, request.triggers, added or "discarded", due_in, request.attempt
         )
         accepted = added is not None and added is not Added.REFUSED
-        if accepted and self.predicates.behind and request.due <= now:
-            self.predicates.seen(request.key)  # or `offer_lost` could queue it again as its reconcile begins
+        if accepted and self.predicates.unreconciled and request.due <= now:
+            self.predicates.seen(request.key)  # or it could be queued again as a dropped change
         return accepted
 
     def _warn_of_loop(self, change: Change, paths: list[str]) -> None:
@@ -458,7 +458,7 @@ class Controller:
             request.attempt, request.conflicts = 1, 0  # a resync restarts the attempts
         if self._shares is not None and (raw := self.store.get(request.key)) is not None and not self.is_ours(raw):
             return None
-        if self.predicates.behind:
+        if self.predicates.unreconciled:
             self.predicates.seen(request.key)
         lead = self._runtime.lead
         epoch = lead.epoch

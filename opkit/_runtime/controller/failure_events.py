@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 from opkit._core.api.body import Raw, metadata
 from opkit._core.reconcile.report import Report
-from opkit._runtime.recorder.recorder import EventRecorder, as_word
+from opkit._runtime.recorder.recorder import EventRecorder, event_action_of
 from opkit.errors import ApiError
 
 REASON = "ReconcileFailed"
@@ -53,7 +53,7 @@ class FailureEvents:
                 REASON_INVALID if report.is_invalid else REASON,
                 message,
                 "Warning",
-                action=as_word(handler),
+                action=event_action_of(handler),
                 is_ours=True,
                 on_loss=functools.partial(self._forget_unposted, uid, key),
             )
@@ -86,10 +86,10 @@ def failure_key(report: Report) -> _FailureKey:
         generation = metadata(report.subject.body).get("generation") if report.subject is not None else None
         return report.handler, type(report.error), generation, ""
     status = report.error.status if isinstance(report.error, ApiError) else None
-    return report.handler, type(report.error), status, alike(report.why)
+    return report.handler, type(report.error), status, normalize_message(report.why)
 
 
-def alike(message: str) -> str:
+def normalize_message(message: str) -> str:
     """
     Replace each word that contains a digit with `#`, so that error messages compare equal despite timestamps and IDs.
     """

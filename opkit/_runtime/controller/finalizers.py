@@ -26,7 +26,7 @@ from opkit._runtime.writer.writer import ObjectGone, Writer
 _REMEMBERED = 10_000
 
 
-class Cleanups:
+class FinalizerResults:
     """Record which finalizer handlers have succeeded for each object, across all API versions of a kind."""
 
     def __init__(self) -> None:
@@ -64,13 +64,13 @@ class Finalizers:
         resource: TrackedResource,
         declared: Collection[Finalizer],
         writer: Writer,
-        cleanups: Cleanups | None = None,
+        cleanups: FinalizerResults | None = None,
     ) -> None:
         self.declared = tuple(declared)
         self._names = frozenset(finalizer.name for finalizer in declared)
         self._resource = resource
         self._writer = writer
-        self._cleanups = cleanups or Cleanups()
+        self._cleanups = cleanups or FinalizerResults()
         self._removals: set[asyncio.Task[Raw | None]] = set()
 
     def of(self, raw: Raw) -> list[Finalizer]:

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import Protocol
 
 from opkit._runtime.cache.store import Store
-from opkit._runtime.controller.finalizers import Cleanups
+from opkit._runtime.controller.finalizers import FinalizerResults
 from opkit._runtime.controller.foreign_finalizers import UnknownFinalizers
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.values import Memo
@@ -29,7 +29,7 @@ class WatchedKindVersion(Protocol):
     def has_pending_delete(self, uid: str) -> bool: ...
 
 
-class Kind:
+class KindState:
     """
     Store the state that all API versions of one kind share: object locks, reconcile history, `memo`s and finalizer
     results.
@@ -52,7 +52,7 @@ class Kind:
             on_bug=runtime.observer.on_bug,
         )
         self.memos: dict[str, Memo] = {}
-        self.cleanups = Cleanups()
+        self.cleanups = FinalizerResults()
         self.unknown_finalizers = UnknownFinalizers()
         self._members: list[WatchedKindVersion] = []
 

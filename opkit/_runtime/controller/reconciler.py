@@ -74,7 +74,7 @@ class CancellationTracker(Protocol):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Steps:
+class ReconcilerConfig:
     """Hold a controller's handlers, and the options with which `Reconciler` calls them."""
 
     reconcile: Handler
@@ -96,7 +96,7 @@ class Reconciler:
         self,
         controller: ReconcilerOwner,
         *,
-        steps: Steps,
+        steps: ReconcilerConfig,
         store: Store,
         view: View,
         predicates: PredicateChain,

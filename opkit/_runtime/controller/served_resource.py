@@ -25,7 +25,7 @@ from opkit._runtime.cache.store import Change, ChangeType, Origin, Store
 from opkit._runtime.cache.view import View
 from opkit._runtime.controller.controller import Controller, Polls, SharedResourceState
 from opkit._runtime.controller.finalizers import Finalizers
-from opkit._runtime.controller.kind import Kind
+from opkit._runtime.controller.kind import KindState
 from opkit._runtime.controller.selector_exit import SelectorExit
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._workqueue.requests import Request
@@ -71,7 +71,7 @@ class DependentsListener(Protocol):
 class ServedResource:
     """Manage the caches and controllers of one watched resource, which may be primary, secondary or both."""
 
-    def __init__(self, resource: Resource, plans: Sequence[ResourcePlan], runtime: Runtime, kind: Kind) -> None:
+    def __init__(self, resource: Resource, plans: Sequence[ResourcePlan], runtime: Runtime, kind: KindState) -> None:
         self.served_as = TrackedResource(resource)
         self.plans = plans
         self._runtime = runtime
@@ -129,7 +129,7 @@ class ServedResource:
             labels,
             by_server=selector != EVERYTHING,
             fields=plan.field_selector is not None,
-            keeps=self._needs_finalizing,
+            needs_finalizing=self._needs_finalizing,
         )
         controller = Controller(plan, self._shared, self._store(selector), view)
         self.controllers.append(controller)
@@ -195,7 +195,7 @@ class ServedResource:
                 self._track_list(scope.namespace, batch)
         if batch is Mark.END_LIST:
             for controller in self._readers.get(selector, ()):
-                controller.offer_lost()
+                controller.retry_dropped_changes()
 
     def _track_list(self, namespace: str | None, mark: Mark) -> None:
         if mark is Mark.BEGIN_LIST:
@@ -376,7 +376,7 @@ class ServedResource:
         Evict objects from the cache because their shard moved to another replica, without reporting them as deleted.
         """
         self.drop_reassigned(uids)
-        for raw in self.stores[selector].let_go(uids):
+        for raw in self.stores[selector].evict(uids):
             uid = identity(raw)
             self.terminating.pop(uid, None)
             self._shared.kept.pop(uid, None)

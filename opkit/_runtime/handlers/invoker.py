@@ -30,7 +30,7 @@ from opkit._registry.plan.parts import Handler
 from opkit._runtime.handlers.run import ObjectSource, Run, Source, current_run, typed_values
 
 
-def end_child_of(process: int) -> None:
+def exit_if_forked(process: int) -> None:
     """
     Exit if this process is a forked child of `process`. Call this on every exit path of a user function.
 
@@ -138,7 +138,7 @@ def call_in_thread(function: Callable[..., Any], arguments: dict[str, Any]) -> A
     except (StopIteration, GeneratorExit) as error:
         raise RuntimeError(f"the handler raised {type(error).__name__}") from error
     finally:
-        end_child_of(process)
+        exit_if_forked(process)
 
 
 def in_loop_thread(loop: asyncio.AbstractEventLoop) -> bool:
@@ -211,7 +211,7 @@ class Invoker:
             return result
         finally:
             if os.getpid() != process:
-                end_child_of(process)
+                exit_if_forked(process)
             self._runs.discard(source)
 
     def call_now(self, handler: Handler, source: Source) -> Any:
@@ -229,7 +229,7 @@ class Invoker:
             return result
         finally:
             if os.getpid() != process:
-                end_child_of(process)
+                exit_if_forked(process)
 
     def stop_runs(self) -> None:
         """Set the `stopping` argument of every active handler call, to ask the handlers to end early."""

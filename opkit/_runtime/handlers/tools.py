@@ -18,8 +18,8 @@ from opkit._runtime.handlers.run import Run
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.handlers.secondaries import Secondaries
 from opkit._runtime.handlers.values import Event, Memo, Requeue
-from opkit._runtime.recorder.recorder import as_word
 from opkit._runtime.recorder.recorder import event as make_event
+from opkit._runtime.recorder.recorder import event_action_of
 
 
 class ToolsOwner(Protocol):
@@ -126,7 +126,7 @@ class HandlerTools:
                 reason,
                 message,
                 type,
-                action=as_word(run.handler.name) if action is None else action,
+                action=event_action_of(run.handler.name) if action is None else action,
                 related=body_of(related) if related is not None else None,
             )
             # Handlers may run in threads, and the recorder is not thread-safe.

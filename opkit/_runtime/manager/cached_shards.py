@@ -47,7 +47,7 @@ class CachedShards:
             scope,
             shard_filter=self._shard_filters[served],
             store=served.stores[selector],
-            let_go=functools.partial(served.evict_reassigned, selector),
+            evict=functools.partial(served.evict_reassigned, selector),
             **options,
         )
 
@@ -93,7 +93,9 @@ class CachedShards:
     def _clear(self, served: ServedResource, shard_filter: ShardFilter) -> None:
         """Evict the cached objects of shards that this replica no longer owns."""
         for selector, store in served.stores.items():
-            served.evict_reassigned(selector, [uid for uid in store if not shard_filter.keeps(store.get(uid) or {})])
+            served.evict_reassigned(
+                selector, [uid for uid in store if not shard_filter.should_cache(store.get(uid) or {})]
+            )
 
     def progress(self) -> None:
         """

@@ -166,7 +166,7 @@ class LeadershipManager:
         name = status.shard_map.owner(self.sharing.shares.slot(raw), kind)
         return status.shard_map.members[name] if name is not None else None
 
-    async def seek(self, served: ServedResource, name: str, namespace: str | None) -> ShardMember | None:
+    async def find_owner(self, served: ServedResource, name: str, namespace: str | None) -> ShardMember | None:
         """
         Return the replica that owns an object, reading the object if it is not cached.
 

@@ -55,7 +55,9 @@ _PAUSE = 1.0
 _PROBE_TIMEOUT = 2.0
 
 
-async def start_up(handlers: Iterable[Handler], arguments: Mapping[str, Any], invoker: Invoker, stop: Stop) -> None:
+async def start_up(
+    handlers: Iterable[Handler], arguments: Mapping[str, Any], invoker: Invoker, stop: ShutdownSignal
+) -> None:
     """Call the startup handlers in order, unless shutdown is requested. Raises `StartupError`."""
     for handler in handlers:
         while not stop.is_requested:
@@ -132,7 +134,7 @@ class Stopped(Exception):
     """Report that work was cancelled because the shutdown grace period expired."""
 
 
-class Stop:
+class ShutdownSignal:
     """
     Track the shutdown request and its grace period. `grace` is a function, because startup handlers may change it.
     """
@@ -273,7 +275,7 @@ class Manager:
         self._counters = counters
         self._memo = Memo()
         self._arguments = {"settings": settings, "memo": self._memo, "logger": logging.getLogger("opkit.activities")}
-        self._stop = Stop(clock, lambda: settings.shutdown.grace)
+        self._stop = ShutdownSignal(clock, lambda: settings.shutdown.grace)
         self._lead = LeaderState(moment or clock.now, counters.lease)
         self.leading = LeadershipManager(self._lead, give_up)
         self._elect = elect

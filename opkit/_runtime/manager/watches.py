@@ -23,7 +23,7 @@ from opkit._registry.plan.parts import Poll
 from opkit._registry.plan.plan import Plan
 from opkit._runtime.cache.reflector import Reflector
 from opkit._runtime.controller.grouping import ResourceKey, WatchedVersions, refers_to, resource_key_of
-from opkit._runtime.controller.kind import Kind
+from opkit._runtime.controller.kind import KindState
 from opkit._runtime.controller.served_resource import ServedResource
 from opkit._runtime.handlers.runtime import Runtime
 from opkit._runtime.manager.cache_sync import CacheSync
@@ -70,7 +70,7 @@ class Watches:
         self._runtime = runtime
         self._namespaces = namespaces
         self._clusterwide = clusterwide
-        self._kinds: dict[tuple[str, str], Kind] = {}
+        self._kinds: dict[tuple[str, str], KindState] = {}
         self._served: dict[ResourceKey, ServedResource] = {}
         self._found: dict[Resource, WatchedResource | None] = {}
         self._running: dict[_WatchKey, _Running] = {}
@@ -219,7 +219,7 @@ class Watches:
         served = self._served.get(resource_key)
         if served is None:
             plans = [plan for plan in self._plan.resources if refers_to(plan.resource, resource_key, resource)]
-            kind = self._kinds.setdefault(resource.kind_key, Kind(self._runtime))
+            kind = self._kinds.setdefault(resource.kind_key, KindState(self._runtime))
             self._served[resource_key] = ServedResource(resource, plans, self._runtime, kind)
             logger.debug("Serving %s.", resource)
         elif served.resource.shape != resource.shape:

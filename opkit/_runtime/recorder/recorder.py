@@ -130,7 +130,7 @@ def name_of(about: Raw, fields: tuple[str, ...]) -> str:
     return f"{name}.{digest[:16]}"
 
 
-def as_word(name: str) -> str:
+def event_action_of(name: str) -> str:
     """Convert a handler name to a valid Event action."""
     return cut("-".join(name.split()), _LONGEST_WORD) or "Reconcile"
 

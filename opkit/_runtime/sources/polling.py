@@ -61,14 +61,14 @@ class PolledValues:
     failed: bool = False
     """Whether the poll handler has failed, or was in backoff, since the object's last reconcile."""
 
-    def note_run(self, now: Moment, *, is_blind: bool = False) -> None:
+    def note_run(self, now: Moment, *, is_in_backoff: bool = False) -> None:
         """
         Record the end of a reconcile, so that the next polled value becomes the one that later polls are compared with.
 
         `is_in_backoff` means that the poll handler is failing, so that poll will be late and may include an external
         change.
         """
-        self.ended, self.failed = now, is_blind
+        self.ended, self.failed = now, is_in_backoff
 
     def note_queued(self) -> None:
         """
@@ -207,7 +207,7 @@ class Poller:
         """Poll an object again after its reconcile, to get the value that later polls are compared with."""
         values, key = self._polled.get(uid), uid if self._poll.each else _ALL
         if values is not None:
-            values.note_run(self._moment(), is_blind=self._schedules[key].failures > 0)
+            values.note_run(self._moment(), is_in_backoff=self._schedules[key].failures > 0)
             self._request_poll(key)
 
     def _moment(self) -> Moment:

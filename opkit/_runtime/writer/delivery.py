@@ -166,13 +166,13 @@ class Delivery:
             with contextlib.suppress(NotFound):
                 return await self._send(status, type=type, subresource="status")
             lost = (self._resource.shape, *_unwritten_status_fields(response, status))
-            if lost in self._writer.not_kept:
+            if lost in self._writer.pruned_status_fields:
                 return response
             await asyncio.sleep(pause)
             response = await self._send(status, type=type)
         if _ignored_status_patch(response, patch) is not None:
             # There is no subresource, so the schema lacks these fields. Don't wait for them again.
-            self._writer.not_kept.add(lost)
+            self._writer.pruned_status_fields.add(lost)
         return response
 
 

@@ -57,7 +57,7 @@ async def _change(
                 if error.is_about_an_object:
                     raise ObjectGone.was(raw) from error
                 # The API version may have been removed while the handler ran. Another version has the same objects.
-                if tries >= _TRIES or (now := await writer.served_now(resource)) == resource:
+                if tries >= _TRIES or (now := await writer.preferred_version(resource)) == resource:
                     raise
                 resource = now
                 continue

@@ -157,7 +157,7 @@ class Writer:
         self._reports_writes = observer.wants("on_write")
         self._lead = lead
         self._counts = counts if counts is not None else collections.Counter()
-        self.not_kept: set[tuple[object, ...]] = set()
+        self.pruned_status_fields: set[tuple[object, ...]] = set()
         """
         The status fields that the API server is known to prune from each resource, so that patches of them are not
         retried.
@@ -303,7 +303,7 @@ class Writer:
         except ApiError:
             raise error from None
 
-    async def served_now(self, resource: Resource) -> Resource:
+    async def preferred_version(self, resource: Resource) -> Resource:
         """Return the server's preferred version of a kind. Raises `NotFound` if none is served."""
         return await self._cluster.resolve(ResourceSelector(resource.plural, resource.group))
 

@@ -253,7 +253,7 @@ class TestOpening(PostgresSuite):
         ("url", "name", "words"),
         [
             ({"password": "wrong"}, "opkit", 'password authentication failed for user "opkit"; correct user and pass'),
-            ({"database": "none"}, "opkit", 'database "none" does not exist; create it, or correct the queue'),
+            ({"database": "none"}, "opkit", 'database "none" does not exist; create the database, or correct'),
             ({"user": "guest"}, "opkit", "permission denied for database postgres; grant the queue's user CREATE"),
             ({"password": "wrong/1@"}, "opkit", "the queue's URL can't be read: use postgresql://user:password@"),
             ({}, "newer", "the queue 'newer' at PostgreSQL at 127.0.0.1:"),

@@ -76,7 +76,7 @@ def test_api_server_outage_longer_than_the_lease_keeps_the_leader(own_server, tm
         site.moment(leader, "a 1")
         own_server.stop_apiserver(kill=True)
         api.close()
-        eventually(lambda: leader.said("pausing runs and writes until it is renewed"), 10)
+        eventually(lambda: leader.said("pausing reconciles and writes until it is renewed"), 10)
         time.sleep(DURATION)
         own_server.start_apiserver()
         eventually(lambda: leader.said("Renewed the Lease; resuming work"), 30)

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from opkit._runtime.handlers.invoker import end_child_of
+from opkit._runtime.handlers.invoker import exit_if_forked
 
 PROGRAM = """
 import os, sys
@@ -50,7 +50,7 @@ def test_forked_child_exits_like_a_normal_program(ending, status, stderr):
 
 def test_end_child_of_is_a_no_op_in_the_parent(mocker):
     exit_process = mocker.patch("os._exit")
-    end_child_of(os.getpid())
+    exit_if_forked(os.getpid())
     exit_process.assert_not_called()
 
 

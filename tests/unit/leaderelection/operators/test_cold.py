@@ -87,7 +87,7 @@ def test_any_replica_can_look_up_the_owner_of_an_object(ring):
         other = next(replica for replica in replica_group if replica is not owner)
         served, leading = other.operator._internals.resource("webapps"), other.operator._internals.manager.leading
         assert other.operator.owner("webapps", one.name, "default") is None
-        seeking = other.loop.create_task(leading.seek(served, one.name, "default"))
+        seeking = other.loop.create_task(leading.find_owner(served, one.name, "default"))
         replica_group.advance(1)
         assert seeking.result().process == owner.operator.leadership().identity
         explaining = other.loop.create_task(explained(other.operator, "webapps", "default", one.name))

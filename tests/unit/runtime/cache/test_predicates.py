@@ -688,9 +688,9 @@ def test_last_accepted_body_is_retained_only_for_user_filtered_primaries(filters
     )
     old, new = map(body_of, generations)
     predicates.evaluate(Change(ChangeType.UPDATED, "u", new, old))
-    assert len(predicates.behind) == kept
+    assert len(predicates.unreconciled) == kept
     predicates.forget("u")
-    assert not predicates.behind
+    assert not predicates.unreconciled
 
 
 def test_status_change_after_an_accepted_change_is_filtered_out():

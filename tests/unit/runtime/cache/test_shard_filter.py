@@ -82,10 +82,12 @@ def test_selector_is_used_only_for_primaries_sharded_by_uid():
 
 def test_custom_shard_key_filters_objects():
     found = shard_filter(wanted=frozenset({3}), has_primaries=True, by_uid=False)
-    assert found.keeps({"metadata": {"name": "three"}}) and not found.keeps({"metadata": {"name": "four"}})
+    assert found.should_cache({"metadata": {"name": "three"}}) and not found.should_cache(
+        {"metadata": {"name": "four"}}
+    )
 
 
 @pytest.mark.parametrize("raw", [None, "text", {"metadata": 7}, {"metadata": {"ownerReferences": [7]}}], ids=repr)
 def test_malformed_object_is_passed_on_to_the_store(raw):
     """The store reports the problem."""
-    assert shard_filter(has_primaries=True, has_owners=True).keeps(raw)
+    assert shard_filter(has_primaries=True, has_owners=True).should_cache(raw)

@@ -34,7 +34,7 @@ def start(loop):
             SCOPE,
             shard_filter=shard_filter,
             store=store,
-            let_go=store.let_go,
+            evict=store.evict,
             cluster=cluster,
             clock=LoopClock(loop),
             random=random.Random(1),

@@ -25,7 +25,7 @@ IN, OUT = body(True), body(False)
 @pytest.fixture
 def view():
     """Return a view of an unfiltered store that keeps objects with our finalizer until they are deleted."""
-    return View(ON, by_server=False, keeps=lambda raw: "finalizers" in raw["metadata"])
+    return View(ON, by_server=False, needs_finalizing=lambda raw: "finalizers" in raw["metadata"])
 
 
 @pytest.mark.parametrize(

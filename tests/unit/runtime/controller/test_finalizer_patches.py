@@ -7,7 +7,7 @@ import pytest
 from opkit._core.api.resource import Resource, TrackedResource
 from opkit._registry.plan.parts import Finalizer
 from opkit._runtime.controller import finalizers as finalizers_module
-from opkit._runtime.controller.finalizers import Cleanups, Finalizers
+from opkit._runtime.controller.finalizers import FinalizerResults, Finalizers
 from opkit._runtime.writer.writer import ObjectGone
 from opkit.errors import ApiError, NotFound
 
@@ -39,7 +39,7 @@ class Writer:
         self.sent.append(patch)
         return self._give(self.answers)
 
-    async def served_now(self, resource):
+    async def preferred_version(self, resource):
         return self.now
 
     async def fresh(self, resource, raw):
@@ -148,13 +148,13 @@ def test_shutdown_waits_only_for_removals_in_flight():
 
 
 def test_detaching_from_a_live_object_does_not_mark_its_cleanup_done():
-    cleanups = Cleanups()
+    cleanups = FinalizerResults()
     asyncio.run(ours(Writer(webapp()), cleanups).detach(webapp(FIRST), FIRST, "me"))
     assert not cleanups.is_done(webapp(FIRST, deleting=True), FIRST)
 
 
 def test_forget_clears_only_the_given_object():
-    cleanups = Cleanups()
+    cleanups = FinalizerResults()
     going = {uid: webapp(FIRST, SECOND, deleting=True, uid=uid) for uid in ("u1", "u2")}
     for raw in going.values():
         cleanups.succeeded.add((raw["metadata"]["uid"], FIRST))
@@ -167,7 +167,7 @@ def test_forget_clears_only_the_given_object():
 def test_remembered_removals_are_bounded(monkeypatch):
     """Entries for objects whose deletion is never observed would otherwise leak."""
     monkeypatch.setattr(finalizers_module, "_REMEMBERED", 2)
-    cleanups = Cleanups()
+    cleanups = FinalizerResults()
     going = [webapp(FIRST, deleting=True, uid=f"u{n}") for n in range(3)]
     for raw in going:
         cleanups.remove(raw, FIRST)

@@ -7,7 +7,7 @@ import pytest
 import opkit
 from opkit import Settings
 from opkit._core.reconcile.retry import Retry
-from opkit._runtime.controller.finalizers import Cleanups
+from opkit._runtime.controller.finalizers import FinalizerResults
 
 WEBAPPS = ("example.com", "v1", "webapps")
 
@@ -788,7 +788,7 @@ def test_completed_cleanup_applies_only_to_that_deletion():
     """An object restored from a backup must be cleaned up again."""
     living = {"metadata": {"name": "shop", "uid": "u1"}}
     going = {"metadata": {"name": "shop", "uid": "u1", "deletionTimestamp": "2030-01-01T00:00:00Z"}}
-    cleanups = Cleanups()
+    cleanups = FinalizerResults()
     cleanups.succeeded.add(("u1", OURS))
     assert cleanups.is_done(living, OURS) and cleanups.is_done(going, OURS)
     cleanups.remove(going, OURS)

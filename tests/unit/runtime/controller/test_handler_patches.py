@@ -98,7 +98,7 @@ def test_failed_reconcile_keeps_its_own_error_when_the_patch_fails(harness, capl
     own = OSError("own")
     settle(results, done := report(Outcome.FAILURE, why="own", error=own))
     assert (done.outcome, done.error, done.why, done.by_runtime) == (Outcome.FAILURE, own, "own", False)
-    assert len([line for line in caplog.messages if "The patch of the failed run also failed" in line]) == (
+    assert len([line for line in caplog.messages if "The patch of the failed reconcile also failed" in line]) == (
         refusal.__class__ is ApiError
     )
 

@@ -8,7 +8,7 @@ import opkit
 from opkit import Settings
 from opkit._core.timing.clock import LoopClock
 from opkit._leaderelection.leader_state import LeaderState
-from opkit._runtime.controller.kind import Kind
+from opkit._runtime.controller.kind import KindState
 from opkit._runtime.observers.observer import Observer
 
 
@@ -28,7 +28,7 @@ def kind(loop):
     runtime = types.SimpleNamespace(settings=Settings(), clock=LoopClock(loop), observer=Observer(), lead=LeaderState())
 
     async def make():
-        return Kind(runtime)
+        return KindState(runtime)
 
     made = loop.run_until_complete(make())
     made.memos["u"] = object()

@@ -11,7 +11,7 @@ from opkit._core.counters import ControllerCounters
 from opkit._core.reconcile.report import Outcome
 from opkit._core.reconcile.retry import Retry
 from opkit._core.timing.clock import LoopClock
-from opkit._runtime.controller.reconciler import Reconciler, Steps
+from opkit._runtime.controller.reconciler import Reconciler, ReconcilerConfig
 from opkit._runtime.observers.observer import Observer
 from opkit._workqueue.requests import Request
 
@@ -44,7 +44,7 @@ def reconcile(loop):
                         raw=raw, resource=None, controller="c", number=1, attempt=1
                     ),
                 ),
-                steps=Steps(one(name="handler", typed=()), None, None, "manager", auto_attach=False),
+                steps=ReconcilerConfig(one(name="handler", typed=()), None, None, "manager", auto_attach=False),
                 store=one(get=lambda uid: raw, outdated={}),
                 view=one(matches_all=False, matches=lambda raw: matches),
                 predicates=None,

@@ -47,7 +47,7 @@ class Controller:
     def offer(self, change):
         self.received.append((str(change.type), change.uid))
 
-    def offer_lost(self):
+    def retry_dropped_changes(self):
         self.received.append("lost")
 
     def stand_by(self):

@@ -11,7 +11,7 @@ import opkit
 from opkit._apiserver.cluster import SimulatedCluster
 from opkit._apiserver.store import Store
 from opkit._core.timing.clock import LoopClock
-from opkit._runtime.manager.manager import Stop, Stopped
+from opkit._runtime.manager.manager import ShutdownSignal, Stopped
 from opkit.testing._crds import permissive
 
 PRIMARY = ("example.com", "v1", "webs")
@@ -177,7 +177,7 @@ def test_shutdown_handlers_run_even_if_the_grace_period_is_used_up(event_injecto
 def test_repeated_stop_request_does_not_extend_the_grace_period(loop):
 
     async def main():
-        stop = Stop(LoopClock(), lambda: 10.0)
+        stop = ShutdownSignal(LoopClock(), lambda: 10.0)
         assert stop.remaining == 10.0
         stop.request()
         await asyncio.sleep(4)
@@ -200,7 +200,7 @@ def test_bounded_work_propagates_exceptions(loop):
         raise OSError("down")
 
     async def main():
-        stop = Stop(LoopClock(), lambda: 10.0)
+        stop = ShutdownSignal(LoopClock(), lambda: 10.0)
         for _ in range(2):
             with pytest.raises(OSError, match="down"):
                 await stop.bound(fails(), "This")
@@ -224,7 +224,7 @@ def test_cancelling_the_waiter_cancels_and_awaits_the_work(loop):
 
     async def wait():
         try:
-            await Stop(LoopClock(), lambda: 5.0).bound(work(), "the work")
+            await ShutdownSignal(LoopClock(), lambda: 5.0).bound(work(), "the work")
         finally:
             events.append(("over", loop.time()))
 
@@ -242,7 +242,7 @@ def test_cancelled_waiter_discards_the_result_of_the_work(loop):
             await asyncio.sleep(1000)
         return "all the same"
 
-    task = loop.create_task(Stop(LoopClock(loop), lambda: 5.0).bound(work(), "the work"))
+    task = loop.create_task(ShutdownSignal(LoopClock(loop), lambda: 5.0).bound(work(), "the work"))
     loop.run_until(10)
     task.cancel()
     loop.run_until(100)
@@ -259,7 +259,7 @@ def test_timed_out_work_ends_before_stopped_is_raised(loop):
             events.append("ended")
 
     async def main():
-        stop = Stop(LoopClock(), lambda: 5.0)
+        stop = ShutdownSignal(LoopClock(), lambda: 5.0)
         stop.request()
         with pytest.raises(Stopped):
             await stop.bound(work(), "the work")

@@ -192,7 +192,7 @@ class Harness:
 def watch(loop, monkeypatch):
     for fake in (ServedResource, Reflector, Poller, CacheSync):
         monkeypatch.setattr(watches_module, fake.__name__, fake)
-    monkeypatch.setattr(watches_module, "Kind", lambda runtime: object())
+    monkeypatch.setattr(watches_module, "KindState", lambda runtime: object())
     monkeypatch.setattr(watches_module, "links_of", links_of)
     OPEN.clear()
     harnesses = []  # the event loop holds only weak references to tasks

@@ -6,7 +6,7 @@ import pytest
 
 from opkit._core.api.names import domain_problems
 from opkit._runtime.recorder import recorder
-from opkit._runtime.recorder.recorder import SeriesIndex, SeriesQueue, as_word, event
+from opkit._runtime.recorder.recorder import SeriesIndex, SeriesQueue, event, event_action_of
 
 NOON = datetime.datetime(2030, 1, 1, 12, tzinfo=datetime.UTC)
 
@@ -56,7 +56,7 @@ def test_long_message_is_truncated_at_a_character_boundary():
 
 @pytest.mark.parametrize("name, word", [("reconcile", "reconcile"), ("my web app", "my-web-app"), (" ", "Reconcile")])
 def test_any_controller_name_becomes_a_valid_action(name, word):
-    assert as_word(name) == word and make_event(action=as_word("x" * 200)).action == "x" * 128
+    assert event_action_of(name) == word and make_event(action=event_action_of("x" * 200)).action == "x" * 128
 
 
 # Series.

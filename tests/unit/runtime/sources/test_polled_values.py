@@ -61,7 +61,7 @@ def test_late_poll_is_compared_with_the_value_before_the_reconcile(value, is_new
 @pytest.mark.rule("12.4")
 def test_first_value_after_failed_polls_counts_as_changed():
     one = PolledValues()
-    ran(one, 0, is_blind=True)
+    ran(one, 0, is_in_backoff=True)
     assert one.take(2, at(120))
     ran(one, 120, 1)
     assert not one.take(2, at(120, 2))

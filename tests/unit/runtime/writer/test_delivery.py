@@ -21,7 +21,7 @@ class Writer:
     def __init__(self, **answers):
         self.answers = {where: iter(answer) if type(answer) is list else answer for where, answer in answers.items()}
         self.sent = []
-        self.not_kept = set()
+        self.pruned_status_fields = set()
 
     async def patch(self, resource, name, namespace, patch, *, type, origin, manager, only, seen, subresource=None):
         assert only == OBJECT

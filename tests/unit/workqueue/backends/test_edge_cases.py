@@ -8,7 +8,7 @@ import opkit
 from opkit import Registry
 from opkit._core.config.settings import Role
 from opkit._core.timing.clock import LoopClock
-from opkit._workqueue.outbox import Ends
+from opkit._workqueue.outbox import CompletionBuffer
 from opkit.backlog import End, Hold
 from opkit.errors import BacklogError, BacklogUnavailable
 from opkit.testing._conformance.backlogs import entry
@@ -160,7 +160,7 @@ def test_different_objects_may_have_equal_claim_tokens():
 
     async def main():
         late = []
-        ends = Ends(Engine(), LoopClock(asyncio.get_running_loop()), late.append)
+        ends = CompletionBuffer(Engine(), LoopClock(asyncio.get_running_loop()), late.append)
         one, other = (End(Hold(entry(name), 7), entry(name)) for name in "ab")
         ends.add(one)
         ends.add(other)
@@ -218,7 +218,7 @@ def test_paused_worker_cancels_expired_reconciles_and_continues(group, runs):
     add(group, 1)
     worker = group.start("a")
     group.advance(1)
-    worker.operator._internals.queue_client._doubt(group.now - 5)
+    worker.operator._internals.queue_client._pause_before_expiry(group.now - 5)
     group.advance(10)
     assert not worker.has_ended
     assert runs.names == ["s000"] * 2, "cancelled, and begun again"

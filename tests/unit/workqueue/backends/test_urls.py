@@ -88,4 +88,4 @@ def test_the_url_overrides_the_service_which_overrides_the_environment(tmp_path,
     ],
 )
 def test_redis_urls(url, readings):
-    assert redis_url.readings(url) == readings
+    assert redis_url.interpretations(url) == readings
