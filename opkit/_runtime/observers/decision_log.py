@@ -32,7 +32,7 @@ _GONE = 200
 _FIELDS: dict[str, tuple[str, ...]] = {
     "event": ("type", "controller", "accepted", "by", "changed"),
     "request": ("controller", "trigger", "added", "due_in", "attempt"),
-    "run": ("controller", "handler", "attempt", "trigger", "outcome", "duration", "message", "run"),
+    "run": ("controller", "handler", "attempt", "trigger", "outcome", "duration", "message", "run", "finalizing"),
     "write": ("verb", "resource", "subresource", "sent", "why"),
     "next": ("controller", "due_in", "trigger", "attempt"),
     "dropped": ("controller", "why"),
@@ -104,6 +104,7 @@ class DecisionLog(Observer):
                     report.duration,
                     report.why,
                     run,
+                    report.finalizing,
                 )
             )
             if len(decisions) > _FULL:
